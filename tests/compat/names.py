@@ -4,7 +4,9 @@ The tests compare them with those of today. Works with every version since the f
 """
 
 import contextlib
+import enum
 import importlib
+import inspect
 import json
 import sys
 
@@ -22,6 +24,20 @@ def _attributes(value):
     return sorted(name for name in {*dir(value), *getattr(value, "__annotations__", ())} if name[0] != "_")
 
 
+def _arguments(value):
+    """Return the names of the arguments that can be given by position, and of all that can be given by name."""
+    with contextlib.suppress(TypeError, ValueError):
+        if value.__class__ is not enum.EnumType and getattr(value, "__module__", "").startswith("quorumquake"):
+            every = inspect.signature(value).parameters.values()
+            return {
+                "by position": [each.name for each in every if each.kind <= each.POSITIONAL_OR_KEYWORD],
+                "by name": [
+                    each.name for each in every if each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY)
+                ],
+            }
+    return None
+
+
 def names():
     for module in ("quorumquake.harness.cli.parser", "quorumquake.harness.parser", "harness.cli"):  # the latest first
         with contextlib.suppress(ImportError):
@@ -37,6 +53,7 @@ def names():
         "exit codes": {code.name: int(code) for code in qq.ExitCode},
         "public": {name: _attributes(getattr(qq, name)) for name in qq.__all__ if isinstance(getattr(qq, name), type)},
         "others": [name for name in qq.__all__ if not isinstance(getattr(qq, name), type)],
+        "arguments": {name: found for name in qq.__all__ if (found := _arguments(getattr(qq, name)))},
     }
 
 

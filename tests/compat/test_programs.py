@@ -46,6 +46,13 @@ def test_every_public_name_of_a_release_has_its_attributes(release):
         assert set(attributes) <= have, name
 
 
+def test_every_public_name_takes_the_arguments_of_the_release(today):
+    for name, before in json.loads((HERE / "names" / "fc6b3d7.json").read_text())["arguments"].items():
+        now = today["arguments"][name]
+        assert now["by position"][: len(before["by position"])] == before["by position"], name
+        assert set(before["by name"]) <= set(now["by name"]), name
+
+
 @pytest.mark.parametrize(("old", "new"), [("Scene", "Situation"), ("World", "Topology"), ("TxnMode", "Locks")])
 def test_a_replaced_name_warns_and_names_the_new_one(old, new):
     with pytest.warns(FutureWarning, match=f"quorumquake.{old} has been replaced: use quorumquake.{new}"):

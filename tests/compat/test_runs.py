@@ -9,8 +9,8 @@ import pytest
 from tests.compat.conftest import HERE, call
 
 RUNS = sorted(str(path.parent.relative_to(HERE)) for path in HERE.glob("runs/*/*/*/spec.json"))
-OLD = [run for run in RUNS if "a653719" not in run]
-WITHOUT_NOTE = ("tso", "a653719")  # these lack nothing that a check needs
+OLD = [run for run in RUNS if run.split("/")[1] in ("5c397c9", "1e0c9c4")]
+WITHOUT_NOTE = ("tso", "a653719", "fc6b3d7")  # these lack nothing that a check needs
 
 
 def keys_of(value, path=""):
@@ -20,6 +20,10 @@ def keys_of(value, path=""):
     if not isinstance(value, dict) or path.endswith(("details", "counts", "models")):
         return {path}
     return {path}.union(*(keys_of(each, f"{path}.{name}") for name, each in value.items()))
+
+
+def is_simulated(run):
+    return json.loads((HERE / run / "spec.json").read_text())["cluster"] == "sim"
 
 
 def names_of(results):
@@ -51,7 +55,9 @@ def test_runs_are_listed(files):
         assert all(Path(run).name in listed.out for run in RUNS if version.name in run), listed
 
 
-@pytest.mark.parametrize("run", {run.split("/")[1]: run for run in RUNS if "/bank/" in run}.values())
+@pytest.mark.parametrize(
+    "run", {run.split("/")[1]: run for run in RUNS if "/bank/" in run and is_simulated(run)}.values()
+)
 def test_a_run_is_repeated_and_compared(run, files, tmp_path):
     before = json.loads((files / run / "results.json").read_text())
     repeated = call("replay", files / run, "--out", tmp_path)
