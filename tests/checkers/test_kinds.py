@@ -21,7 +21,7 @@ from quorumquake.harness.history.history import History
 from tests.checkers.bank_sim import Chaos
 
 CORPUS = Path(__file__).resolve().parent.parent / "corpus"
-FOLDERS = {"etcd-register/*.log": "register", "kv/*.txt": "kv", "elle/*.edn": "list-append",
+FOLDERS = {"formats/*.log": "register", "formats/kv-*.txt": "kv", "formats/*.edn": "list-append",
            "elle-verdicts/edn/*.edn": "list-append"}  # fmt: skip
 
 

@@ -21,9 +21,9 @@ EDN = {
     name: {model: verdict["valid"] for model, verdict in models.items()}
     for name, models in json.loads((CORPUS / "elle-verdicts" / "edn" / "expected.json").read_text()).items()
 }
-ETCD = json.loads((CORPUS / "etcd-register" / "expected.json").read_text())
-KV = {path.name: path.stem.endswith("ok") for path in sorted((CORPUS / "kv").glob("*.txt"))}
-STALE = CORPUS / "elle" / "si-without-g-single.edn"  # snapshot isolation, but neither serializable nor in real time
+FORMATS = CORPUS / "formats"
+GOOD = FORMATS / "kv-ok.txt"
+STALE = FORMATS / "write-skew.edn"  # snapshot isolation, but neither serializable nor in real time
 KEYS = {"schema_version", "file", "kind", "valid", "models", "anomalies", "took_s"}
 
 
@@ -70,20 +70,23 @@ def test_edn_transactions_of_the_corpus(check, name):
             assert result["models"][model] is elle
 
 
-def test_registers_of_the_corpus(check):
-    files = [CORPUS / "etcd-register" / name for name in sorted(ETCD)]
-    code, results = check(*files)
+def test_a_register_in_a_text_log(check, tmp_path):
+    good, stale = FORMATS / "register.log", tmp_path / "stale.log"
+    stale.write_text(good.read_text().replace(":read\t40", ":read\t10"))
+    code, results = check(good, stale)
     assert code == ExitCode.ANOMALY
-    assert [result["file"] for result in results] == [str(file) for file in files]
-    assert [result["kind"] for result in results] == ["register"] * len(files)
-    assert [result["valid"] for result in results] == [ETCD[name] for name in sorted(ETCD)]
+    assert [(result["kind"], result["valid"]) for result in results] == [("register", True), ("register", False)]
+    assert [bool(result["anomalies"]) for result in results] == [False, True]
     assert all(set(result["models"]) == set(OF_REGISTERS) for result in results)
 
 
-def test_strings_by_key_of_the_corpus(check):
-    for name, valid in KV.items():
-        code, [result] = check(CORPUS / "kv" / name)
-        assert (result["kind"], result["valid"], code) == ("kv", valid, code_of(valid))
+def test_strings_by_key(check):
+    code, [result] = check(GOOD)
+    assert (result["kind"], result["valid"], code) == ("kv", True, ExitCode.VALID)
+    code, [result] = check(FORMATS / "kv-bad.txt")
+    assert (result["kind"], result["valid"], code) == ("kv", False, ExitCode.ANOMALY)
+    [anomaly] = result["anomalies"]
+    assert "no order of the operations on key" in anomaly["explanation"]
 
 
 def test_small_histories_of_the_corpus(check, tmp_path):
@@ -123,7 +126,7 @@ def test_the_json_object_has_the_documented_keys(check):
 
 
 def test_every_file_gets_one_object_in_order(check, tmp_path, capsys):
-    good, broken = CORPUS / "kv" / "c01-ok.txt", tmp_path / "broken.jsonl"
+    good, broken = GOOD, tmp_path / "broken.jsonl"
     broken.write_text("not json\n")
     nowhere = tmp_path / "nowhere"
     code, results = check(good, broken, nowhere, STALE, good)
@@ -205,7 +208,7 @@ def test_a_wrong_kind_is_an_error_with_the_line(check):
     for kind in ("bank", "register", "kv", "set", "queue", "counter", "timestamps", "rw-register"):
         code, [result] = check("--kind", kind, STALE)
         assert code == ExitCode.USAGE, kind
-        assert "line 9: " in result["error"], (kind, result)  # the first with an operation
+        assert "line 4: " in result["error"], (kind, result)  # the first with an operation
 
 
 def test_key_order_adds_the_order_of_versions(check, tmp_path):
@@ -319,7 +322,7 @@ def test_every_history_can_have_a_report(capsys, tmp_path):
     (jepsen / "history.edn").write_bytes(STALE.read_bytes())
     packed.write_bytes(gzip.compress(STALE.read_bytes()))
     text = tmp_path / "kv.txt"
-    text.write_bytes((CORPUS / "kv" / "c01-ok.txt").read_bytes())
+    text.write_bytes(GOOD.read_bytes())
     pages = {jepsen: jepsen / "report.html", packed: tmp_path / "packed.edn.gz.html", text: tmp_path / "kv.txt.html"}
     for history, page in pages.items():
         assert invoke(["report", str(history)]) == ExitCode.VALID

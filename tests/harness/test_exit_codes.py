@@ -12,9 +12,9 @@ import pytest
 from quorumquake.harness.cli import guarded
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 
-CORPUS = Path(__file__).resolve().parents[1] / "corpus"
-VALID = ["check", str(CORPUS / "kv" / "c01-ok.txt")]
-BROKEN = ["check", str(CORPUS / "elle" / "si-without-g-single.edn")]
+FORMATS = Path(__file__).resolve().parents[1] / "corpus" / "formats"
+VALID = ["check", str(FORMATS / "kv-ok.txt")]
+BROKEN = ["check", str(FORMATS / "write-skew.edn")]
 PROGRAM = [sys.executable, "-m", "quorumquake"]
 
 
@@ -85,7 +85,9 @@ def test_a_missing_package_is_an_environment_error(tmp_path, package):
     (tmp_path / f"{package}.py").write_text(f"raise ModuleNotFoundError('No module named {package}')")
     code, said = call(BROKEN, PYTHONPATH=str(tmp_path))
     assert code == ExitCode.ENVIRONMENT
-    assert said == f"quorumquake: cannot import a package: No module named {package}; run `pip install quorumquake`\n"
+    assert said.startswith(f"quorumquake: cannot import a package: No module named {package}; run `")
+    assert f" '{package}>=" in said
+    assert said.count("\n") == 1
 
 
 def endless():

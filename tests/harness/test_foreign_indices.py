@@ -13,7 +13,7 @@ from quorumquake.harness.history.source import Source
 from quorumquake.harness.judge import judge_file
 from tests.checkers import bank_sim
 
-CORPUS = Path(__file__).parents[1] / "corpus" / "elle"
+FORMATS = Path(__file__).parents[1] / "corpus" / "formats"
 
 # Process, type, f and value of each operation; every kind with something wrong.
 BROKEN = {
@@ -180,13 +180,13 @@ def test_details_use_the_indices_of_the_file(tmp_path):
     }
 
 
-def test_elles_example_keeps_its_indices():
-    results, history = judge_file(CORPUS / "si-without-g-single.edn")
+def test_a_cycle_keeps_indices_with_gaps():
+    results, history = judge_file(FORMATS / "write-skew.edn")
     first = next(anomaly for anomaly in results.anomalies() if anomaly.name == "G2-item")
-    assert sorted(first.ops) == [30, 40]
-    assert {(edge.source, edge.target) for edge in first.cycle} == {(30, 40), (40, 30)}
-    assert "T40 (index 40, process 9: append 2 to key 6, read key 9 as [2])" in first.explanation
-    assert [history.number(at) for at in range(history.n)] == [10, 11, 20, 21, 30, 31, 40, 41]
+    assert sorted(first.ops) == [14, 26]
+    assert {(edge.source, edge.target) for edge in first.cycle} == {(14, 26), (26, 14)}
+    assert "T26 (index 26, process 2: read key 2 as [20], append 11 to key 1)" in first.explanation
+    assert [history.number(at) for at in range(history.n)] == [3, 5, 14, 17, 26, 28, 52, 59]
 
 
 def test_our_histories_start_at_index_0(tmp_path):

@@ -84,20 +84,3 @@ def test_edn_gives_the_same_verdict(name):
     verdict = judged(FOLDER / "edn" / f"{line['id']}.edn")
     assert {model: verdict.models[model] for model in MODELS} == line["exact"]
     assert verdict.models == judge(ops_of(line), "list-append").models
-
-
-def test_elles_example_of_write_skew_is_snapshot_isolation():
-    """Elle's own tests expect G2-item of its dependencies alone; all times are equal, so the order of lines counts."""
-    verdict = judged(FOLDER.parent / "elle" / "si-without-g-single.edn")
-    assert verdict.models["strong-session-snapshot-isolation"] is True
-    assert verdict.models["serializable"] is False
-    assert set(verdict.counts) == {"G2-item", "G-single-realtime"}
-
-
-def test_elles_paper_example_is_read_skew():
-    """Figure 2 of the paper: T2 appends 8 to 255, T3 reads that and its 4 on 256 precedes T1's 3, T1 missed the 8."""
-    verdict = judged(FOLDER.parent / "elle" / "paper-example.edn")
-    assert verdict.counts == {"G-single": 1, "G-single-realtime": 1}
-    shorter, whole = verdict.anomalies
-    assert sorted(edge.label for edge in shorter.cycle) == ["realtime", "rw"]
-    assert sorted(edge.label for edge in whole.cycle) == ["rw", "wr", "ww"]

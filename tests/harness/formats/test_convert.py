@@ -23,7 +23,7 @@ from quorumquake.harness.history.source import Source
 from tests.harness.formats.edn_texts import json_ops
 from tests.harness.histories import RegisterEncoder, assert_same, random_ops
 
-CORPUS = Path(__file__).resolve().parents[2] / "corpus"
+FORMATS = Path(__file__).resolve().parents[2] / "corpus" / "formats"
 
 
 def lines(ops) -> bytes:
@@ -50,9 +50,9 @@ def test_any_operation_survives_both_conversions(ops):
         assert Path(last).read_bytes() == lines(ops)
 
 
-@pytest.mark.parametrize("path", ["elle/si-without-g-single.edn", "kv/c10-bad.txt", "etcd-register/etcd_003.log"])
-def test_foreign_histories_are_converted_to_json_lines(tmp_path, path):
-    source = CORPUS / path
+@pytest.mark.parametrize("name", ["write-skew.edn", "no-processes.edn", "kv-bad.txt", "register.log"])
+def test_foreign_histories_are_converted_to_json_lines(tmp_path, name):
+    source = FORMATS / name
     convert(Source.open(source), str(tmp_path / "a.jsonl"))
     assert list(History.load(tmp_path / "a.jsonl").ops()) == list(History.load(source).ops())
 

@@ -21,9 +21,9 @@ from tests.harness.formats.edn_texts import edn_histories
 from tests.harness.histories import RegisterEncoder, assert_same, random_ops
 
 CORPUS = Path(__file__).resolve().parents[2] / "corpus"
-FILES = sorted(
-    path for path in CORPUS.rglob("*") if path.suffix in {".edn", ".log", ".txt"} and "elle-verdicts" not in path.parts
-)
+FORMATS = CORPUS / "formats"
+FILES = sorted(path for path in CORPUS.rglob("*") if path.suffix in {".edn", ".log", ".txt"})
+SMALL = [path for path in FILES if "elle-verdicts" not in path.parts]
 
 
 def load(text: str | bytes, encoder=None) -> History:
@@ -42,9 +42,7 @@ def refuses(text: str | bytes, *words: str) -> None:
 # The corpus.
 
 
-@pytest.mark.parametrize(
-    "path", [*FILES, *sorted((CORPUS / "elle-verdicts" / "edn").glob("*.edn"))], ids=lambda p: p.name
-)
+@pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
 def test_the_whole_corpus_is_read(path):
     history = History.load(path)
     lines = [line for line in path.read_text().splitlines() if line and not line.startswith(";")]
@@ -54,10 +52,10 @@ def test_the_whole_corpus_is_read(path):
     assert ops == [history.op(index) for index in range(history.n)]
     for op, line in zip(ops, lines, strict=True):
         assert f":{op.type}" in line
-        assert f":{op.f}" in line or "elle" in path.parts
+        assert f":{op.f}" in line or path.name == "no-processes.edn"
 
 
-@pytest.mark.parametrize("path", [CORPUS / "elle" / "paper-example.edn", CORPUS / "etcd-register" / "etcd_000.log"])
+@pytest.mark.parametrize("path", [FORMATS / "no-processes.edn", FORMATS / "register.log"])
 def test_the_first_operations_can_be_read_alone(path):
     source = Source.open(path)
     assert first_ops(source, 3) == list(History.load(path).ops())[:3]
@@ -67,17 +65,22 @@ def test_the_first_operations_can_be_read_alone(path):
 
 
 def test_the_corpus_exists():
-    assert len(FILES) == 51 + 4 + 2 + 4
+    assert {path.parent.name for path in FILES} == {"formats", "kinds", "edn"}
 
 
-def test_registers_of_etcd():
-    ops = list(History.load(CORPUS / "etcd-register" / "etcd_001.log").ops())
-    by_form = {(op.type, op.f, op.value is None, op.error) for op in ops}
-    assert ("info", "cas", True, "timed-out") in by_form
-    assert ("info", "write", True, "timed-out") in by_form
-    assert ("invoke", "read", True, None) in by_form
-    assert {type(op.value) for op in ops if op.f == "cas" and op.type == "ok"} == {list}
-    assert {type(op.value) for op in ops if op.f == "write" and op.type == "ok"} == {int}
+def test_a_text_log_has_values_and_timeouts():
+    ops = list(History.load(FORMATS / "register.log").ops())
+    assert [(op.process, op.type, op.f, op.value, op.error) for op in ops if op.type != "invoke"] == [
+        (0, "ok", "read", None, None),
+        (1, "ok", "write", 10, None),
+        (0, "ok", "cas", [10, 20], None),
+        (1, "fail", "cas", [10, 30], None),
+        (0, "info", "write", None, "timed-out"),
+        (1, "info", "cas", None, "timed-out"),
+        (2, "fail", "read", "timed-out", None),
+        (3, "ok", "read", 40, None),
+    ]
+    assert [op.value for op in ops if op.type == "invoke"] == [None, 10, [10, 20], [10, 30], 40, [50, 60], None, None]
 
 
 def test_text_logs_may_contain_errors_and_nemesis_operations():
@@ -99,22 +102,23 @@ def test_indices_and_times_are_optional(absent):
 
 
 def test_kv_values_have_their_key():
-    ops = list(History.load(CORPUS / "kv" / "c01-bad.txt").ops())
-    assert [(op.process, op.type, op.f, op.value) for op in ops[:4]] == [
-        (0, "invoke", "append", ["0", "x 0 0 y"]),
-        (0, "ok", "append", ["0", "x 0 0 y"]),
-        (0, "invoke", "get", ["7", None]),
-        (0, "ok", "get", ["7", ""]),
+    ops = list(History.load(FORMATS / "kv-ok.txt").ops())
+    assert [(op.process, op.type, op.f, op.value) for op in ops[:5]] == [
+        (0, "invoke", "put", ["fruit", "fig"]),
+        (1, "invoke", "get", ["tree", None]),
+        (0, "ok", "put", ["fruit", "fig"]),
+        (1, "ok", "get", ["tree", ""]),
+        (0, "invoke", "append", ["fruit", ", plum"]),
     ]
 
 
-def test_elles_histories_may_have_gaps_and_no_processes():
-    paper = History.load(CORPUS / "elle" / "paper-example.edn")
-    assert paper.pair.tolist() == [1, 0, 3, 2, 5, 4, 7, 6]
-    assert paper.process.tolist() == [0, 0, 1, 1, 2, 2, 3, 3]
-    assert paper.f_names == ["txn"]
-    gaps = History.load(CORPUS / "elle" / "si-without-g-single.edn")
-    assert gaps.op(3) == Op(3, 0, 4, "ok", "txn", [["append", 8, 1], ["r", 9, None]], ext={"index": 21})
+def test_histories_may_have_gaps_and_no_processes():
+    bare = History.load(FORMATS / "no-processes.edn")
+    assert bare.pair.tolist() == [1, 0, 3, 2, 5, 4]
+    assert bare.process.tolist() == [0, 0, 1, 1, 2, 2]
+    assert bare.f_names == ["txn"]
+    gaps = History.load(FORMATS / "write-skew.edn")
+    assert gaps.op(3) == Op(3, 0, 1, "ok", "txn", [["r", 1, [10]], ["append", 2, 21]], ext={"index": 17})
 
 
 # What may be missing or different.
@@ -231,7 +235,7 @@ def test_an_incomplete_last_line_is_a_warning():
 
 
 def test_an_incomplete_last_line_of_a_log_is_a_warning():
-    text = (CORPUS / "etcd-register" / "etcd_000.log").read_bytes()
+    text = (FORMATS / "register.log").read_bytes()
     assert "incomplete" in load(text[:-20]).warnings[0]
 
 
@@ -321,9 +325,7 @@ STRANGE = st.binary(max_size=60) | st.sampled_from(
 )
 
 
-@given(
-    edn_histories().map(str.encode) | st.sampled_from([path.read_bytes() for path in FILES[:2] + FILES[-6:]]), st.data()
-)
+@given(edn_histories().map(str.encode) | st.sampled_from([path.read_bytes() for path in SMALL]), st.data())
 @settings(derandomize=True, deadline=None, max_examples=150)
 def test_any_input_is_a_history_or_one_clear_error(text, data):
     for _ in range(data.draw(st.integers(0, 3))):

@@ -90,10 +90,19 @@ def test_the_histories_of_the_corpus(both, step):
         assert isinstance(results, dict)
 
 
-@pytest.mark.parametrize("path", [path for path in CORPUS.rglob("*") if path.suffix in {".edn", ".log", ".txt"}][::9])
-def test_other_formats_are_left_to_python(both, path):
-    kind = {"etcd-register": "register", "kv": "kv"}.get(path.parent.name, "list-append")
-    assert not both(path.read_bytes(), kind)[0]
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [
+        ("write-skew.edn", "list-append"),
+        ("no-processes.edn", "list-append"),
+        ("register.log", "register"),
+        ("kv-ok.txt", "kv"),
+    ],
+)
+def test_other_formats_are_left_to_python(both, name, kind):
+    is_native, results = both((CORPUS / "formats" / name).read_bytes(), kind)
+    assert not is_native
+    assert isinstance(results, dict)
 
 
 def test_one_wrong_token_is_refused():
