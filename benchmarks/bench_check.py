@@ -1,4 +1,4 @@
-"""CPU seconds and memory of `check` on a valid bank history, from the run's folder in a fresh process.
+"""CPU seconds and memory of `check` on a valid bank history, with all its checkers, from columns in a fresh process.
 
     python benchmarks/bench_check.py [TRANSACTIONS ...]        (default: 100000 1000000)
 
@@ -14,41 +14,38 @@ import resource
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
+from verdicts import confirm
+
 from quorumquake.checkers.bank.columns import BANK_ENCODER
-from quorumquake.checkers.bank.strict_serializability import StrictSerializability
-from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import COLUMNS, HISTORY
 
 ACCOUNTS = 8
 CLIENTS = 20
 INFO_PER_MILLE = 10
+LARGEST_AMOUNT = 5
 
 
 def main(sizes: list[int]) -> None:
-    print(f"{'transactions':>12} {'load s':>8} {'check s':>8} {'CPU s':>8} {'peak MB':>8}  valid")
+    print(f"{'transactions':>12} {'CPU s':>8} {'peak MB':>8}")
     for size in sizes:
         with tempfile.TemporaryDirectory() as name:
             folder = Path(name)
             generate(folder, size)
             done = subprocess.run(
-                [sys.executable, __file__, "--measure", name], check=True, capture_output=True, text=True
+                [sys.executable, __file__, "--measure", name], check=True, stdout=subprocess.PIPE, text=True
             )
-            load, check, total, peak, valid = done.stdout.split()
-            print(f"{size:>12} {load:>8} {check:>8} {total:>8} {peak:>8}  {valid}", flush=True)
-            if valid != "True":
-                sys.exit("the history is valid, but the check does not say so")
+            total, peak = done.stdout.split()
+            print(f"{size:>12} {total:>8} {peak:>8}", flush=True)
 
 
 def generate(folder: Path, size: int) -> None:
     """A valid history: every operation takes effect at one moment between its two entries."""
     rng = random.Random(size)
-    state = [[account, 100, 0, 0, -1] for account in range(ACCOUNTS)]
+    state = [[account, size * LARGEST_AMOUNT, 0, 0, -1] for account in range(ACCOUNTS)]  # none can be overdrawn
     running: dict[int, tuple[str, dict, bool]] = {}
     threads = list(range(CLIENTS))
     fresh, made, ts = CLIENTS, 0, 0
@@ -70,19 +67,21 @@ def generate(folder: Path, size: int) -> None:
                 running[process] = (f, _take_effect(state, f, value, ts), True)
                 continue
             del running[process]
+            ext = {"for_update_ts": value["ts"]} if value.get("mode") == "pessimistic" else None
             if rng.randrange(1000) < INFO_PER_MILLE and f == "transfer":
-                recorder.record(Op(0, now, process, "info", f, value | {"commit_ts": None}, "undetermined"))
+                recorder.record(Op(0, now, process, "info", f, value | {"commit_ts": None}, "undetermined", ext=ext))
                 threads[thread] = fresh
                 fresh += 1
             else:
-                recorder.record(Op(0, now, process, "ok", f, value))
+                recorder.record(Op(0, now, process, "ok", f, value, ext=ext))
 
 
 def _draw(rng: random.Random, number: int) -> tuple[str, dict]:
     if rng.random() < 0.7:
         source, target = rng.sample(range(ACCOUNTS), 2)
         mode = rng.choice(["optimistic", "pessimistic"])
-        return "transfer", {"id": number, "from": source, "to": target, "amount": rng.randint(1, 5), "mode": mode}
+        amount = rng.randint(1, LARGEST_AMOUNT)
+        return "transfer", {"id": number, "from": source, "to": target, "amount": amount, "mode": mode}
     return "read", {"id": number, "via": rng.choice(["batch_get", "scan", "snapshot"])}
 
 
@@ -98,17 +97,10 @@ def _take_effect(state: list[list[int]], f: str, value: dict, ts: int) -> dict:
 
 
 def measure(folder: Path) -> None:
-    """Print the CPU seconds of loading, checking and everything, the peak in MB, and the verdict."""
-    begin = time.process_time()
-    history = History.load(folder, BANK_ENCODER)
-    loaded = time.process_time()
-    verdict = StrictSerializability().check(history, CheckContext())
-    checked = time.process_time()
+    """Print the CPU seconds of the whole process and its peak in MB."""
+    confirm(folder / HISTORY)
     usage = resource.getrusage(resource.RUSAGE_SELF)
-    total = usage.ru_utime + usage.ru_stime
-    print(
-        f"{loaded - begin:.2f} {checked - loaded:.2f} {total:.2f} {usage.ru_maxrss // 1024} {verdict.valid}",
-    )
+    print(f"{usage.ru_utime + usage.ru_stime:.2f} {usage.ru_maxrss // 1024}")
 
 
 if __name__ == "__main__":

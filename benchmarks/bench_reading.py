@@ -21,6 +21,7 @@ from itertools import accumulate
 from pathlib import Path
 
 import msgspec
+from verdicts import confirm
 
 from quorumquake.checkers.register.columns import RegisterEncoder
 from quorumquake.checkers.txn.columns import ListAppendEncoder
@@ -84,7 +85,7 @@ def main(sizes: list[int]) -> None:
                     done = subprocess.run(
                         [sys.executable, __file__, "--measure", kind, str(path), way],
                         check=True,
-                        capture_output=True,
+                        stdout=subprocess.PIPE,
                         text=True,
                     )
                     cpu, peak = done.stdout.split()
@@ -123,10 +124,10 @@ def measure(kind: str, path: Path, way: str) -> None:
     """Print the CPU seconds of the whole process and of the Go program, and the peak of the process in MB."""
     if way == PYTHON:
         reader.read_natively = lambda *_: None
-    history = History.load(path, KINDS[kind][1]())
-    assert history.n
+    History.load(path, KINDS[kind][1]())
     usages = [resource.getrusage(who) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)]
     print(f"{sum(usage.ru_utime + usage.ru_stime for usage in usages):.2f} {usages[0].ru_maxrss // 1024}")
+    confirm(path)
 
 
 if __name__ == "__main__":

@@ -15,6 +15,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from verdicts import confirm
+
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.history import History
@@ -22,11 +24,12 @@ from quorumquake.harness.history.recorder import Recorder
 
 ACCOUNTS = 8
 PROCESSES = 10
+AMOUNT = 3
 
 
 def bank_ops(transactions: int) -> Iterator[Op]:
     """Transfers one after the other, every tenth transaction a read of all accounts."""
-    records = [[account, 1000, 0, 0, -1] for account in range(ACCOUNTS)]
+    records = [[account, transactions * AMOUNT, 0, 0, -1] for account in range(ACCOUNTS)]  # none can be overdrawn
     for number in range(1, transactions + 1):
         process = number % PROCESSES
         now = number * 20_000_000
@@ -39,10 +42,11 @@ def bank_ops(transactions: int) -> Iterator[Op]:
         source, target = number % ACCOUNTS, (number * 3 + 1) % ACCOUNTS
         if source == target:
             target = (target + 1) % ACCOUNTS
-        value = {"id": number, "from": source, "to": target, "amount": 3, "mode": "optimistic"}
+        value = {"id": number, "from": source, "to": target, "amount": AMOUNT, "mode": "optimistic"}
         yield Op(0, now, process, "invoke", "transfer", value)
         read = [records[source], records[target]]
-        write = [[a, b, version + 1, number, writer] for a, b, version, writer, _ in read]
+        moved = {source: -AMOUNT, target: AMOUNT}
+        write = [[a, b + moved[a], version + 1, number, writer] for a, b, version, writer, _ in read]
         yield Op(
             0,
             now + 5_000_000,
@@ -68,7 +72,6 @@ def measure_recording(folder: Path, transactions: int) -> None:
             spent += time.process_time() - started
             wall += time.perf_counter() - started_wall
             count += len(batch)
-        print(f"history hash {recorder.sha256()[:16]}")
     size = (folder / "history.jsonl").stat().st_size >> 20, (folder / "columns.bin").stat().st_size >> 20
     print(f"recorded {count:,} operations: {count / wall:,.0f}/s, {spent:.2f} s of CPU, {wall:.2f} s")
     print(f"  history {size[0]} MiB, columns {size[1]} MiB, peak memory {peak_mib()} MiB")
@@ -83,6 +86,8 @@ def measure_loading(folder: Path, *, with_columns: bool) -> None:
     how = "columns" if with_columns else "JSON"
     print(f"read {history.n:,} operations from {how}: {spent:.2f} s of CPU, arrays {held} MiB")
     print(f"  peak memory {before} MiB before, {peak_mib()} MiB after; {history.warnings or 'no warnings'}")
+    if with_columns:
+        print(f"  history hash {confirm(folder / 'history.jsonl').history_sha256[:16]}")
 
 
 def peak_mib() -> int:

@@ -5,7 +5,7 @@
 By default 100,000 and 1,000,000 operations over 100 keys by 32 clients, and 10,000 and 100,000 over one key. Every
 operation takes effect at one moment between its two entries: a third reads, a third writes, a third cas (some fail).
 One write in a hundred has an unknown outcome. ``--stale`` plants one stale read in the middle, ``--repeated`` draws the
-values from five.
+values from five; then the benchmark fails if the search does not end within a minute.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from verdicts import confirm
+
 from quorumquake.checkers.register.checker import RegisterConsistency
 from quorumquake.checkers.register.columns import RegisterEncoder
 from quorumquake.harness.core.interfaces import CheckContext
@@ -28,23 +30,24 @@ from quorumquake.harness.history.run_folder import COLUMNS, HISTORY
 
 DEFAULT = ("100000:100:32", "1000000:100:32", "10000:1:32", "100000:1:32")
 INFO_PER_MILLE = 10
+SEARCH_S = 60
 
 
 def main(sizes: list[str], options: list[str]) -> None:
+    if options not in ([], ["--stale"], ["--repeated"]):
+        sys.exit("give either --stale or --repeated: if values repeat, an old one need not be stale")
     print("  operations  keys  clients   load s  check s    CPU s  peak MB  models")
     for size in sizes:
         with tempfile.TemporaryDirectory() as name:
             operations, keys, clients = (int(part) for part in size.split(":"))
             generate(Path(name), operations, keys, clients, options)
             done = subprocess.run(
-                [sys.executable, __file__, "--measure", name], check=True, capture_output=True, text=True
+                [sys.executable, __file__, "--measure", name, *options], check=True, stdout=subprocess.PIPE, text=True
             )
             load, check, total, peak, models = done.stdout.split(maxsplit=4)
             print(
                 f"{operations:>12} {keys:>5} {clients:>8} {load:>8} {check:>8} {total:>8} {peak:>8}  {models}", end=""
             )
-            if f"linearizable={'--stale' not in options}" not in models and "--repeated" not in options:
-                sys.exit("the verdict on linearizability is wrong")
 
 
 class Clients:
@@ -116,23 +119,27 @@ def generate(folder: Path, size: int, keys: int, clients: int, options: list[str
             recorder.record(op.replace(time=recorder.ops * 1000))
 
 
-def measure(folder: Path) -> None:
+def measure(folder: Path, *, valid: bool) -> None:
     """Print the CPU seconds of loading, checking and everything, the peak in MB, and the models."""
     begin = time.process_time()
     history = History.load(folder, RegisterEncoder())
     loaded = time.process_time()
-    context = CheckContext(models=("linearizable",), deadline=time.process_time() + 60)
+    context = CheckContext(models=("linearizable",), deadline=time.process_time() + SEARCH_S)
     verdict = RegisterConsistency().check(history, context)
     checked = time.process_time()
     usage = resource.getrusage(resource.RUSAGE_SELF)
     total = usage.ru_utime + usage.ru_stime
     models = " ".join(f"{model}={valid}" for model, valid in verdict.models.items())
     print(f"{loaded - begin:.2f} {checked - loaded:.2f} {total:.2f} {usage.ru_maxrss // 1024} {models}")
+    if verdict.valid is not valid:
+        sys.exit(f"the checker must say valid={valid}, but says valid={verdict.valid} after {checked - loaded:.0f} s")
+    del history
+    confirm(folder / HISTORY, valid=valid, deadline=time.process_time() + 2 * SEARCH_S)
 
 
 if __name__ == "__main__":
     if sys.argv[1:2] == ["--measure"]:
-        measure(Path(sys.argv[2]))
+        measure(Path(sys.argv[2]), valid="--stale" not in sys.argv)
     else:
         arguments = sys.argv[1:]
         chosen = [argument for argument in arguments if argument.startswith("--")]

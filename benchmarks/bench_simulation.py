@@ -61,8 +61,8 @@ def main() -> None:
                 f"{seen['cpu']:>8.2f}{seen['wall']:>8.2f}{seen['peak_mb']:>9.0f}",
                 flush=True,
             )
-            if seen["valid"] is False:
-                sys.exit("the cluster has no bug, but the check found an anomaly")
+            if seen["valid"] is not True:
+                sys.exit(f"the run must be valid, but the check says valid={seen['valid']}")
 
 
 if __name__ == "__main__":

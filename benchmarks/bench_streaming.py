@@ -4,7 +4,8 @@
 
 By default 10,000,000 operations of each. The bank has 8 accounts and 20 clients, 70 % transfers, 1 % of unknown outcome
 (half of which take effect, some of them late); registers have 100 keys and 32 clients. Every operation takes effect at
-one moment between its two entries. The CPU of the generator alone is measured first, and subtracted.
+one moment between its two entries. The CPU of the generator alone is measured first, and subtracted. The complete
+check needs the whole history in memory, so it confirms a history of at most 100,000 operations by the same generator.
 """
 
 from __future__ import annotations
@@ -13,23 +14,28 @@ import random
 import resource
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
+import msgspec
 from bench_registers import Clients
+from verdicts import confirm
 
 from quorumquake.checkers.streaming.bank import StreamingBank
 from quorumquake.checkers.streaming.registers import StreamingRegisters
 from quorumquake.harness.core.op import Op
 
 DEFAULT = 10_000_000
+CONFIRMED = 100_000
 ACCOUNTS, BANK_CLIENTS, KEYS, REGISTER_CLIENTS = 8, 20, 100, 32
 
 
 def bank(size: int) -> Iterator[Op]:  # noqa: C901, PLR0912, PLR0915 (one loop, which calls would slow down)
     """Transfers that fail if what they read is not there any more when they commit, and reads of all accounts."""
     rng = random.Random(1)
-    state = [[account, 1000, 0, 0, -1] for account in range(ACCOUNTS)]
+    state = [[account, size, 0, 0, -1] for account in range(ACCOUNTS)]  # transfers of 1 cannot overdraw them
     processes = list(range(BANK_CLIENTS))
     running: list[tuple | None] = [None] * BANK_CLIENTS
     late: list[tuple] = []
@@ -133,6 +139,10 @@ def measure(kind: str, size: int) -> None:
     )
     if verdict.valid is not True:
         sys.exit("the history is valid, but the checker does not say so")
+    with tempfile.TemporaryDirectory() as name:
+        file = Path(name) / "history.jsonl"
+        file.write_bytes(msgspec.json.Encoder().encode_lines(generate(min(size, CONFIRMED))))
+        confirm(file)
 
 
 if __name__ == "__main__":

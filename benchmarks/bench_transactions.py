@@ -22,6 +22,7 @@ import time
 from pathlib import Path
 
 import msgspec
+from verdicts import confirm
 
 from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
 from quorumquake.checkers.models import SERIALIZABLE, STRICT_SERIALIZABLE
@@ -48,7 +49,7 @@ def main(sizes: list[int], kinds: list[str], invalid: bool) -> None:
                 file = Path(name) / "history.jsonl"
                 generate(file, kind, size, invalid)
                 done = subprocess.run(
-                    [sys.executable, __file__, "--measure", str(file), "--kind", kind],
+                    [sys.executable, __file__, "--measure", str(file), "--kind", kind, *["--invalid"] * invalid],
                     check=True,
                     stdout=subprocess.PIPE,
                     text=True,
@@ -151,7 +152,7 @@ def generate(file: Path, kind: str, size: int, invalid: bool) -> None:
                 record(process, "ok", value)
 
 
-def measure(file: Path, name: str) -> None:
+def measure(file: Path, name: str, *, valid: bool) -> None:
     """Print the CPU seconds of reading, of the facts alone, of checking all and of everything, and the peak in MB."""
     kind, facts = {"list-append": (LIST_APPEND, append_facts), "rw-register": (RW_REGISTER, register_facts)}[name]
     begin = time.process_time()
@@ -169,6 +170,8 @@ def measure(file: Path, name: str) -> None:
     outcome = f"{verdict.valid} {verdict.counts or ''} {verdict.note}"
     times = " ".join(f"{t:.2f}" for t in (loaded - begin + read, known - loaded, checked - known, total))
     print(f"{times} {usage.ru_maxrss // 1024} {outcome}")
+    del history, txns
+    confirm(file, valid=valid, models=(ASKED[name],))
 
 
 if __name__ == "__main__":
@@ -179,7 +182,7 @@ if __name__ == "__main__":
     parser.add_argument("--measure")
     given = parser.parse_args()
     if given.measure:
-        measure(Path(given.measure), given.kind)
+        measure(Path(given.measure), given.kind, valid=not given.invalid)
     else:
         default = [100_000] if given.invalid else [100_000, 1_000_000]
         main(given.sizes or default, [given.kind] if given.kind else list(ASKED), given.invalid)
