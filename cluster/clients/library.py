@@ -11,6 +11,7 @@ from quorumquake.cluster.clients import tikv_client
 from quorumquake.cluster.clients.client_go import build
 from quorumquake.cluster.clients.client_go.store import GoStores
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.install_hint import install_hint
 
 CLIENT_GO: Final = "client-go"
 DEFAULT: Final = "tikv-client"  # of runs that were recorded before there was a choice
@@ -36,7 +37,7 @@ def choose_library() -> LibraryChoice:
     if tikv_client.client_version() == tikv_client.PINNED:
         return LibraryChoice(DEFAULT, reason)
     raise EnvironmentFailure(
-        f"there is no client library for a real cluster, and {reason}: run `pip install 'quorumquake[go]'`, or install "
+        f"there is no client library for a real cluster, and {reason}: {install_hint(extra='go')}, or install "
         "the wheel of quorumquake for this platform, which contains client-go"
     )
 

@@ -17,6 +17,7 @@ from typing import Any, Final, TypeVar
 from quorumquake.cluster.proxy import Address
 from quorumquake.harness.core.database_url import MYSQL, POSTGRESQL, DatabaseUrl, password_of
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
+from quorumquake.harness.core.install_hint import install_hint
 
 T = TypeVar("T")
 Rows = Sequence[Sequence[Any]]
@@ -76,7 +77,7 @@ def load_driver(protocol: str) -> Any:
         return importlib.import_module(DRIVERS[protocol])
     except ImportError:
         raise EnvironmentFailure(
-            f"{protocol}:// needs the package {DRIVERS[protocol]}; run `pip install 'quorumquake[sql]'`"
+            f"{protocol}:// needs the package {DRIVERS[protocol]}; {install_hint(extra='sql')}"
         ) from None
 
 

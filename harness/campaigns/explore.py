@@ -19,6 +19,7 @@ from quorumquake.harness.campaigns.search import GENERATION, Search, Trial, try_
 from quorumquake.harness.campaigns.shrink import shrink
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
 from quorumquake.harness.core.given_options import fields_of
+from quorumquake.harness.core.install_hint import install_hint
 from quorumquake.harness.core.options import EXPLORE, RUN, ExploreOptions, RunSpec
 from quorumquake.harness.history.run_folder import SCENARIO, RunFolder
 from quorumquake.harness.plan import plan_run, spec_of
@@ -201,7 +202,7 @@ def _scheduled(address: str) -> Iterator[Executor]:
     try:
         from distributed import Client  # noqa: PLC0415 (an optional package)
     except ImportError:
-        raise EnvironmentFailure("--scheduler needs dask: pip install 'quorumquake[dask]'") from None
+        raise EnvironmentFailure(f"--scheduler needs dask: {install_hint(extra='dask')}") from None
     logging.disable()  # this command says itself what is wrong
     host, _, port = address.partition("://")[2].rpartition(":")
     try:

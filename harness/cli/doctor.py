@@ -15,10 +15,24 @@ import msgspec
 
 from quorumquake.cluster.sql.drivers import DRIVERS
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.install_hint import install_hint
 
 State = Literal["ok", "missing", "wrong"]
 
-_REQUIRED: Final = ("docker", "httpx", "jinja2", "matplotlib", "networkx", "numpy", "pandas", "rich", "scipy")
+_REQUIRED: Final = (  # click and msgspec are imported by now
+    "docker",
+    "httpx",
+    "jinja2",
+    "jmespath",
+    "matplotlib",
+    "networkx",
+    "numpy",
+    "pandas",
+    "rich",
+    "scipy",
+    "time_machine",
+    "uvloop",
+)
 _ENOUGH_DISK: Final = 200_000_000  # bytes
 
 
@@ -56,7 +70,7 @@ def _python() -> Iterator[Diagnosis]:
 def _libraries() -> Iterator[Diagnosis]:
     absent = [name for name in _REQUIRED if importlib.util.find_spec(name) is None]
     if absent:
-        yield Diagnosis("libraries", "wrong", f"not installed: {', '.join(absent)}; run `pip install quorumquake`")
+        yield Diagnosis("libraries", "wrong", f"not installed: {', '.join(absent)}; {install_hint()}")
     else:
         yield Diagnosis("libraries", "ok", "the simulated cluster can be used")
 
@@ -64,13 +78,13 @@ def _libraries() -> Iterator[Diagnosis]:
 def _tikv_client() -> Iterator[Diagnosis]:
     from quorumquake.cluster.clients.tikv_client import PINNED, client_version  # noqa: PLC0415
 
-    version = client_version()
+    version, remedy = client_version(), install_hint(f"tikv-client=={PINNED}")
     if version == PINNED:
         state, text = "ok", f"{version}: --client tikv-client can be used"
     elif version:
-        state, text = "missing", f"{version} is not supported; run `pip install tikv-client=={PINNED}`"
+        state, text = "missing", f"{version} is not supported; {remedy}"
     elif sys.version_info[:2] == (3, 11) and platform.machine() in ("x86_64", "AMD64"):
-        state, text = "missing", f"not installed; for --client tikv-client, run `pip install tikv-client=={PINNED}`"
+        state, text = "missing", f"not installed; for --client tikv-client, {remedy}"
     else:
         state, text = "missing", "not available for this Python: it needs CPython 3.11 on x86_64"
     yield Diagnosis("tikv-client", state, text)
@@ -93,7 +107,7 @@ def _client_go() -> Iterator[Diagnosis]:
 
 def _sql() -> Iterator[Diagnosis]:
     if absent := [name for name in DRIVERS.values() if importlib.util.find_spec(name) is None]:
-        yield Diagnosis("sql", "missing", f"not installed: {', '.join(absent)}; run `pip install 'quorumquake[sql]'`")
+        yield Diagnosis("sql", "missing", f"not installed: {', '.join(absent)}; {install_hint(extra='sql')}")
     else:
         yield Diagnosis("sql", "ok", "--cluster postgresql://... and --cluster mysql://... can be used")
 

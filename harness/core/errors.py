@@ -77,7 +77,9 @@ def describe(error: BaseException) -> tuple[str, ExitCode]:
     if isinstance(error, MemoryError):
         return "out of memory", ExitCode.ENVIRONMENT
     if isinstance(error, ImportError):
-        return f"cannot import a package: {error}; run `pip install quorumquake`", ExitCode.ENVIRONMENT
+        from quorumquake.harness.core.install_hint import install_hint  # noqa: PLC0415 (slow, and rarely needed)
+
+        return f"cannot import a package: {error}; {install_hint()}", ExitCode.ENVIRONMENT
     if isinstance(error, OSError):
         name = f"{error.filename}: " if error.filename else ""
         return harmless(f"{name}{error.strerror or error}"), ExitCode.ENVIRONMENT

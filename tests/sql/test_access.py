@@ -146,4 +146,4 @@ def test_a_missing_server_or_driver_gets_one_sentence(scheme, driver, command_li
     monkeypatch.setitem(sys.modules, driver, None)
     code, _, err = command_line("isolation", url)
     assert code == 4
-    assert "pip install 'quorumquake[sql]'" in err
+    assert " 'asyncpg>=" in err

@@ -1,7 +1,7 @@
 """Builds the program that runs client-go at its first use, unless the installed wheel has it.
 
-``hatch_build.py`` builds those for wheels with this module, so it imports only the standard library, and ``errors`` and
-``go_program``, which do the same.
+``hatch_build.py`` builds those for wheels with this module, so it imports only the standard library, and ``errors``,
+``go_program`` and ``install_hint``, which do the same.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from typing import Final
 
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.go_program import SOURCES, built_program
+from quorumquake.harness.core.install_hint import install_hint
 
 _BUILD: Final = ("build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o")
 _OFFLINE: Final = re.compile(r"dial tcp|lookup |proxyconnect|GOPROXY|disabled by|i/o timeout|40\d |50\d |TLS handshake")
@@ -85,9 +86,7 @@ def find_go() -> str:
             return go
         found.append(f"{go} is {version or 'broken'}")
     reason = f" ({', '.join(found)})" if found else ""
-    raise EnvironmentFailure(
-        f"client-go needs Go {needed} or newer{reason}: run `pip install 'quorumquake[go]'`, or install Go"
-    )
+    raise EnvironmentFailure(f"client-go needs Go {needed} or newer{reason}: {install_hint(extra='go')}, or install Go")
 
 
 def _go_commands() -> Iterator[str]:
