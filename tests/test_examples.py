@@ -5,8 +5,46 @@ import sys
 from pathlib import Path
 
 import pytest
+from hatchling.builders.sdist import SdistBuilder
+from hatchling.builders.wheel import WheelBuilder
+
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.core.errors import ExitCode, UsageError
 
 EXAMPLES = Path(__file__).resolve().parent.parent / "examples"
+
+
+def files_in(folder):
+    found = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
+    return {
+        path.as_posix(): (folder / path).read_bytes()
+        for path in found
+        if not {"__pycache__", ".pytest_cache", "runs"} & set(path.parts)
+    }
+
+
+def test_new_examples_copies_all_of_them_and_replaces_nothing(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert invoke(["new", "examples"]) == ExitCode.VALID
+    assert "'fastapi>=" in capsys.readouterr().out
+    assert files_in(tmp_path / "examples") == files_in(EXAMPLES)
+    (tmp_path / "examples" / "tickets.py").write_text("mine")
+    with pytest.raises(UsageError, match="exists already"):
+        invoke(["new", "examples"])
+    assert (tmp_path / "examples" / "tickets.py").read_text() == "mine"
+
+
+@pytest.mark.parametrize("builder", [WheelBuilder, SdistBuilder])
+def test_the_examples_are_distributed(builder):
+    shipped = {file.distribution_path for file in builder(str(EXAMPLES.parent)).recurse_included_files()}
+    assert {f"quorumquake/examples/{name}" for name in files_in(EXAMPLES)} <= shipped
+
+
+def test_pages_that_run_an_example_say_how_to_get_it():
+    for page in (EXAMPLES.parent / "README.md", *EXAMPLES.parent.glob("docs/*.md")):
+        text = page.read_text()
+        if any(line.startswith("    ") and "examples" in line for line in text.splitlines()):
+            assert "quorumquake new examples" in text, page.name
 
 
 def test_the_example_finds_its_planted_bug(tmp_path):

@@ -231,6 +231,7 @@ def list_(what: str, typed: dict[str, Any]) -> ExitCode:
         "anomalies": {name: entry.sentence for name, entry in ANOMALIES.items()},
         "runs": {str(path.parent): _verdict_of(path) for path in sorted(base.glob(f"*/[0-9]*/{SPEC}"))},
     }
+    what = "nemeses" if what == "faults" else what
     chosen = tables if what == "all" else {what: tables[what]}
     if typed.get("format") == "json":
         show(as_json(chosen))

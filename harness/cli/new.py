@@ -1,4 +1,4 @@
-"""``quorumquake new``: writes the files of a workload that works, to change into one's own."""
+"""``quorumquake new``: writes files to begin with: a workload that works, or the examples of the documentation."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.install_hint import install_hint
 
-_EXAMPLE: Final = Path(__file__).with_name("example")  # a workload named Tickets, and its test
+_EXAMPLES: Final = Path(__file__).parents[2] / "examples"  # a link in a checkout, a copy in a wheel
 
 
 def new_workload(name: str, folder: Path) -> str:
@@ -27,7 +28,7 @@ def new_workload(name: str, folder: Path) -> str:
     module = "_".join(words).lower()
     if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_-]*", name) or keyword.iskeyword(module):
         raise UsageError(f"the name of a workload must be one such as ticket-sales, not {name!r}")
-    files = {folder / f"{prefix}{module}.py": _EXAMPLE / f"{prefix}tickets.py" for prefix in ("", "test_")}
+    files = {folder / f"{prefix}{module}.py": _EXAMPLES / f"{prefix}tickets.py" for prefix in ("", "test_")}
     for path in files:
         if path.exists():
             raise UsageError(f"{path.name} exists already: choose another name")
@@ -45,4 +46,31 @@ def new_workload(name: str, folder: Path) -> str:
     quorumquake run {module}:{class_name} --bug skip-write-conflict --seed 1
     pytest test_{module}.py
 
-The second command has a planted bug, and must find an anomaly. The last one needs pytest: pip install pytest"""
+The second command has a planted bug, and must find an anomaly.
+The last one needs pytest: {install_hint("pytest")}"""
+
+
+def new_examples(folder: Path) -> str:
+    """Copy the examples to ``examples`` in ``folder``; return the next steps.
+
+    Raises:
+        UsageError: that name is taken.
+    """
+    target = folder / _EXAMPLES.name
+    try:
+        target.mkdir()
+    except FileExistsError:
+        raise UsageError(f"{target} exists already: run this command in another folder") from None
+    for source in (*_EXAMPLES.glob("*"), *_EXAMPLES.glob("*/*")):  # run folders of a checkout lie deeper
+        if source.suffix in (".py", ".toml"):
+            copy = target / source.relative_to(_EXAMPLES)
+            copy.parent.mkdir(exist_ok=True)
+            copy.write_bytes(source.read_bytes())
+    return f"""\
+examples/ has the files that the documentation uses. Run them from this folder:
+
+    quorumquake run bank --config examples/quorumquake.toml
+    quorumquake run examples.tickets:Tickets
+    quorumquake run http --target asgi:examples.payments.app:app --mapping examples/payments/payments.toml
+
+The last one needs more packages: {install_hint(extra="examples")}"""

@@ -29,20 +29,9 @@ from quorumquake.harness.core.options import (
     Option,
 )
 
-VARIED: Final = (  # the options of a run that `explore` takes; it varies the others, and those that are not given
-    "nemesis",
-    "locks",
-    "commit",
-    "read-from",
-    "staleness",
-    "concurrency",
-    "nodes",
-    "latency",
-    "bug",
-    "workload-opt",
-    "seed",
-    "out",
-)
+_DRAWN: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
+# The options of a run that `explore` takes; it varies the others, and those of _DRAWN that are not given.
+VARIED: Final = ("nemesis", *_DRAWN, "bug", "workload-opt", "seed", "out")
 DEFAULT_NAME: Final = "default"  # of a cluster that stays
 
 _CONFIG = click.option("--config", metavar="FILE", type=click.Path(path_type=Path), help="TOML file with options.")
@@ -160,7 +149,11 @@ def run(**given: Any) -> ExitCode:
 
 @cli.command()
 @click.argument("workload")
-@_takes({name: RUN[name] for name in VARIED}, EXPLORE)
+@_takes(
+    {name: RUN[name].with_default("drawn for each run") if name in _DRAWN else RUN[name] for name in VARIED},
+    {"nemesis": RUN["nemesis"].with_default("all")},
+    EXPLORE,
+)
 def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
     """Search for faults and timings that break a promise.
 
@@ -212,7 +205,8 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 def guarantees(typed: dict[str, Any]) -> ExitCode:
     """Test the promises of a payment system.
 
-    Each promise is a workload that runs under faults. The result is a table that says which promises hold.
+    Each promise is a workload that runs under faults; at a URL without them. The result is a table that says which
+    promises hold.
     """
     from quorumquake.harness.campaigns.guarantees import guarantees as test_guarantees  # noqa: PLC0415 (as in _commands)
 
@@ -267,7 +261,9 @@ def report(**options: Any) -> ExitCode:
 
 @cli.command()
 @click.argument("target", metavar="RUN")
-@_takes(KNOWN, OUT, OUTPUT)
+@_takes(
+    {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")}, OUTPUT
+)
 def replay(**options: Any) -> ExitCode:
     """Repeat a run and compare the histories."""
     return _commands().replay(**options)
@@ -285,12 +281,13 @@ def known(**options: Any) -> ExitCode:
 
 @cli.command()
 @click.argument("target", metavar="RUN_OR_SCENARIO", type=click.Path(path_type=Path))
-@_takes(OUT, OUTPUT)
+@_takes({"out": RUN["out"].with_default("that of the run; for a scenario runs")}, OUTPUT)
 @click.option("--save-scenario", metavar="FILE", type=click.Path(path_type=Path), help="Write the result to a file.")
 def shrink(**given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.
 
-    Leaves out as many faults, operations and clients as possible, runs what is left, and reports it.
+    Leaves out as many faults, operations and clients as possible, runs what is left, and reports it. It works only on
+    the simulated cluster.
     """
     return _commands().shrink(**given)
 
@@ -319,7 +316,7 @@ def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | Non
 def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
     """Test the simulated cluster without a bug: no run may have an anomaly.
 
-    Runs all workloads with all faults and modes, each time with other options.
+    Runs all workloads but http and placement with all faults and modes, each time with other options.
     """
     from quorumquake.harness.campaigns.soak import soak as count_runs  # noqa: PLC0415 (as in _commands)
 
@@ -328,11 +325,16 @@ def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
 
 @cli.command("list")
 @click.argument(
-    "what", type=click.Choice(["all", "workloads", "nemeses", "bugs", "kinds", "anomalies", "runs"]), default="all"
+    "what",
+    type=click.Choice(["all", "workloads", "faults", "nemeses", "bugs", "kinds", "anomalies", "runs"]),
+    default="all",
 )
 @_takes(OUT, OUTPUT)
 def list_(**options: Any) -> ExitCode:
-    """List workloads, faults, bugs, kinds of histories, anomalies and runs."""
+    """List workloads, faults, bugs, kinds of histories, anomalies and runs.
+
+    `quorumquake list faults` and `quorumquake list nemeses` both print the names that --nemesis takes.
+    """
     return _commands().list_(**options)
 
 
@@ -351,6 +353,15 @@ def new_workload(name: str) -> ExitCode:
     from quorumquake.harness.cli.new import new_workload as write  # noqa: PLC0415 (as in _commands)
 
     click.echo(write(name, Path.cwd()))
+    return ExitCode.VALID
+
+
+@new.command("examples")
+def new_examples() -> ExitCode:
+    """Copy the examples of the documentation to examples/ in this folder."""
+    from quorumquake.harness.cli.new import new_examples as write  # noqa: PLC0415 (as in _commands)
+
+    click.echo(write(Path.cwd()))
     return ExitCode.VALID
 
 

@@ -65,6 +65,10 @@ class Option:
         """Check and convert a value; ``where`` precedes the name in an error message."""
         return self.type.read(value, f"{where}{self.name}")
 
+    def with_default(self, words: str) -> Option:
+        """The same option for a command that has another default; only the help changes."""
+        return dataclasses.replace(self, help=f"{self.help.partition(' [default')[0]} [default: {words}]")
+
     def applies(self, cluster: str) -> bool:
         """Whether the option has an effect on this cluster."""
         is_sql = is_database(cluster)
@@ -152,7 +156,7 @@ class RunSpec:
         "sim", CLUSTER, "The cluster: simulated, in Docker, or running at pd://, postgresql:// or mysql://."
     )
     nemesis: tuple[str, ...] = option(
-        None, NAMES, "Faults to inject, or all, or none. [default: all, or what --bug needs]"
+        None, NAMES, "Faults to inject, or all, or none. [default: all; at a URL none; with --bug what it needs]"
     )
     nemesis_interval_s: float = option("5s", DURATION, "Mean time between faults.")
     lease_step_s: float = option("60s", DURATION, "How far stale-lease sets the clock of a leader back.", off=60.0)
@@ -165,11 +169,16 @@ class RunSpec:
     latency: int = option(
         1, whole_number(1, 100), "Latency of the simulated network, as a multiple of 0.3 ms.", needs=SIM, off=1
     )
-    bug: str | None = option(None, text("NAME"), "Plant a bug in the simulated cluster; see `list bugs`.", needs=SIM)
+    bug: str | None = option(
+        None,
+        text("NAME"),
+        "Plant a bug in the simulated cluster, or a mistake of the application; see `quorumquake list bugs`.",
+        needs=SIM,
+    )
     client: str = option(
         None,
         choice("tikv-client", "client-go"),
-        "Client library for a real cluster. [default: client-go if it is there or can be built]",
+        "Client library for a real cluster. [default: client-go if it is there or can be built, else tikv-client]",
         needs=REAL,
         off="tikv-client",
     )
@@ -182,7 +191,8 @@ class RunSpec:
     locks: str | None = option(
         None,
         choice("optimistic", "pessimistic", MIXED),
-        "How transactions lock. [default: mixed for the bank, else optimistic; in SQL as the level requires]",
+        "How transactions lock. [default: mixed for bank, pessimistic for cache, else optimistic; in SQL as the"
+        " level requires]",
         off=None,
     )
     commit: str = option(
@@ -193,12 +203,12 @@ class RunSpec:
     )
     staleness_s: float = option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
     readback: float = option(
-        0.1, number("SHARE", 0, 1), "Share of the commits to verify at the end.", needs=REAL, off=0.0
+        0.1, number("SHARE", 0, 1), "Share of the commits on a real TiKV to verify at the end.", needs=REAL, off=0.0
     )
     client_anomalies: str = option(
         "unknown",
         choice("unknown", "fail", "ignore"),
-        "Verdict if the client library committed only a part of a transaction.",
+        "Verdict if tikv-client committed only a part of a transaction.",
         needs=REAL,
         off="unknown",
     )
@@ -207,7 +217,7 @@ class RunSpec:
     upgrade_to: str = option(
         "", text("TAG"), "Replace the nodes one by one by images with this tag.", needs=DOCKER, off=""
     )
-    fail_fast: bool = option(False, FLAG, "Stop the run at the first anomaly.", off=False)
+    fail_fast: bool = option(False, FLAG, "Stop the run at the first anomaly; for bank and register.", off=False)
     known: str = option("", FILE, "TOML file with anomalies that do not fail the run; see docs/known.md.", off="")
     workload_options: dict[str, Any] = option({}, PAIRS, "Option of the workload.", name="workload-opt")  # noqa: RUF009
     out: str = option("runs", text("DIR"), "Folder for the run folders.")
@@ -283,7 +293,9 @@ class Output:
 class HistoryOptions:
     """How to judge a history."""
 
-    kind: str | None = option(None, text("KIND"), "Kind of the history (see `list kinds`). [default: detected]")
+    kind: str | None = option(
+        None, text("KIND"), "Kind of the history; see `quorumquake list kinds`. [default: detected]"
+    )
     model: tuple[str, ...] = option("none", NAMES, "Consistency models to check. [default: depends on the kind]")
     key_order: str | None = option(
         None, choice("sequential", "linearizable"), "What each key of an rw-register history is known to be by itself."
@@ -302,7 +314,9 @@ class HistoryOptions:
 class CheckOptions(HistoryOptions, Output):
     """How ``quorumquake check`` judges histories."""
 
-    check_memory: int | None = option(None, MEMORY, "Memory for each history, such as 2G. [default: no limit]")
+    check_memory: int | None = option(
+        None, MEMORY, "Memory for each history, such as 2G; on Linux. [default: no limit]"
+    )
     known: str | None = option(None, FILE, "TOML file with accepted anomalies. [default: those of the run]")
 
 
