@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import tomllib
 from pathlib import Path
 from typing import get_args
 
@@ -11,12 +12,14 @@ import pytest
 from quorumquake.checkers import models
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.checkers.stats import Stats
+from quorumquake.cluster.external import ExternalCluster
+from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sim import client_locks, client_rpc, network, node, pd, peer
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness import phases
 from quorumquake.harness.campaigns.promises import GUARANTEES
-from quorumquake.harness.cli.parser import VARIED, cli
+from quorumquake.harness.cli.parser import VARIED, cli, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.given_options import read_file
 from quorumquake.harness.core.interfaces import CheckContext
@@ -28,7 +31,7 @@ from quorumquake.harness.history import run_folder
 from quorumquake.harness.plan import plan_run
 from quorumquake.harness.registry import WORKLOADS, mistakes, workload_class
 from quorumquake.harness.scenario import read_scenario
-from quorumquake.nemesis.registry import FAULTS, NEMESES
+from quorumquake.nemesis.registry import FAULTS, NEMESES, expand
 from quorumquake.nemesis.targets import Aim
 from tests import anomalies_page
 
@@ -77,6 +80,8 @@ def parse(line):
     name, command, rest = cli.resolve_command(click.Context(cli), words)
     assert name is not None
     assert command is not None
+    if isinstance(command, click.Group) and rest:
+        name, command, rest = command.resolve_command(click.Context(command), rest)
     with command.make_context(name, list(rest)) as context:
         return name, context.params
 
@@ -99,10 +104,56 @@ def test_command_lines_are_valid(line):
         assert nemesis in {*NEMESES, "all", "none"}
 
 
-@pytest.mark.parametrize("line", ["quorumquake run bank --sede 7", "quorumquake rune bank", "quorumquake check"])
+@pytest.mark.parametrize(
+    "line", ["quorumquake run bank --sede 7", "quorumquake rune bank", "quorumquake check", "quorumquake cluster dwon"]
+)
 def test_a_wrong_command_line_is_detected(line):
     with pytest.raises(click.ClickException):
         parse(line)
+
+
+def quoted_commands(text):
+    """The command lines between backticks; they may lack arguments, and have placeholders."""
+    return re.findall(r"`(quorumquake [a-z][^`]*)`", " ".join(text.split()))
+
+
+def wrong_word(line):
+    """The first word that is no command, no option of its command or no choice of its argument; None if all are."""
+    command, words = cli, line.split()[1:]
+    while words and isinstance(command, click.Group) and words[0].islower():
+        if words[0] not in command.commands:
+            return words[0]
+        command = command.commands[words.pop(0)]
+    options = {name for parameter in command.params for name in parameter.opts}
+    choices = getattr(command.params[0].type, "choices", ()) if command.params else ()
+    if choices and words and re.fullmatch(r"[a-z]+", words[0]) and words[0] not in choices:
+        return words[0]
+    return next((word for word in words if word.startswith("--") and word not in options), None)
+
+
+def test_commands_in_sentences_of_pages_help_texts_and_messages_exist():
+    texts = [page.read_text() for page in PAGES]
+    for package in (path for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()):
+        sources = (path.read_text() for path in package.resolve().rglob("*.py"))
+        texts += [source for source in sources if "`quorumquake " in source]
+    lines = {line for text in texts for line in quoted_commands(text)}
+    assert {"quorumquake list faults", "quorumquake cluster down {name}"} <= lines
+    assert {line: word for line in lines if (word := wrong_word(line))} == {}
+
+
+@pytest.mark.parametrize("words", ["lsit", "list fault", "cluster hael", "check --seed"])
+def test_a_wrong_command_in_a_sentence_is_detected(words):
+    assert wrong_word(f"quorumquake {words}") == words.split()[-1]
+
+
+def test_list_takes_the_names_of_its_row(capsys):
+    names = re.findall(r"`(\w+)`", row_of(OPTIONS, "`quorumquake list [WHAT]`")[1])
+    assert len(names) == 6
+    for name in names:
+        assert invoke(["list", name]) == ExitCode.VALID
+    capsys.readouterr()
+    invoke(["list", "faults"])
+    assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == list(NEMESES)
 
 
 def test_the_readme_starts_with_the_two_make_commands():
@@ -132,6 +183,19 @@ def test_links_lead_to_files_and_headings(page):
             assert not heading or heading in anchors(there), f"{target}#{heading}"
 
 
+def test_the_index_has_every_page():
+    index = (DOCS / "README.md").read_text()
+    assert [page.name for page in DOCS.glob("*.md") if f"| [{page.name}]" not in index] == ["README.md"]
+
+
+def test_the_command_for_each_extra_names_its_packages():
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    page = (DOCS / "install.md").read_text()
+    for extra in extras.keys() - {"dev"}:
+        names = " ".join(re.split(r"[^\w-]", each)[0] for each in extras[extra])
+        assert f"| `{extra}` | `pip install {names}` |" in page
+
+
 # Options.
 
 
@@ -154,7 +218,7 @@ def test_every_option_of_run_has_a_row_with_its_default(option):
             "one for small machines",
             "all`; at a URL `none",
             "client-go` if possible",
-            "mixed` for `bank`, else `optimistic",
+            "the workload's",
         }
 
 
@@ -164,7 +228,7 @@ def test_the_cluster_commands_and_their_options_are_documented():
         row = next(row for row in rows(page) if row[0].startswith(f"`quorumquake cluster {name}"))
         for parameter in command.params:
             if isinstance(parameter, click.Option):
-                assert f"`{parameter.opts[0]}`" in page if name == "up" else row[2]
+                assert f"`{parameter.opts[0]}`" in (page if name == "up" else row[2])
 
 
 def test_the_options_of_the_other_commands_are_documented():
@@ -240,6 +304,17 @@ def test_every_workload_is_described(workload):
     )
 
 
+def test_the_usual_locks_of_workloads_are_documented():
+    unusual = {name: each.usual_locks for name, each in WORKLOADS.items() if each.usual_locks != "optimistic"}
+    assert dict(re.findall(r"`([\w-]+)` is `(mixed|pessimistic)`", OPTIONS)) == unusual
+    assert all(f"{locks} for {name}" in IN_FILE["locks"].help for name, locks in unusual.items())
+
+
+def test_the_faults_of_a_cluster_at_a_url_are_documented():
+    capabilities = ExternalCluster("pd://127.0.0.1:2379", "client-go", Proxy()).capabilities()
+    assert re.findall(r"`([\w-]+)`", row_of(OPTIONS, "`pd://`, SQL")[1]) == list(expand(["all"], capabilities))
+
+
 def test_every_nemesis_has_a_row_with_its_kinds():
     for name, nemesis in NEMESES.items():
         row = row_of(OPTIONS, f"`{name}`")
@@ -299,7 +374,7 @@ def test_every_kind_of_history_is_documented():
 
 def test_every_documented_benchmark_exists():
     page = (DOCS / "performance.md").read_text()
-    named = re.findall(r"`(?:bench_)?(\w+)\.py([^`]*)`", page)
+    named = re.findall(r"`bench_(\w+)\.py([^`]*)`", page)
     assert len(named) >= 8
     for name, arguments in named:
         script = (ROOT / "benchmarks" / f"bench_{name}.py").read_text()
