@@ -19,7 +19,10 @@ class Log:
 
 
 class Chaos:
-    """Draws a history of up to ``size`` operations. ``wild`` is the chance, in percent, of each misbehaviour."""
+    """Draws a history of up to ``size`` operations. ``wild`` is the chance, in percent, of each misbehaviour.
+
+    A history need not be valid even if ``wild`` is 0.
+    """
 
     def __init__(self, rng, size, wild):
         self.rng = rng

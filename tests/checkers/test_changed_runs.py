@@ -44,6 +44,7 @@ def test_every_change_to_a_recorded_run_is_detected(judged):
     ops = list(history.ops())
     assert verdict(ops) is True
     rng = random.Random(1)
+    verdicts = []
     for at, (*path, last) in rng.sample(list(numbers_that_count(history, ops)), 150):
         value = copy.deepcopy(ops[at].value)
         node = value
@@ -51,4 +52,6 @@ def test_every_change_to_a_recorded_run_is_detected(judged):
             node = node[step]
         node[last] += rng.choice([-1, 1, 2, 100])
         changed = [*ops[:at], ops[at].replace(value=value), *ops[at + 1 :]]
-        assert verdict(changed) in (False, None), (ops[at], value)
+        verdicts.append(verdict(changed))
+        assert verdicts[-1] in (False, None), (ops[at], value)
+    assert verdicts.count(False) > len(verdicts) / 2  # most changes get past the encoder

@@ -85,7 +85,7 @@ def test_every_anomaly_has_operations_and_an_explanation(seed):
     verdict = judge(ops)
     assert set(verdict.counts) == {anomaly.name for anomaly in verdict.anomalies}
     for anomaly in verdict.anomalies:
-        assert all(ops[index].type == "invoke" for index in anomaly.ops)
+        assert {ops[index].type for index in anomaly.ops} == {"invoke"}
         assert anomaly.explanation.startswith(anomaly.name)
         assert "strict-serializable" in anomaly.rules_out
         for edge, following in zip(anomaly.cycle, [*anomaly.cycle[1:], *anomaly.cycle[:1]], strict=True):

@@ -132,7 +132,7 @@ def test_a_service_for_which_202_means_done(seed, size, mistake):
     if mistake == "lost":
         assert verdict.valid == "unknown"
     else:
-        assert verdict.valid is not bool(mistake), verdict.anomalies
+        assert verdict.valid is (not mistake), verdict.anomalies
         assert set(verdict.counts) <= MISTAKES.get(mistake, set())
 
 

@@ -150,7 +150,7 @@ def test_every_read_of_another_known_version_is_found(made, data):
     log.read(ts, (key, wrong))
     later = known.get(wrong, -1) > ts
     newer = [when for when, writer in versions[key] if writer in known and known.get(wrong, -1) < when <= ts]
-    assert log.check().valid is not (later or bool(newer))
+    assert log.check().valid is (not later and not newer)
     if wrong == right:
         assert not later
         assert not newer

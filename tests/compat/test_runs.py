@@ -65,7 +65,7 @@ def test_a_run_is_repeated_and_compared(run, files, tmp_path):
     assert same or "The history differs from before" in repeated.err, repeated
     assert repeated.code == before["exit_code"] or (repeated.code == 3 and not same), repeated
     compared = call("compare", files / run, tmp_path / "bank" / "latest")
-    assert compared.code in (0, 1, 3), compared
+    assert compared.code == 3, compared  # one seed is too few to measure a change
 
 
 @pytest.mark.parametrize("run", OLD)

@@ -116,7 +116,7 @@ def test_the_json_object_has_the_documented_keys(check):
     assert set(result) >= KEYS
     assert result["schema_version"] == 1
     assert result["file"] == str(STALE)
-    assert result["anomalies"]
+    assert any(anomaly["ops"] and anomaly["cycle"] for anomaly in result["anomalies"])
     for anomaly in result["anomalies"]:
         assert {"name", "ops", "cycle", "explanation"} <= set(anomaly)
         assert all(isinstance(index, int) for index in anomaly["ops"])

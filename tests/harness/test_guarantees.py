@@ -42,6 +42,7 @@ def test_a_mistake_turns_its_own_row_red(tmp_path):
     assert "cluster: simulated, 5 stores" in text
     for row in rows.values():
         assert row["promise"] in text
+        assert bool(row["runs"]) is (row["verdict"] != "not applicable")
         assert all((page.parent / run / "report.html").is_file() for run in row["runs"])
 
 

@@ -140,7 +140,7 @@ def test_a_run_is_valid_only_if_each_anomaly_is_covered(checkers, known, shown):
     if open_:
         assert results.valid is False
     if shown == 5 and not open_:  # the checkers have explained everything
-        assert results.valid is not False
+        assert results.valid == (all(rest is True for found, rest in checkers if found) or "unknown")
     if known:
         assert sum(results.counts().values()) >= len(open_)
 

@@ -346,7 +346,7 @@ def test_a_lost_update_is_found_and_a_correct_store_is_valid(tmp_path_factory, b
             op.value = [["r", "x", store.read()]]
     is_lost = len(store.elements) < next(elements)
     assert bug or not is_lost
-    assert judge(path).valid is not is_lost
+    assert judge(path).valid is (not is_lost)
 
 
 def test_a_bank_without_transactions_fails_the_assertion(path, tmp_path):

@@ -44,8 +44,8 @@ def test_runs_differ_and_leave_some_faults_out():
 
 @pytest.mark.parametrize("workload", [name for name in WORKLOADS if name not in {"http", "placement"}])
 def test_all_workloads_accept_what_is_drawn(workload):
-    for spec in Search(make_spec(workload, nemesis="all", seed=3), frozenset()).generation(20):
-        plan_run(spec)
+    specs = Search(make_spec(workload, nemesis="all", seed=3), frozenset()).generation(20)
+    assert [plan_run(spec).workload.name for spec in specs] == [workload] * 20
 
 
 def test_given_options_stay():

@@ -67,7 +67,7 @@ def test_a_fault_without_a_possible_target_is_an_error(cluster, nemesis):
 def test_the_drawn_node_is_used_if_there_is_no_leader(cluster, nemesis):
     done = cluster.run(nemesis.do("start-partition", id=1, shape="alone", on="pd-leader", nodes=["pd2"]))
     assert done.value["targets"] == ["pd2"]
-    assert all("pd2" in link for link in cluster.cut_links())
+    assert {"pd2" in link for link in cluster.cut_links()} == {True}
 
 
 def test_a_fault_can_aim_at_the_store_that_a_partition_cuts_off(cluster, nemesis):

@@ -41,15 +41,18 @@ def test_any_order_of_faults_can_be_healed(make_cluster, seed, data):
     kept = data.draw(st.sets(st.sampled_from([fault.id for fault in faults])))  # never stopped
 
     async def main():
+        verified = 0
         for fault, verb in order:
             if verb == "start":
                 done = await client.do(f"start-{fault.kind}", {"id": fault.id, **fault.plan})
                 assert done.type == INFO
                 assert done.value["evidence"]["verified"] or "error" in done.value
+                verified += done.value["evidence"]["verified"]
             elif fault.id not in kept:
                 done = await client.do(f"stop-{fault.kind}", {"id": fault.id})
                 assert "error" not in done.value
             await cluster.loop.sleep_until(cluster.loop.now() + SECOND // 3)
+        assert verified  # otherwise there is nothing to heal
         done = await client.do(HEAL_ALL, {})
         assert done.value["evidence"]["verified"]
         assert done.error is None
@@ -69,13 +72,16 @@ def test_any_order_of_faults_can_be_healed_if_clocks_belong_to_processes(make_do
     order = data.draw(st.permutations([(fault, verb) for fault in faults for verb in ("start", "stop")]))
 
     async def main():
+        verified = 0
         for fault, verb in order:
             value = {"id": fault.id, **fault.plan} if verb == "start" else {"id": fault.id}
             done = await client.do(f"{verb}-{fault.kind}", value)
             assert done.value["evidence"]["verified"] or "error" in done.value
+            verified += verb == "start" and done.value["evidence"]["verified"]
             for active in client.in_force():
                 check_rates(cluster, client, active)
             await cluster.loop.sleep_until(cluster.loop.now() + SECOND // 3)
+        assert verified  # otherwise there is nothing to heal
         done = await client.do(HEAL_ALL, {})
         assert done.error is None
         assert [line for line in cluster.abnormal() if "off by" not in line] == []

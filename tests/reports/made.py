@@ -25,7 +25,7 @@ ACCOUNTS, BALANCE = 8, 100
 
 
 class Bank:
-    """Makes up a history of a correct bank: every operation takes effect at its completion."""
+    """Makes up a history of a correct bank: every operation takes effect at its invocation."""
 
     def __init__(self, processes: int = 10, seed: int = 1) -> None:
         self.random = random.Random(seed)
@@ -68,20 +68,21 @@ class Bank:
 
     def one(self, process: int, begin: int, end: int) -> int:
         identity, self.next_id = self.next_id, self.next_id + 1
+        ts = 2 * identity  # timestamps have the order in which the operations take effect
         if self.random.random() < 0.25:
             plan: dict[str, Any] = {"id": identity, "via": self.random.choice(["batch_get", "scan", "snapshot"])}
             self.add(begin, process, "invoke", "read", plan)
             if end - begin > 900 * MS:
                 self.add(end, process, "info", "read", plan, ["timeout", "10 s"])
                 return process + self.processes
-            self.add(end, process, "ok", "read", {**plan, "ts": end, "read": [list(r) for r in self.records]})
+            self.add(end, process, "ok", "read", {**plan, "ts": ts, "read": [list(r) for r in self.records]})
             return process
         source, target = self.random.sample(range(ACCOUNTS), 2)
         amount = self.random.randrange(1, 40)
         plan = {"id": identity, "from": source, "to": target, "amount": amount, "mode": "optimistic"}
         self.add(begin, process, "invoke", "transfer", plan)
         read = [list(self.records[account]) for account in sorted((source, target))]
-        seen = {**plan, "ts": begin, "read": read}
+        seen = {**plan, "ts": ts, "read": read}
         if end - begin > 900 * MS:
             self.add(end, process, "info", "transfer", seen, "timeout")
             return process + self.processes
@@ -92,7 +93,7 @@ class Bank:
             old = self.records[account]
             self.records[account] = [account, old[1] + change, old[2] + 1, identity, old[3]]
         write = [list(self.records[account]) for account in sorted((source, target))]
-        self.add(end, process, "ok", "transfer", {**seen, "write": write, "commit_ts": end})
+        self.add(end, process, "ok", "transfer", {**seen, "write": write, "commit_ts": ts + 1})
         return process
 
     def ops(self) -> list[Op]:

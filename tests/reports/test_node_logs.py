@@ -151,12 +151,13 @@ def test_other_files_are_skipped(tmp_path: Path) -> None:
         assert NodeLogs.open(folder) is None
 
 
-def test_decreasing_times_are_accepted(tmp_path: Path) -> None:
-    times = [5, 1, 9, 2, 2, 8, 0]
+@pytest.mark.parametrize(("times", "least"), [([5, 1, 9, 2, 2, 8, 0], ""), ([0, 1, 2, 5, 3, 4, 8, 9], "01289")])
+def test_decreasing_times_are_accepted(tmp_path: Path, times: list[int], least: str) -> None:
+    """The search expects rising times, so it may miss the lines that are out of order."""
     logs = written(tmp_path, "".join(f"{made.rfc3339(time * SECOND)} {time}\n" for time in times).encode())
-    for moment in range(10):
-        for node in logs.around((moment - 1) * SECOND, moment * SECOND, (moment + 1) * SECOND):
-            assert {line.text for line in node.lines} <= set(map(str, times))
+    found = [logs.around((moment - 1) * SECOND, moment * SECOND, (moment + 1) * SECOND) for moment in range(10)]
+    shown = {line.text for nodes in found for node in nodes for line in node.lines}
+    assert set(least) <= shown <= set(map(str, times))
 
 
 def test_an_unwritable_folder_is_one_clear_error(tmp_path: Path) -> None:

@@ -61,6 +61,7 @@ def test_the_header_of_a_report_has_the_facts(tmp_path):
     header = (
         write_report(folder, History.load(folder.path)).read_text().partition("<header")[2].partition("</header")[0]
     )
+    assert run_facts(folder)
     for name, fact in run_facts(folder).items():
         assert f"<span>{name}: {fact}</span>" in header
 

@@ -47,7 +47,9 @@ def test_verdicts_are_exact_without_unknown_outcomes(ops):
 @settings(max_examples=400, derandomize=True, deadline=None)
 @given(interleaved(begin, finish, kinds=("ok", "ok", "ok", "info")))
 def test_a_correct_queue_is_valid(ops):
-    if judge(QUEUE, ops).counts:
+    verdict = judge(QUEUE, ops)
+    assert verdict.valid is (not verdict.counts)
+    if verdict.counts:
         assert not is_fifo(ops)
 
 

@@ -238,15 +238,22 @@ def test_a_search_gives_up_at_its_deadline():
     assert "the search ran out of time for the register" in verdict.note
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
-@given(register_ops(keys=1, unique=False, processes=4, most=12))
-def test_a_search_with_limited_memory_stays_correct(ops):
-    history, own, _ = happened(ops)
-    if not len(own.access):
-        return
-    calls = search_calls(own, np.arange(len(own.access)), history.n)
-    machine = register(int(own.initial[0]))
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(search, "_MEMO", 3)
-        forgetful = linearize(calls, machine, math.inf).valid
-    assert forgetful in {None, linearize(calls, machine, math.inf).valid}
+def test_a_search_with_limited_memory_stays_correct():
+    answers = set()
+
+    @settings(max_examples=150, derandomize=True, deadline=None)
+    @given(register_ops(keys=1, unique=False, processes=4, most=12))
+    def compare(ops):
+        history, own, _ = happened(ops)
+        if not len(own.access):
+            return
+        calls = search_calls(own, np.arange(len(own.access)), history.n)
+        machine = register(int(own.initial[0]))
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(search, "_MEMO", 3)
+            forgetful = linearize(calls, machine, math.inf).valid
+        assert forgetful in {None, linearize(calls, machine, math.inf).valid}
+        answers.add(forgetful)
+
+    compare()
+    assert answers >= {True, False}  # it does not always give up

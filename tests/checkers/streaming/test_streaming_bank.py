@@ -50,6 +50,13 @@ def test_longer_histories_get_the_same_verdict_as_after_the_run(seed, wild, bloc
     agrees(draw(seed, wild, 80), block)
 
 
+def test_most_drawn_histories_are_decided():
+    """Otherwise the comparisons above would prove nothing."""
+    verdicts = [streamed(draw(seed, 5, 8)).valid for seed in range(30)]
+    assert {True, False} <= set(verdicts)
+    assert verdicts.count("unknown") <= 3
+
+
 # One of each kind, in mid-chain, when all before it has been folded.
 
 

@@ -42,8 +42,8 @@ def test_longer_histories_get_the_same_verdict_as_after_the_run(ops, block):
 @settings(max_examples=200, deadline=None, derandomize=True)
 @given(register_ops(unique=False, most=14))
 def test_repeated_values_are_left_to_the_check_after_the_run(ops):
-    said = streamed(ops, 1000).valid
-    assert said == "unknown" or said is afterwards(ops)
+    said = streamed(ops, 1000)
+    assert said.valid is afterwards(ops) or (said.valid == "unknown" and said.details["keys_with_repeated_values"])
 
 
 @pytest.mark.parametrize("block", [1, 4, 1000])

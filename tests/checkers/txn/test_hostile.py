@@ -54,12 +54,8 @@ def is_one_sentence(error):
 
 
 def decided(ops, family):
-    try:
-        verdict = judge(ops, family)
-    except UsageError as error:
-        is_one_sentence(error)
-        return
-    assert verdict.valid in (True, False, "unknown")
+    verdict = judge(ops, family)
+    assert verdict.valid is (not verdict.anomalies)
     assert all(anomaly.explanation.startswith(anomaly.name) for anomaly in verdict.anomalies)
 
 

@@ -95,4 +95,4 @@ def test_a_transaction_that_read_the_future_and_was_read_decides_every_model(see
     verdict = judge(history(3000, seed, first, is_seen=True), "rw-register", models=ALL_MODELS)
     assert "unknown" not in verdict.models.values()
     assert verdict.models["strong-read-committed"] is False
-    assert all(edge.label != PATH for edge in verdict.anomalies[0].cycle)
+    assert {edge.label == PATH for edge in verdict.anomalies[0].cycle} == {False}

@@ -124,8 +124,9 @@ def test_renaming_keys_values_and_processes_does_not_change_the_verdict(seed, fa
 def test_a_broken_model_breaks_all_stronger_ones(seed, family, source, model):
     ops = draw(seed, family, source)
     valid = judge(ops, family, models=(model,)).valid
+    assert valid in (True, False)
     for above in stronger(model):
-        assert not judge(ops, family, models=(above,)).valid or valid
+        assert valid or judge(ops, family, models=(above,)).valid is False
 
 
 @settings(max_examples=200, deadline=None, derandomize=True)

@@ -192,6 +192,7 @@ def test_text_that_resembles_json_is_parsed_correctly(value):
     line = b"{:index 4, :time 5, :type :ok, :process 0, :f :read, :value %b}\n" % value.encode()
     fast = FastLines()
     fast.learn(teacher, read_value(teacher)[0])
+    assert fast.decode(teacher, 1) is not None  # a parser that declines everything would pass
     for lines in (line, teacher + line):
         raws = fast.decode(lines, lines.count(b"\n")) if is_plain(lines) else None
         if raws is not None:

@@ -180,6 +180,7 @@ def test_a_spreadsheet_gives_the_same_operations_and_verdict_as_json_lines(seed,
     expected, _ = judge_file(lines)
     assert entries(history) == [(op.time, op.process, op.type, op.f, op.value) for op in ops]
     assert (results.valid, results.models) == (expected.valid, expected.models)
+    assert results.valid in (True, False)
 
 
 def test_the_histories_have_both_verdicts(tmp_path):
