@@ -24,7 +24,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.toml_file import read_toml, toml_string
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.core.version import own_version
-from quorumquake.harness.history.run_folder import read_regular, write_whole
+from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
+from quorumquake.harness.history.run_folder import open_regular, write_whole
 from quorumquake.harness.plan import Plan, spec_of
 from quorumquake.harness.registry import make_workload
 from quorumquake.nemesis.fault import LastingFault
@@ -184,7 +185,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
 
 
 def _load(path: Path) -> dict[str, Any]:
-    content = read_toml(path, read_regular)
+    content = read_toml(path, open_regular)
     if "scenario" not in content:
         raise UsageError(f"{path} is not a scenario: the line `scenario = {FORMAT}` is missing")
     if content["scenario"] != FORMAT:
@@ -249,10 +250,7 @@ def _read_operations(tables: Sequence[Mapping[str, Any]], spec: RunSpec, where: 
         place = f"{where}operation {number}: "
         given = dict(table)
         start, thread, f = (_take(given, name, place) for name in ("at", "client", "do"))
-        try:
-            value = msgspec.json.decode(given.pop("value", "null"))
-        except (msgspec.DecodeError, TypeError) as error:
-            raise UsageError(f"{place}value must be a string with JSON: {error}") from None
+        value = _json_value(given.pop("value", "null"), place)
         for name in given:
             if name not in _MODES:
                 raise UsageError(f"{place}{unknown_name('key', name, ['at', 'client', 'do', 'value', *_MODES])}")
@@ -264,6 +262,15 @@ def _read_operations(tables: Sequence[Mapping[str, Any]], spec: RunSpec, where: 
             raise UsageError(f"{place}the workload cannot carry it out: {error}") from None
         operations.append(PlannedOp(start, thread, str(f), value, modes))
     return tuple(operations)
+
+
+def _json_value(text: Any, place: str) -> Any:
+    if isinstance(text, str) and is_too_deep(f"[{text}]".encode()):  # the operation is one more level
+        raise UsageError(f"{place}value: {TOO_DEEP}")
+    try:
+        return msgspec.json.decode(text)
+    except (msgspec.DecodeError, TypeError) as error:
+        raise UsageError(f"{place}value must be a string with JSON: {error}") from None
 
 
 def _take(table: dict[str, Any], name: str, place: str) -> Any:

@@ -21,6 +21,7 @@ from quorumquake.cluster.docker.node import DockerNode
 from quorumquake.cluster.docker.ownership import temporary_folder
 from quorumquake.cluster.pd_api import PdApi
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
 from quorumquake.harness.core.options import DockerOptions
 
 REPLICAS: Final = 3
@@ -134,10 +135,12 @@ def config_of(options: DockerOptions, role: Role) -> bytes:
 
     Raises:
         EnvironmentFailure: the user's file cannot be read.
+        UsageError: it is too large.
     """
     if own := options.pd_config if role == "pd" else options.kv_config:
         try:
-            return Path(own).read_bytes()
+            with Path(own).open("rb") as file:
+                return read_limited(file, Path(own), TOML_SIZE)
         except OSError as error:
             raise EnvironmentFailure(f"cannot read {own}: {error.strerror}") from None
     content = importlib.resources.files("quorumquake.cluster.docker").joinpath("config", f"{role}.toml").read_bytes()

@@ -18,7 +18,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError, describe, wors
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.version import own_version
-from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.history.run_folder import read_regular, write_whole
 from quorumquake.harness.plan import make_cluster, make_spec, obstacle
 from quorumquake.harness.registry import WORKLOADS
 from quorumquake.nemesis.registry import ALL
@@ -90,7 +90,7 @@ def _read(file: Path | None) -> dict[str, Tally]:
     if file is None or not file.exists():
         return {}
     try:
-        return msgspec.json.decode(file.read_bytes(), type=dict[str, Tally])
+        return msgspec.json.decode(read_regular(file), type=dict[str, Tally])
     except (OSError, msgspec.DecodeError) as error:
         raise UsageError(f"{file} has no tally of runs: {error}") from None
 

@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable
 from enum import IntEnum
 
+_LINE_END = 1_000  # characters that stay at each end of a long line in a message
+
 
 class ExitCode(IntEnum):
     """The exit codes of the command. CI gates depend on them."""
@@ -61,9 +63,16 @@ def _without_passwords(text: str) -> str:
     return re.sub(r"(:/+[^\s:/@]*:)\S*@", r"\1***@", text)
 
 
+def _shortened(line: str) -> str:
+    """Leave out the middle of a line that quotes a huge value. Only whole words stay, so no part of a password does."""
+    if len(line) <= 2 * _LINE_END:
+        return line
+    return f"{line[:_LINE_END].rpartition(' ')[0]} ... {line[-_LINE_END:].partition(' ')[2]}".strip()
+
+
 def harmless(text: str) -> str:
     """Escape characters that control a terminal. Indent all lines but the first, so that none looks like a message."""
-    lines = _without_passwords(text).split("\n")
+    lines = (_without_passwords(_shortened(line)) for line in text.split("\n"))
     safe = ("".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line) for line in lines)
     return "\n    ".join(safe)
 

@@ -188,6 +188,8 @@ def _value(value: Any) -> tuple[Any, ...]:
         found = msgspec.json.decode(value)
     except msgspec.DecodeError:
         return (value,)
+    except RecursionError:  # a list or a map
+        raise TypeError from None
     if isinstance(found, list | dict):
         raise TypeError
     return (found,)

@@ -3,39 +3,67 @@
 from __future__ import annotations
 
 import codecs
+import re
 import tomllib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, BinaryIO, Final
 
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.input_limits import NAME, TOML_KEY, TOML_NESTING, TOML_SIZE, TOML_TABLES, read_limited
 
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
+# Possessive groups need no memory for each repetition. Up to Python 3.11.4 they keep the text that their last, failed
+# repetition has consumed, unless the last alternative is one that consumes nothing.
+_OR_FAIL: Final = r"|(?!)"
+_STRING: Final = (
+    rf'"""(?:[^"\\]++|\\.?|"(?!""){_OR_FAIL})*+"{{0,5}}'
+    rf"|'''(?:[^']++|'(?!''){_OR_FAIL})*+'{{0,5}}"
+    rf'|"(?:[^"\\\n]++|\\.?{_OR_FAIL})*+"?'
+    r"|'[^'\n]*+'?"
+)
+_BARE: Final = r"[A-Za-z0-9_-]"
+_PART: Final = rf"(?>{_BARE}{{1,{NAME.most}}}+(?!{_BARE})|{_STRING})"
+_DOT: Final = r"[ \t]*+\.[ \t]*+"
+_KEY: Final = rf"{_PART}(?:{_DOT}{_PART}){{0,{TOML_KEY.most}}}"  # also a fraction; one part more than the limit
+# Skips all that is within the limits and opens no table, then matches what the limits count.
+_TOKEN: Final = re.compile(
+    rf"(?:[^\[\]{{}}#\"'A-Za-z0-9_-]++|#[^\n]*+|{_PART}(?!{_DOT}){_OR_FAIL})*+"
+    rf"(?:(?P<opening>[\[{{])|(?P<closing>[\]}}])|(?P<key>{_KEY})|(?P<long>.)|\Z)",
+    re.DOTALL,
+)
+_PARTS: Final = re.compile(_PART, re.DOTALL)
 
-def read_toml(path: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> dict[str, Any]:
+
+def _open(path: Path) -> BinaryIO:
+    return path.open("rb")
+
+
+def read_toml(path: Path, open_file: Callable[[Path], BinaryIO] = _open) -> dict[str, Any]:
     """Return the content of a TOML file.
 
     Args:
         path: the file.
-        read: returns its bytes.
+        open_file: opens it.
 
     Raises:
-        UsageError: it cannot be read, or is not TOML in UTF-8.
+        UsageError: it cannot be read, is not TOML in UTF-8, or is beyond a limit on input.
     """
-    return parse_toml(read_text(path, read), str(path))
+    return parse_toml(read_text(path, open_file), str(path))
 
 
-def read_text(path: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> str:
+def read_text(path: Path, open_file: Callable[[Path], BinaryIO] = _open) -> str:
     """Return the text of a TOML file, without a byte order mark.
 
     Raises:
-        UsageError: it cannot be read, or is not in UTF-8.
+        UsageError: it cannot be read, is too large, or is not in UTF-8.
     """
     try:
-        data = read(path)
+        with open_file(path) as file:
+            data = read_limited(file, path, TOML_SIZE)
     except OSError as error:
         raise UsageError(f"cannot read {path}: {error.strerror}") from None
     if data.startswith(_UTF_16) or b"\0" in data[:4]:
@@ -51,13 +79,39 @@ def parse_toml(text: str, name: str) -> dict[str, Any]:
     """Return the content of a TOML text. ``name`` says in messages which one it is.
 
     Raises:
-        UsageError: it is not valid.
+        UsageError: it is not valid, or is beyond a limit on input.
     """
+    _check_limits(text, name)
     try:
         return tomllib.loads(text.removeprefix("\ufeff"))
     except (ValueError, RecursionError) as error:
         is_cut = "end of document" in str(error)
         raise UsageError(f"{name} is not valid TOML{', or not complete' if is_cut else ''}: {error}") from None
+
+
+def _check_limits(text: str, name: str) -> None:
+    """Raise a UsageError if tomllib would need too much memory or recurse too deeply."""
+    depth = tables = 0
+    most_tables = TOML_TABLES.most
+    for match in _TOKEN.finditer(text):
+        opening, closing, key, long = match.groups()
+        parts = len(_PARTS.findall(key)) if key else 0
+        depth += bool(opening) - bool(closing)
+        tables += max(parts - 1, 1) if opening or key else 0
+        if depth > TOML_NESTING.default:
+            problem = f"arrays and tables are nested more deeply than {TOML_NESTING}"
+        elif parts > TOML_KEY.default:
+            problem = f"a key has more than {TOML_KEY}"
+        elif long:
+            problem = f"a key or a number is longer than {NAME}"
+        elif tables > most_tables:
+            problem = f"the file has more than {TOML_TABLES}"
+        elif depth < 0:
+            return  # tomllib stops here, too
+        else:
+            continue
+        line = text.count("\n", 0, match.end()) + 1
+        raise UsageError(f"{name}: line {line}: {problem}")
 
 
 def toml_string(value: str) -> str:

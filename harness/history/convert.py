@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-import gzip
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Final
 
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.input_limits import LINE
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.compression import GzipWriter
 from quorumquake.harness.history.edn_ops import edn_line
 from quorumquake.harness.history.format import validated
+from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.reader import format_of
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.reader import as_json_lines
@@ -44,16 +46,25 @@ def convert(source: Source, target: str, columns: Mapping[str, str] | None = Non
     """
     line_of = _writer(target)
     source = as_json_lines(source, columns)
-    with _opened(target) as out:
+    with _opened(target) as write:
         count = 0
         for op in _ops(source):
             try:
-                out.write(line_of(op))
+                write(_readable(line_of(op)))
             except (ValueError, TypeError, OverflowError, RecursionError) as error:
                 raise UsageError(f"cannot write operation {op.index} of {source.name}: {error}") from None
             count += 1
         if not count:
             raise UsageError(f"{source.name} has no operations")
+
+
+def _readable(line: bytes) -> bytes:
+    """Return the line; raise a ValueError if it has grown beyond a limit. Our EDN has the brackets of JSON."""
+    if len(line) > LINE.most:
+        raise ValueError(f"it is longer than {LINE}")
+    if is_too_deep(line):
+        raise ValueError(TOO_DEEP)
+    return line
 
 
 def _ops(source: Source) -> Iterator[Op]:
@@ -84,10 +95,10 @@ def _writer(target: str) -> Callable[[Op], bytes]:
 
 
 @contextlib.contextmanager
-def _opened(target: str) -> Iterator[BinaryIO]:
-    """Open a new file, and delete it if an error occurs."""
+def _opened(target: str) -> Iterator[Callable[[bytes], object]]:
+    """Open a new file, and yield the function that writes to it. Delete the file if an error occurs."""
     if target == STANDARD_OUTPUT:
-        yield sys.stdout.buffer
+        yield sys.stdout.buffer.write
         sys.stdout.buffer.flush()
         return
     path = Path(target)
@@ -100,11 +111,10 @@ def _opened(target: str) -> Iterator[BinaryIO]:
     try:
         with file:
             if target.endswith(".gz"):
-                # Without name and time, the same history always gives the same bytes.
-                with gzip.GzipFile(filename="", mode="wb", fileobj=file, mtime=0) as packed:
-                    yield packed  # pyright: ignore[reportReturnType]
+                with contextlib.closing(GzipWriter(file)) as packed:
+                    yield packed.write
             else:
-                yield file
+                yield file.write
     except BaseException:
         path.unlink(missing_ok=True)
         raise

@@ -15,8 +15,11 @@ import re
 from typing import Any, Final, NamedTuple
 
 import msgspec
+import numpy as np
 
-DEPTH_LIMIT: Final = 500  # nesting of collections
+from quorumquake.harness.core.input_limits import DIGITS, KEY_NESTING, NAME, NESTING
+
+DEPTH_LIMIT: Final = NESTING.most  # of collections and tags
 
 _DELIMITED: Final = rb'[^\s,;"()\[\]{}\\@^`~]'
 _SKIP: Final = re.compile(rb"(?:[\s,]++|;[^\n]*+)*+")
@@ -48,7 +51,11 @@ _HALF: Final = re.compile("[\ud800-\udfff]")
 _NUMBER: Final = re.compile(
     rb"([-+]?(?:0|[1-9]\d*))N?|([-+]?(?:0|[1-9]\d*)(?:\.\d*)?(?:[eE][-+]?\d+)?)M?|([-+]?\d+)/(\d+)|([-+]?)0[xX]([0-9a-fA-F]+)N?"
 )
-_MOST_DIGITS: Final = 4000  # Python refuses to parse longer numbers
+_TOO_LARGE: Final = 10**DIGITS.most
+_DELIMITERS: Final = b'[](){}";'
+_PLAIN: Final = bytes(set(range(256)) - set(_DELIMITERS + b"\n"))
+_STEPS: Final = bytes.maketrans(b"[({])}", b"\x01\x01\x01\xff\xff\xff")  # 1 and -1 as int8
+_BRACKETS: Final = re.compile(rb'"[^"]*"?|;[^\n]*|([^";]+)')  # in a text that has only delimiters
 _DISCARD: Final = b"#_"
 _CONSTANTS: Final[dict[bytes, Any]] = {b"nil": None, b"null": None, b"true": True, b"false": False}
 
@@ -59,6 +66,10 @@ class EdnError(ValueError):
     def __init__(self, at: int, reason: str) -> None:
         super().__init__(reason)
         self.at = at
+
+
+class EdnLimitError(EdnError):
+    """The text may be EDN, but it is beyond a limit on input."""
 
 
 class Unfinished(Exception):
@@ -90,6 +101,17 @@ def skip(text: bytes, at: int = 0) -> int:
     return match.end()
 
 
+def closes_collection(text: bytes) -> bool:
+    """Whether the first collection ends within the text. This is much faster than ``read_value``."""
+    for letter in b"\\" + _DELIMITERS:
+        text = text.replace(b"\\%c" % letter, b"")
+    steps = bytearray()
+    for match in _BRACKETS.finditer(text.translate(_STEPS, _PLAIN).replace(b'""', b"")):
+        if match[1]:
+            steps += match[1]
+    return bool((np.cumsum(np.frombuffer(steps.replace(b"\n", b""), np.int8), dtype=np.int32) <= 0).any())
+
+
 def read_value(text: bytes, at: int = 0) -> tuple[Any, int]:
     """Parse one value. Return it, or ``END`` or a ``Closed``, and the position behind it.
 
@@ -111,12 +133,12 @@ def read_value(text: bytes, at: int = 0) -> tuple[Any, int]:
             at = opened.inside
             frames.append(opened)
             if len(frames) > DEPTH_LIMIT:
-                raise EdnError(opened.at, "the value is nested too deeply")
+                raise EdnLimitError(opened.at, f"it is nested more deeply than {NESTING}")
         else:
             if token_type != _CLOSE:
                 value = _atom(match, text, inside=bool(frames))
             elif frames:
-                value = _collection(frames.pop(), match[_CLOSE], at - 1)
+                value = _collection(frames, match[_CLOSE], at - 1)
             else:
                 return Closed(match[_CLOSE]), at
             value = _through_tags(frames, value)
@@ -153,6 +175,8 @@ def _opened(match: re.Match[bytes], text: bytes) -> _Frame | None:
     tag = match[_TAG]
     if tag.startswith(b"_"):
         return _Frame(_DISCARD, [], begin, begin + 2)
+    if len(tag) > NAME.default:  # the namespace of a map is repeated in each key
+        raise EdnLimitError(begin, f"a tag is longer than {NAME}")
     return None if text.startswith(b"#", begin - 1) else _Frame(b"#" + tag, [], begin, match.end())
 
 
@@ -196,8 +220,9 @@ def _other(token: bytes) -> Any:
             raise ValueError(f"{token[:40].decode()!a} is no number")
         return token.decode()
     integer, fraction, above, below, sign, digits = match.groups()
-    if max(map(len, (integer or b"", above or b"", below or b"", digits or b""))) > _MOST_DIGITS:
-        raise ValueError("a number is beyond 64 bits")
+    is_long = max(map(len, (integer or b"", above or b"", below or b""))) > DIGITS.default
+    if is_long or (digits is not None and int(digits, 16) >= _TOO_LARGE):
+        raise ValueError(f"a number has more than {DIGITS}")
     if integer is not None:
         return int(integer)
     if digits is not None:
@@ -244,7 +269,9 @@ def _character(name: str) -> str:
     raise ValueError(f"there is no character {name[:20]!a}")
 
 
-def _collection(frame: _Frame, closing: bytes, at: int) -> Any:
+def _collection(frames: list[_Frame], closing: bytes, at: int) -> Any:
+    """Close the innermost frame, and return its value."""
+    frame = frames.pop()
     wanted = _CLOSING.get(frame.opened)
     if wanted is None:
         raise EdnError(frame.at, "not EDN: a tag without a value")
@@ -254,8 +281,15 @@ def _collection(frame: _Frame, closing: bytes, at: int) -> Any:
         keys, values = frame.items[::2], frame.items[1::2]
         if len(keys) != len(values):
             raise EdnError(frame.at, "not EDN: a map with a key that has no value")
+        if len(frames) > KEY_NESTING.default and _keys_around(frames) > KEY_NESTING.default:
+            raise EdnLimitError(frame.at, f"maps are the keys of maps in more than {KEY_NESTING}")
         return dict(zip([key if type(key) is str else key_text(key) for key in keys], values, strict=True))
     return sorted(frame.items, key=_rank) if frame.opened == b"#{" else frame.items
+
+
+def _keys_around(frames: list[_Frame]) -> int:
+    """Count the open maps whose key is being read."""
+    return sum(frame.opened == b"{" and len(frame.items) % 2 == 0 for frame in frames)
 
 
 def key_text(key: Any) -> str:

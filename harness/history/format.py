@@ -19,9 +19,13 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.input_limits import DIGITS
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES, TYPES
+from quorumquake.harness.history.nesting import TOO_DEEP, has_deep_line, is_too_deep
 from quorumquake.harness.history.source import Source
+
+TOO_MANY_DIGITS: Final = f"a number has more than {DIGITS}"
 
 _TYPE_OF = TYPE_CODES.__getitem__
 
@@ -206,6 +210,8 @@ _JSON_TYPES: Final = {
 def describe_error(error: msgspec.ValidationError) -> str:
     """Return the problem in words: ``not an operation: its time is a string, not an integer``."""
     text = str(error)
+    if text.startswith("Integer value out of range"):
+        return TOO_MANY_DIGITS
     if match := _MISSING.fullmatch(text):
         text = f"it has no {match[1]}"
     elif match := _CHOICE.fullmatch(text):
@@ -262,11 +268,14 @@ def _decode_all(text: bytes, start: int, first: int, time: int) -> Block | None:
     # Strings in JSON cannot contain a line break. So if there are as many objects as lines, each line has one object.
     if not (text.startswith(b"{") and text.endswith(b"}\n") and text.count(b"}\n{") == len(ends) - 1):
         return None
+    lengths = np.diff(ends, prepend=-1)
+    if has_deep_line(text, lengths):
+        return None
     try:
         ops = _DECODER.decode_lines(text)
         if len(ops) != len(ends):
             return None
-        block = make_block(ops, start, np.diff(ends, prepend=-1))
+        block = make_block(ops, start, lengths)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, OverflowError, TypeError):
         return None
     in_time = block.time[0] >= time and not (np.diff(block.time) < 0).any()
@@ -283,6 +292,8 @@ class _Parser:
     def parse(self, line: bytes) -> Op | None:
         if not line.strip():
             return None
+        if is_too_deep(line):
+            raise ValueError(TOO_DEEP)
         try:
             op = _DECODER.decode(line)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -290,6 +301,11 @@ class _Parser:
             if not line.endswith(b"\n") and line.startswith(b"{"):
                 raise IncompleteLine from None
             raise ValueError(_in_words(error)) from None
+        self._follow(op)
+        return op
+
+    def _follow(self, op: Op) -> None:
+        """Go on to the next operation; raise a ValueError if it cannot be the next one."""
         if op.index != self._index:
             raise ValueError(f"the index is {op.index} where {self._index} should be")
         if not 0 <= op.time <= _MAX:
@@ -303,12 +319,11 @@ class _Parser:
             raise ValueError("the process is neither a number from 0 nor the nemesis")
         self._index += 1
         self._time = op.time
-        return op
 
 
 def _in_words(error: Exception) -> str:
     if isinstance(error, msgspec.ValidationError):
         return describe_error(error)
     if isinstance(error, RecursionError):
-        return "not an operation: it is nested too deeply"
+        return TOO_DEEP
     return f"not JSON: {error}"

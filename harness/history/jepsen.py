@@ -9,7 +9,7 @@ from typing import Any, Final
 import numpy as np
 
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.edn import END, Closed, EdnError, Unfinished, read_value, skip
+from quorumquake.harness.history.edn import END, Closed, EdnError, Unfinished, closes_collection, read_value, skip
 from quorumquake.harness.history.edn_fast import FastLines, is_plain
 from quorumquake.harness.history.edn_ops import parse_op
 from quorumquake.harness.history.entries import HALVES, Assembler, FullOp, PartialOp, parse_map
@@ -25,7 +25,7 @@ _TO_LEARN: Final = 16  # operations for ``FastLines`` to learn from
 _MOST_SLOW: Final = 1000  # operations parsed one by one before ``FastLines`` is given up
 _BRACKETS: Final = {b"[": b"]", b"(": b")"}
 _HALF: Final = re.compile(rb"\\u[dD][89abAB]..(?!\\u[dD][c-fC-F])")  # half a character; the other half is missing
-_NEXT: Final = re.compile(rb"\n[\s,]*+(?:#jepsen[^\s{]*+)?\{")
+_NEXT: Final = re.compile(rb"\n[ \t\r\f\v,]*+(?:#jepsen[^\s{]*+)?\{")
 
 
 class Edn:
@@ -79,6 +79,8 @@ class _Reader:
         while not self._done:
             text = self._source.read(self._at, self._at + size)
             final = len(text) < size
+            if len(text) > LINE_LIMIT and not closes_collection(text):
+                raise self._too_long(text)
             if not self._parse_lines(text) or not self._ends:
                 self._parse_tokens(text, self._ends[-1] if self._ends else 0, final=final)
             block = self._take_block(text)
@@ -88,10 +90,13 @@ class _Reader:
                 raise self._error
             if block is None and not self._done:
                 if size > LINE_LIMIT:
-                    raise Malformed(self._at + skip(text), f"an operation is longer than {LINE_LIMIT >> 20} MiB")
+                    raise self._too_long(text)
                 size = LINE_LIMIT + 1
             else:
                 size = _BLOCK
+
+    def _too_long(self, text: bytes) -> Malformed:
+        return Malformed(self._at + skip(text), f"an operation is longer than {LINE_LIMIT >> 20} MiB")
 
     def _skip_bracket(self) -> None:
         """Skip the opening bracket if all operations are in one list."""

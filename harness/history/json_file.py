@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
@@ -13,7 +14,8 @@ from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.edn import without_halves
 from quorumquake.harness.history.entries import HALVES, Assembler, FullOp, PartialOp, complete, parse_map
-from quorumquake.harness.history.format import Block, JsonLines, Malformed
+from quorumquake.harness.history.format import Block, JsonLines, Malformed, describe_error
+from quorumquake.harness.history.nesting import TOO_DEEP, find_values, has_deep_line, is_too_deep
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source, too_long
 
@@ -25,13 +27,6 @@ _ALL_KEYS: Final = msgspec.json.Decoder(FullOp)
 _SOME_KEYS: Final = msgspec.json.Decoder(PartialOp)
 _LISTS: Final = (msgspec.json.Decoder(list[FullOp]), msgspec.json.Decoder(list[PartialOp]))
 _UNREADABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
-
-# What delimits values: brackets change the depth, and a quotation mark begins or ends a string.
-_QUOTE: Final = 2
-_DELIMITERS: Final = np.zeros(256, np.int8)
-_DELIMITERS[list(b"{[")] = 1
-_DELIMITERS[list(b"}]")] = -1
-_DELIMITERS[ord('"')] = _QUOTE
 
 _Parsed = tuple[Sequence[PartialOp | FullOp], Sequence[int] | Integers]  # entries, and the ends of their spans
 
@@ -116,16 +111,20 @@ class _Reader:
 
     def _parse_objects(self, text: bytes) -> _Parsed | None:
         """Parse the complete objects at the beginning of ``text``, wherever their lines end."""
-        starts, ends = _find_objects(text)
+        starts, ends = find_values(text)
         between = [text[end:start] for end, start in zip([0, *ends], starts, strict=False)]
         if b"".join(between).strip(_BETWEEN):
             good = next(at for at, each in enumerate(between) if each.strip(_BETWEEN))
             starts, ends = starts[:good], ends[:good]
             if not good:
                 self.problem = Malformed(self.at + _lead(text), "not JSON: an operation is an object in braces")
-        if not ends:
-            return None
         objects = [text[start:end] for start, end in zip(starts, ends, strict=True)]
+        objects = list(itertools.takewhile(lambda each: not is_too_deep(each), objects))
+        if not objects:
+            if self.problem is None and is_too_deep(text):
+                self.problem = Malformed(self.at + _lead(text), TOO_DEEP)
+            return None
+        starts, ends = starts[: len(objects)], ends[: len(objects)]
         array = b"[" + b",".join(objects) + b"]"
         for decoder in _LISTS:
             try:
@@ -180,7 +179,7 @@ def _parse_lines(text: bytes) -> _Parsed | None:
     if not (text.startswith(b"{") and text.endswith(b"}\n")):
         return None
     ends = np.flatnonzero(np.frombuffer(text, np.uint8) == _NEWLINE) + 1
-    if text.count(b"}\n{") != len(ends) - 1:
+    if text.count(b"}\n{") != len(ends) - 1 or has_deep_line(text, np.diff(ends, prepend=0)):
         return None
     for decoder in (_ALL_KEYS, _SOME_KEYS):
         try:
@@ -189,25 +188,6 @@ def _parse_lines(text: bytes) -> _Parsed | None:
             continue
         return (raws, ends) if len(raws) == len(ends) else None
     return None
-
-
-def _find_objects(text: bytes) -> tuple[list[int], list[int]]:
-    """Return where the values with brackets begin and end that are complete and in no other value."""
-    if b"\\" in text:
-        text = text.replace(rb"\\", b"__").replace(rb"\"", b"__")
-    codes = _DELIMITERS[np.frombuffer(text, np.uint8)]
-    at = np.flatnonzero(codes)
-    codes = codes[at]
-    quotes = codes == _QUOTE
-    brackets = ~quotes & (np.cumsum(quotes) % 2 == 0)
-    at, codes = at[brackets], codes[brackets]
-    depth = np.cumsum(codes, dtype=np.int64)
-    outside = np.flatnonzero(depth < 0)
-    if len(outside):  # the end of the array
-        at, codes, depth = at[: outside[0]], codes[: outside[0]], depth[: outside[0]]
-    ends = at[(depth == 0) & (codes < 0)] + 1
-    starts = at[(depth == 1) & (codes > 0)][: len(ends)]
-    return starts.tolist(), ends.tolist()
 
 
 def _parse(text: bytes, source: Source | None) -> PartialOp:
@@ -238,7 +218,9 @@ def _parse_halves(text: bytes, error: Exception) -> Any:
 
 def _in_words(error: Exception) -> str:
     if isinstance(error, RecursionError):
-        return "not an operation: it is nested too deeply"
+        return TOO_DEEP
+    if isinstance(error, msgspec.ValidationError) and str(error).startswith("Integer"):
+        return describe_error(error)
     if "UTF-8" in str(error):
         return "not JSON: it is not UTF-8; save the file as UTF-8"
     return f"not JSON: {error}"
@@ -249,7 +231,7 @@ def _mended(value: Any) -> Any:
     if isinstance(value, str):
         return without_halves(value)
     if isinstance(value, list):
-        return [_mended(each) for each in value]
+        return list(map(_mended, value))  # a comprehension would take a second frame for each level
     if isinstance(value, dict):
-        return {_mended(key): _mended(each) for key, each in value.items()}
+        return dict(zip(map(_mended, value), map(_mended, value.values()), strict=True))
     return value

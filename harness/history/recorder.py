@@ -22,12 +22,14 @@ from typing import Final, Self
 import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.input_limits import LINE
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.replaced import Replaced
 from quorumquake.harness.history.columns import Chunk, ChunkBuilder, PlainEncoder, encode, pack
+from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 
-LINE_LIMIT: Final = 16 << 20  # bytes; the maximum for one operation
+LINE_LIMIT: Final = LINE.most  # bytes; the maximum for one operation
 
 _UNPLACED: Final = b'{"index":0,"time":0'  # the beginning of the line before position and time are known
 _PLACE_BYTES: Final = 64  # the maximum length of index and time with their names
@@ -76,8 +78,9 @@ class MemoryRecorder:
         """Set the index of ``op`` and write it. Return it once the operating system has it.
 
         Raises:
-            ValueError: it cannot be recorded: an integer in a column exceeds 64 bits, the line exceeds 16 MiB, or a
-                value has no JSON. TypeError, OverflowError and RecursionError mean the same. Nothing was written.
+            ValueError: it cannot be recorded: an integer in a column exceeds 64 bits, the line is too long or too
+                deeply nested, or a value has no JSON. TypeError, OverflowError and RecursionError mean the same.
+                Nothing was written.
             EnvironmentFailure: writing failed, for example because the disk is full. The file is still valid.
         """
         return self.append(self.prepare(op), op.time)
@@ -99,6 +102,8 @@ class MemoryRecorder:
         assert line.startswith(_UNPLACED)
         if len(line) > LINE_LIMIT - _PLACE_BYTES:
             raise ValueError(f"an operation of {len(line)} bytes is longer than {LINE_LIMIT}")
+        if is_too_deep(line):
+            raise ValueError(TOO_DEEP)
         return Prepared(op, line[len(_UNPLACED) :], encode(self.encoder, op))
 
     def append(self, prepared: Prepared, time: int) -> Op:

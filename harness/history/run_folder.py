@@ -20,7 +20,9 @@ from typing import Any, BinaryIO
 import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.input_limits import RECORD_NESTING, RECORD_SIZE, read_limited
 from quorumquake.harness.core.replaced import Replaced
+from quorumquake.harness.history.nesting import is_too_deep
 
 SPEC = "spec.json"
 SCENARIO = "scenario.toml"
@@ -166,9 +168,16 @@ def open_regular(path: Path) -> BinaryIO:
 
 
 def read_regular(path: Path) -> bytes:
-    """Return the content of a file of a run folder, see ``open_regular``."""
+    """Return the content of a file with JSON that quorumquake has written, see ``open_regular``.
+
+    Raises:
+        UsageError: it is too large, or nested too deeply.
+    """
     with open_regular(path) as file:
-        return file.read()
+        content = read_limited(file, path, RECORD_SIZE)
+    if is_too_deep(content, RECORD_NESTING.most):
+        raise UsageError(f"{path} is nested more deeply than {RECORD_NESTING}")
+    return content
 
 
 def is_in_run(file: Path) -> bool:

@@ -22,6 +22,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.run_folder import open_regular
 
@@ -173,7 +174,7 @@ def _encode(op: Op) -> bytes:
     """Return the line of an operation.
 
     Raises:
-        UsageError: it has no JSON, or is too long.
+        UsageError: it has no JSON, or is too long or too deeply nested.
     """
     try:
         line = _TO_JSON(op) + b"\n"
@@ -181,6 +182,8 @@ def _encode(op: Op) -> bytes:
         raise UsageError(f"the value of {op.f!r:.80} cannot be recorded: {error}") from None
     if len(line) > LINE_LIMIT:
         raise UsageError(f"the value of {op.f!r:.80} cannot be recorded: it is longer than {LINE_LIMIT >> 20} MiB")
+    if is_too_deep(line):
+        raise UsageError(f"the value of {op.f!r:.80} cannot be recorded: {TOO_DEEP}")
     return line
 
 

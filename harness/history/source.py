@@ -1,13 +1,12 @@
 """The bytes of a history, with access to any position.
 
 Compressed files and pipes are copied to an unnamed temporary file. Lines have a maximum length, because a file that is
-not a history may consist of one line of many gigabytes.
+not a history may consist of one line of many gigabytes. ``compression`` limits how much a file may expand.
 """
 
 from __future__ import annotations
 
 import codecs
-import gzip
 import hashlib
 import io
 import math
@@ -23,11 +22,11 @@ from typing import Final
 import numpy as np
 
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.history.recorder import LINE_LIMIT
+from quorumquake.harness.core.input_limits import LINE
+from quorumquake.harness.history.compression import GZIP_MAGIC, expand
 
 _BLOCK: Final = 1 << 20
 _NEWLINE: Final = 10
-_GZIP: Final = b"\x1f\x8b"
 
 
 class Source:
@@ -48,14 +47,14 @@ class Source:
         """Open a file, plain or compressed with gzip.
 
         Raises:
-            UsageError: the file does not exist, cannot be read, or has a line that is too long.
+            UsageError: the file does not exist, cannot be read, expands too much, or has a line that is too long.
         """
         try:
             if path.is_dir():
                 raise UsageError(f"{path} is a directory without a history")
             with path.open("rb", buffering=0) as file:
                 head = os.pread(file.fileno(), 2, 0) if stat.S_ISREG(os.fstat(file.fileno()).st_mode) else None
-                if head is not None and head != _GZIP:
+                if head is not None and head != GZIP_MAGIC:
                     return Source(os.dup(file.fileno()), str(path), [])
                 with open(file.fileno(), "rb", closefd=False) as stream:
                     return _copy(stream, str(path))
@@ -99,7 +98,7 @@ class Source:
         while block := self.read(start, start + _BLOCK):
             start += len(block)
             end = block.rfind(b"\n") + 1
-            if len(rest) + (block.find(b"\n") + 1 or len(block)) > LINE_LIMIT:
+            if len(rest) + (block.find(b"\n") + 1 or len(block)) > LINE.most:
                 raise too_long(self.name, self.line_of(start - len(block)))
             if end:
                 yield rest + block[:end]
@@ -135,22 +134,25 @@ class Source:
 
 def too_long(name: str, line: int) -> UsageError:
     """Return the error for a line that exceeds the limit."""
-    return UsageError(f"{name} is not a history: line {line}: it is longer than {LINE_LIMIT >> 20} MiB")
+    return UsageError(f"{name} is not a history: line {line}: it is longer than {LINE}")
 
 
 def _copy(stream: io.BufferedReader, name: str) -> Source:
     """Copy a stream to a temporary file, and decompress it if necessary."""
     warnings: list[str] = []
-    compressed = stream.peek(2)[:2] == _GZIP
-    reader = gzip.GzipFile(fileobj=stream) if compressed else stream
+    is_compressed = stream.peek(2)[:2] == GZIP_MAGIC
+    blocks = expand(stream, name) if is_compressed else iter(lambda: stream.read1(_BLOCK), b"")
     with tempfile.TemporaryFile() as file:
         run = 0  # bytes since the last line break
         line = 1
         limit = None
         try:
-            while block := reader.read1(_BLOCK):
-                if limit is None:  # a list of operations may be one line
-                    limit = math.inf if block.lstrip()[:1] in (b"[", b"(") else LINE_LIMIT
+            for block in blocks:
+                if limit is None:
+                    if block.startswith(GZIP_MAGIC):
+                        raise UsageError(f"{name} is compressed with gzip more than once: unpack it first")
+                    # A list of operations may be one line.
+                    limit = math.inf if block.lstrip()[:1] in (b"[", b"(") else LINE.most
                 file.write(block)
                 end = block.rfind(b"\n")
                 run = run + len(block) if end < 0 else len(block) - end - 1

@@ -174,7 +174,7 @@ def test_a_malformed_journal_is_an_error(tmp_path):
     path = tmp_path / "journal.jsonl"
     for content in (b"garbage\n", b"[]\n", b'{"id":1}\n\xff\n', b"[" * 10_000 + b"\n"):
         path.write_bytes(content)
-        with pytest.raises(UsageError, match="is not a faults journal: line"):
+        with pytest.raises(UsageError, match=r"is not a faults journal: line|nested more deeply"):
             open_entries(path)
     with pytest.raises(UsageError, match="cannot read the faults journal"):
         open_entries(tmp_path)

@@ -88,5 +88,5 @@ def test_a_missing_file(tmp_path):
 def test_a_number_that_python_does_not_read(tmp_path):
     path = tmp_path / "long.toml"
     path.write_text(f"x = {'1' * 5000}")
-    with pytest.raises(UsageError, match="is not valid TOML"):
+    with pytest.raises(UsageError, match="a number is longer than 1,000 characters"):
         read_toml(path)

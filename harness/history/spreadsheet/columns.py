@@ -133,12 +133,6 @@ def assign(header: Sequence[str], cells: Callable[[int], Sequence[str]], given: 
         UsageError: ``given`` has an unknown name.
     """
     columns = [Column(name, cells(at), _unit(name)) for at, name in enumerate(header) if name]
-    for column in columns:
-        if "invoke" in column.cells:
-            raise TableError(
-                f"the column {column.name!r} has invocations and completions, and a spreadsheet needs one row for each "
-                "operation, with its start and end: save this history as JSON lines"
-            )
     found = dict(_chosen(columns, given))
     left = [column for column in columns if column not in found.values()]
     for role in ROLES:

@@ -9,7 +9,9 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.harness.history.edn import END, Closed, EdnError, Unfinished, read_value
+from quorumquake.harness.core.input_limits import LITERAL
+from quorumquake.harness.history.edn import END, Closed, EdnError, EdnLimitError, Unfinished, read_value
+from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 
 
 def is_code(text: str) -> bool:
@@ -25,11 +27,19 @@ def integer(text: str) -> Any:
 
 
 def structured(text: str) -> Any:
-    """Return a value in JSON, as Python prints it, or in EDN; the text itself if it is none of them."""
+    """Return a value in JSON, as Python prints it, or in EDN; the text itself if it is none of them.
+
+    Raises:
+        ValueError: it is beyond a limit on input.
+    """
+    if is_too_deep(text.encode()):
+        raise ValueError(TOO_DEEP)
     try:
         return msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError):
         pass
+    if len(text) > LITERAL.most:
+        raise ValueError(f"the value is not JSON and is longer than {LITERAL}")
     try:
         return _plain(ast.literal_eval(text))
     except (ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
@@ -37,6 +47,8 @@ def structured(text: str) -> Any:
     try:
         value, end = read_value(text.encode() + b" ")
         rest, _ = read_value(text.encode() + b" ", end)
+    except EdnLimitError:
+        raise
     except (EdnError, Unfinished):
         return text
     return text if isinstance(value, Closed) or rest is not END else value

@@ -8,9 +8,12 @@ from collections.abc import Iterable
 from decimal import Decimal
 from typing import Final, NamedTuple
 
+from quorumquake.harness.core.input_limits import NAME
 from quorumquake.harness.history.spreadsheet.columns import Cell, CellError
 
-NUMBER: Final = re.compile(r"[+-]?(?:\d+(?:[.,'\u2019_\s]\d+)*|[.,]\d+)(?:[eE][+-]?\d+)?")
+_SHORT: Final = rf"(?!(?s:.){{{NAME.most + 1}}})"  # a longer text is no number, and patterns need memory for each group
+_EXPONENT: Final = r"(?:[eE][+-]?\d{1,4})?"  # ``Decimal`` cannot compute with much higher ones
+NUMBER: Final = re.compile(rf"{_SHORT}[+-]?(?:\d+(?:[.,'\u2019_\s]\d+)*|[.,]\d+){_EXPONENT}")
 _MARK: Final = re.compile(r"[^\d]")
 _ONLY_GROUPS: Final = "'\u2019_"  # marks that never precede decimals; neither do blanks
 
@@ -39,7 +42,7 @@ class NumberStyle(NamedTuple):
 def _pattern(style: NumberStyle) -> re.Pattern[str]:
     whole = r"\d+" + (rf"|\d{{1,3}}(?:[{re.escape(style.groups)}]\d{{3}})+" if style.groups else "")
     decimals = rf"{re.escape(style.decimal)}\d+"
-    return re.compile(rf"[+-]?(?:(?:{whole})(?:{decimals})?|{decimals})(?:[eE][+-]?\d+)?")
+    return re.compile(rf"{_SHORT}[+-]?(?:(?:{whole})(?:{decimals})?|{decimals}){_EXPONENT}")
 
 
 class _Marks:

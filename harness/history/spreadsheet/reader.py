@@ -5,7 +5,7 @@ Each row is an operation. The rows may have any order, the columns too.
 
 from __future__ import annotations
 
-import csv
+import itertools
 import os
 import re
 import tempfile
@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.input_limits import NAME
 from quorumquake.harness.core.op import INFO, INVOKE, Op
 from quorumquake.harness.history.format import JsonLines
 from quorumquake.harness.history.garbage import no_garbage_collection
@@ -30,7 +31,8 @@ from quorumquake.harness.history.spreadsheet.columns import (
 from quorumquake.harness.history.spreadsheet.moments import PER_NS, SECOND, Moments
 from quorumquake.harness.history.spreadsheet.numbers import number_style
 from quorumquake.harness.history.spreadsheet.order import Ordered, Span, order_events
-from quorumquake.harness.history.spreadsheet.text import Table, decode, find_table, rows_of
+from quorumquake.harness.history.spreadsheet.rows import Cells, Rows, check_header, check_lines
+from quorumquake.harness.history.spreadsheet.text import Table, decode, find_table
 from quorumquake.harness.history.spreadsheet.times import read_durations, read_times
 from quorumquake.harness.history.spreadsheet.values import Entry, read_entries
 
@@ -43,6 +45,7 @@ _LONGEST: Final = 100 * 366 * 86_400 * SECOND
 _SUMS: Final = frozenset(("total", "totals", "sum", "sums", "subtotal", "average", "mean"))
 _RULE: Final = re.compile(r"[-+:=_ ]*")  # a line below the header, as in Markdown
 _NUMBERED: Final = re.compile(r"(\D*?)[\s_#-]*(\d{1,18})")
+_SHORT: Final = ("process", "operation", "start", "end", "duration", "date")  # the columns without values
 
 
 class Spreadsheet(Source):
@@ -101,33 +104,22 @@ def as_json_lines(source: Source, columns: Mapping[str, str] | None = None) -> S
         if columns and not isinstance(source, Spreadsheet):
             raise UsageError(f"--columns is for spreadsheets, and {source.name} has no row with the names of columns")
         return source
-    text = decode(source.read(0, source.size), source)
     try:
+        check_lines(source)
         with no_garbage_collection():
-            return _convert(source, text, table, columns or {})
-    except (csv.Error, TableError) as error:
+            return _convert(source, table, columns or {})
+    except TableError as error:
         raise UsageError(f"{source.name} is not a history: {error}") from None
 
 
-def _convert(source: Source, text: str, table: Table, given: Mapping[str, str]) -> Source:
-    rows = list(rows_of(text, table.separator))
-    header = rows[table.header]
-    complete = text.endswith(("\n", "\r"))
-    if not complete and len(rows) > table.header + 2 and len(rows[-1]) < len(header) == len(rows[-2]):
-        source.warn_of_incomplete_line()
-        del rows[-1]
-    numbers = [at for at in range(table.header + 1, len(rows)) if _is_data(rows[at], header)]
-    for at in numbers:
-        if any(rows[at][len(header) :]):
-            raise TableError(
-                f"row {at + 1} has {len(rows[at])} cells and the header {len(header)}: "
-                f"put cells with {table.separator!r} into quotes"
-            )
-
-    def cells(place: int) -> list[str]:
-        return [rows[at][place] if place < len(rows[at]) else "" for at in numbers]
-
-    columns = assign(header, cells, given)
+def _convert(source: Source, table: Table, given: Mapping[str, str]) -> Source:
+    header, numbers, rows = _read_table(source, table)
+    columns = assign(header, lambda place: Cells(rows, place), given)
+    columns = {role: column._replace(cells=list(column.cells)) for role, column in columns.items()}
+    for column in (columns[role] for role in _SHORT if role in columns):
+        if len(longest := max(column.cells, key=len, default="")) > NAME.most:
+            row = numbers[column.cells.index(longest)] + 1
+            raise TableError(f"row {row}, column {column.name!r}: the cell is longer than {NAME}")
     if ignored := without_meaning(header, columns.values()):
         names = " and ".join(map(repr, ignored[:_FEW])) + (" and others" if ignored[_FEW:] else "")
         source.assume(f"without the column{'s' if ignored[1:] else ''} {names}")
@@ -142,6 +134,45 @@ def _convert(source: Source, text: str, table: Table, given: Mapping[str, str]) 
     _describe(ordered, numbers, source)
     content, lines = _write(entries, spans, ordered, [at + 1 for at in numbers])
     return Spreadsheet(source, content, lines)
+
+
+def _read_table(source: Source, table: Table) -> tuple[list[str], list[int], list[list[str]]]:
+    """Return the header, the positions of the rows with data, and these rows."""
+    text = decode(source.read(0, source.size), source)
+    reader = Rows(text, table.separator)
+    remaining = itertools.islice(enumerate(reader), table.header, None)
+    end, header = next(remaining)
+    check_header(header)
+    numbers: list[int] = []
+    rows: list[list[str]] = []
+    before = last = header
+    for end, row in remaining:
+        before, last = last, row
+        if row and _is_data(row, header):
+            numbers.append(end)
+            rows.append(row)
+    if reader.is_in_quotes and re.search(r"[\r\n]", last[-1]):  # the lines in this cell may be operations
+        raise TableError(f"row {end + 1}: a cell lacks its closing quotation mark")
+    if not text.endswith(("\n", "\r")) and end > table.header + 1 and len(last) < len(header) == len(before):
+        source.warn_of_incomplete_line()
+        if numbers and numbers[-1] == end:
+            del numbers[-1], rows[-1]
+    for at, row in zip(numbers, rows, strict=True):
+        _check_row(at + 1, row, header, table.separator)
+    return header, numbers, rows
+
+
+def _check_row(number: int, row: Sequence[str], header: Sequence[str], separator: str) -> None:
+    """Raise a TableError if the row has too many cells, or is only half of an operation."""
+    if any(row[len(header) :]):
+        raise TableError(
+            f"row {number} has {len(row)} cells and the header {len(header)}: put cells with {separator!r} into quotes"
+        )
+    if INVOKE in row and (names := [name for name, cell in zip(header, row, strict=False) if name and cell == INVOKE]):
+        raise TableError(
+            f"the column {names[0]!r} has invocations and completions, and a spreadsheet needs one row for each "
+            "operation, with its start and end: save this history as JSON lines"
+        )
 
 
 def _is_data(row: Sequence[str], header: Sequence[str]) -> bool:

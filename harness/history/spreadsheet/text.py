@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import codecs
-import csv
-import io
 import itertools
-import unicodedata
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.columns import meanings
+from quorumquake.harness.history.spreadsheet.columns import TableError, meanings
+from quorumquake.harness.history.spreadsheet.rows import Rows
 from quorumquake.harness.history.spreadsheet.words import is_operation
 
 _SEPARATORS: Final = ",;\t|"
-_FULL_WIDTH: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}
 _TOP: Final = 50  # rows among which the header must be
 
 
@@ -41,21 +37,6 @@ def decode(data: bytes, source: Source | None = None) -> str:
         return data.decode("cp1252", "replace")
 
 
-def rows_of(text: str, separator: str) -> Iterator[list[str]]:
-    """Yield the rows without blanks around the cells."""
-    limit = csv.field_size_limit(LINE_LIMIT)
-    try:
-        for row in csv.reader(io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True):
-            yield [cell if cell.isascii() else _as_typed(cell) for cell in map(str.strip, row)]
-    finally:
-        csv.field_size_limit(limit)
-
-
-def _as_typed(text: str) -> str:
-    """Return the text with composed accents, and with plain letters and digits instead of full-width ones."""
-    return unicodedata.normalize("NFC", text).translate(_FULL_WIDTH)
-
-
 def find_table(sample: str, given: Mapping[str, str]) -> Table | None:
     """Return the table whose header has the most known columns; None if there is none."""
     if sample.lstrip()[:1] in ("", "{", "[", "("):
@@ -64,8 +45,8 @@ def find_table(sample: str, given: Mapping[str, str]) -> Table | None:
     best, most = None, 1
     for separator in _SEPARATORS:
         try:
-            top = list(itertools.islice(rows_of(sample, separator), _TOP))
-        except csv.Error:
+            top = list(itertools.islice(Rows(sample, separator), _TOP))
+        except TableError:
             continue
         for at, row in enumerate(top):
             known = {meanings(name) for name in row if name and name[0] != ":" and len(name) < 50} - {()}

@@ -23,7 +23,7 @@ from quorumquake.harness.history.spreadsheet.words import (
 
 _OPENING: Final = ("[", "{", "(", "#{", '"')
 _BETWEEN: Final = re.compile(r"[,;|\s]+")
-_GROUPED: Final = re.compile(r"\d{1,3}([,.]\d{3})+")
+_GROUPED: Final = re.compile(r"\d{1,3}([,.]\d{3}){1,250}")
 _CHANGE: Final = re.compile(r"(.+?)\s*(?:->|=>|→|[,;/|\s])\s*(.+)")
 _RESULTS: Final = frozenset(
     ("dequeue", "drain", "generate", "timestamp", "ts")
@@ -94,7 +94,7 @@ class _Values:
         """Whether a read returned a list. It may lack brackets if elements are added."""
         if text.startswith(_OPENING[:-1]):
             return True
-        return bool({"add", "insert"} & self._known) and len(_BETWEEN.split(text)) > 1 and not _GROUPED.fullmatch(text)
+        return bool({"add", "insert"} & self._known) and bool(_BETWEEN.search(text)) and not _GROUPED.fullmatch(text)
 
     def _numbers(self) -> list[Cell]:
         """Return the cells that may be single numbers."""
@@ -249,7 +249,10 @@ class _Values:
         if not text or text.lower() in NULLS:
             return None
         if text.startswith(_OPENING):
-            return structured(text)
+            try:
+                return structured(text)
+            except ValueError as error:
+                raise CellError(column, at, str(error)) from None
         number = None if is_code(text) else self._style.read(text)
         if number is None or number.adjusted() >= _MOST_DIGITS:
             return text

@@ -1,0 +1,96 @@
+"""The limits on input. docs/limits.md has the same table for users.
+
+A reader checks a limit before it spends the time or the memory that the limit protects.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from quorumquake.harness.core.errors import UsageError
+
+MIB: Final = "MiB"
+_BLOCK: Final = 1 << 20  # bytes
+
+
+@dataclass
+class Limit:
+    """The most that a reader accepts of something.
+
+    Attributes:
+        default: the limit in ``unit``.
+        unit: what is counted.
+        variable: the environment variable that replaces ``default``; empty if the limit is fixed.
+    """
+
+    default: int
+    unit: str
+    variable: str = ""
+
+    @property
+    def most(self) -> int:
+        """The limit in force; a size is in bytes.
+
+        Raises:
+            UsageError: the variable is not a positive integer.
+        """
+        return self._number() << 20 if self.unit == MIB else self._number()
+
+    def __str__(self) -> str:
+        """Return the end of a message: the limit, and how to raise it."""
+        hint = f"; set {self.variable} to raise this limit" if self.variable else ""
+        return f"{self._number():,} {self.unit}{hint}"
+
+    def _number(self) -> int:
+        text = os.environ.get(self.variable, "").strip() if self.variable else ""
+        if not text:
+            return self.default
+        if not re.fullmatch(r"[1-9][0-9]{0,11}", text):
+            raise UsageError(f"{self.variable} is {text!r:.40}, and must be a whole number such as {2 * self.default}")
+        return int(text)
+
+
+# Histories.
+LINE: Final = Limit(16, MIB)
+NESTING: Final = Limit(500, "levels")  # half of Python's recursion limit
+DIGITS: Final = Limit(4_300, "digits")  # Python and msgspec convert no longer integers
+KEY_NESTING: Final = Limit(4, "levels")  # each level doubles the backslashes in the text of an EDN key
+NAME: Final = Limit(1_000, "characters")  # also in TOML
+GZIP_RATIO: Final = Limit(250, "times", "QUORUMQUAKE_MAX_GZIP_RATIO")
+GZIP_FLOOR: Final = Limit(128, MIB)
+
+# Spreadsheets.
+SHEET_LINES: Final = Limit(10_000_000, "lines", "QUORUMQUAKE_MAX_SHEET_LINES")
+SHEET_COLUMNS: Final = Limit(2_000, "columns")
+LITERAL: Final = Limit(500_000, "characters", "QUORUMQUAKE_MAX_LITERAL")  # Python's parser needs 500 bytes for each
+
+# TOML.
+TOML_SIZE: Final = Limit(16, MIB, "QUORUMQUAKE_MAX_TOML_MIB")
+TOML_TABLES: Final = Limit(300_000, "tables and arrays", "QUORUMQUAKE_MAX_TOML_TABLES")  # tomllib needs 1 KB for each
+TOML_KEY: Final = Limit(20, "parts")
+TOML_NESTING: Final = Limit(20, "levels")  # each level may have a key of many parts, so the product is below NESTING
+
+# The other files of a run folder, and tallies.
+RECORD_SIZE: Final = Limit(256, MIB, "QUORUMQUAKE_MAX_RECORD_MIB")
+RECORD_NESTING: Final = Limit(600, "levels")  # results quote the values of a history
+
+
+def read_limited(file: BinaryIO, path: Path, limit: Limit) -> bytes:
+    """Return the content of an open file or pipe.
+
+    Raises:
+        UsageError: it is larger than the limit.
+        OSError: it cannot be read.
+    """
+    most, size = limit.most, os.fstat(file.fileno()).st_size
+    blocks = [file.read(size)] if 0 < size <= most else []
+    while size <= most and (block := file.read(_BLOCK)):  # a pipe has no size
+        blocks.append(block)
+        size += len(block)
+    if size > most:
+        raise UsageError(f"{path} is larger than {limit}")
+    return b"".join(blocks)
