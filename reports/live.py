@@ -9,6 +9,9 @@ from typing import Self
 from rich.console import Console
 from rich.live import Live
 from rich.table import Table
+from rich.text import Text
+
+from quorumquake.reports.text import escaped
 
 
 class LiveDisplay(ABC):
@@ -40,7 +43,7 @@ class LiveDisplay(ABC):
         if self._console.is_terminal:
             self._live.update(self._table(), refresh=True)
         elif line:
-            self._console.print(line, soft_wrap=True)
+            self._console.print(Text(escaped(line)), soft_wrap=True)
 
     @abstractmethod
     def _table(self) -> Table:

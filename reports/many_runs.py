@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import xml.etree.ElementTree as ET
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,8 +19,9 @@ from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.known import KnownEntry, entries_of, known_labels
 from quorumquake.reports.live import LiveDisplay
+from quorumquake.reports.markdown import table_row, text_cell
 from quorumquake.reports.terminal import Page
-from quorumquake.reports.text import count, listed, printable, say
+from quorumquake.reports.text import count, escaped, listed, printable
 
 _STYLES: Final = {
     "valid": "green",
@@ -169,7 +171,7 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
     skipped = [(entry, entry.problem() or entry.words(len(outcomes))) for entry in known_in(outcomes.values())]
     for entry, message in skipped:
         case = ET.SubElement(suite, "testcase", classname="quorumquake.known", name=f"known: {entry.name}", time="0")
-        ET.SubElement(case, "skipped", type="known", message=message).text = entry.example
+        ET.SubElement(case, "skipped", type="known", message=escaped(message)).text = entry.example
     suite.set("tests", str(len(outcomes) + len(skipped)))
     suite.set("skipped", str(len(skipped)))
     suite.set("failures", str(len(suite.findall("testcase/failure"))))
@@ -188,11 +190,10 @@ def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
         if number == _ANNOTATIONS < len(bad):
             others = runs_headline([each.verdict for _, each in bad[number:]])
             text += f"\nThe summary of the job also lists {others}."
-        title = _escape(f"{name}: {outcome.headline}").replace(":", "%3A").replace(",", "%2C")
-        say(f"::error title={title}::{_escape(text)}")
+        _annotate("error", f"{name}: {outcome.headline}", text)
     entries = known_in(outcomes.values())
     for warning in filter(None, (entry.warning() for entry in entries)):
-        say(f"::warning title=known anomalies::{_escape(warning)}")
+        _annotate("warning", "known anomalies", escaped(warning))
     if path := os.environ.get("GITHUB_STEP_SUMMARY"):
         lines = [
             f"### {runs_headline([each.verdict for each in outcomes.values()])}",
@@ -203,19 +204,22 @@ def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
         for name, outcome in outcomes.items():
             known = known_labels(outcome.known)
             why = (f"known: {known}" if known else "") if outcome.code == ExitCode.VALID else outcome.summary
-            cells = (name, outcome.verdict, why)
-            lines.append(f"| {' | '.join(_cell(cell) for cell in cells)} |")
+            lines.append(_row(name, outcome.verdict, why))
         if entries:
             lines += ["", "| known | |", "|---|---|"]
-            lines += [
-                f"| {_cell(each.name)} | {_cell(each.problem() or each.words(len(outcomes)))} |" for each in entries
-            ]
+            lines += [_row(each.name, each.problem() or each.words(len(outcomes))) for each in entries]
         with Path(path).open("a", encoding="utf-8") as file:
             file.write("\n".join([*lines, "", ""]))
 
 
-def _cell(text: str) -> str:
-    return printable(text, _TEXT).replace("|", "&#124;")
+def _row(*texts: str) -> str:
+    return table_row(text_cell(printable(text, _TEXT)) for text in texts)
+
+
+def _annotate(level: str, title: str, text: str) -> None:
+    """Print a command for GitHub, which ``say`` would turn into text."""
+    title = _escape(printable(title, _TEXT)).replace(":", "%3A").replace(",", "%2C")
+    print(f"::{level} title={title}::{_escape(text)}", file=sys.stderr, flush=True)  # noqa: T201
 
 
 def _escape(text: str) -> str:

@@ -80,6 +80,7 @@ _CHARACTER, _PADDING = 0.0085, 0.012  # widths of a name in a bar, as shares of 
 _PROLOGUE: Final = re.compile(r"\A.*?(?=<svg)", re.DOTALL)
 _LEFTOVERS: Final = re.compile(r"<metadata>.*?</metadata>|<style [^>]*>.*?</style>|<!--.*?-->", re.DOTALL)
 _SIZE: Final = re.compile(r'<svg [^>]*?viewBox="([^"]*)"[^>]*>', re.DOTALL)
+_TAG: Final = re.compile(r"<[^>]*>")
 _GROUP_ID: Final = re.compile(r'<g id="[^"]*"')
 _FONT: Final = re.compile(r"font: ([0-9.]+)px [^;\"]*")
 _COLOUR: Final = re.compile("#0f1e0[0-7]")
@@ -117,10 +118,15 @@ def _figure(name: str, title: str, heights: Sequence[float], draw: Callable[...,
         figure.savefig(sink, format="svg", metadata=nothing, transparent=True)
     text = _LEFTOVERS.sub("", _PROLOGUE.sub("", sink.getvalue()))
     text = _SIZE.sub(rf'<svg class="figure" role="img" viewBox="\1"><title>{title}</title>', text, count=1)
-    text = _FONT.sub(r"font-size:\1px", _GROUP_ID.sub("<g", text))
-    text = _COLOUR.sub(lambda match: f"var({_VARIABLES[match[0]]})", text)
-    text = _REFERENCE.sub(rf"\1{name}-", text.replace("xlink:href", "href"))
+    text = _TAG.sub(lambda tag: _fit_into_page(tag[0], name), text)  # between the tags are the names of users
     return Markup(re.sub(r"\s*\n\s*", " ", text).strip())  # noqa: S704 (matplotlib escapes its texts)
+
+
+def _fit_into_page(tag: str, name: str) -> str:
+    """Return a tag with the fonts and colours of the page, and with identifiers that no other figure has."""
+    tag = _FONT.sub(r"font-size:\1px", _GROUP_ID.sub("<g", tag))
+    tag = _COLOUR.sub(lambda match: f"var({_VARIABLES[match[0]]})", tag)
+    return _REFERENCE.sub(rf"\1{name}-", tag.replace("xlink:href", "href"))
 
 
 def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int) -> Markup:

@@ -10,6 +10,7 @@ from statistics import median
 import msgspec
 
 from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.reports.markdown import code_cell, table_row, text_cell
 from quorumquake.reports.text import count, listed
 
 _HEAD = """\
@@ -62,16 +63,16 @@ class Row(msgspec.Struct):
     def markdown(self) -> str:
         """Return the row of the table in the documentation."""
         cells = (
-            f"`{self.name}`",
-            self.summary,
-            self.seen_in,
-            f"`{self.command}`",
-            f"`{self.anomaly}`" if self.anomaly else "not found",
+            code_cell(self.name),
+            text_cell(self.summary),
+            text_cell(self.seen_in),
+            code_cell(self.command),
+            code_cell(self.anomaly) if self.anomaly else "not found",
             str(self.runs),
             f"{self.cpu_s:.0f} s",
-            self.shortest() if self.anomaly else "",
+            text_cell(self.shortest()) if self.anomaly else "",
         )
-        return f"| {' | '.join(cell.replace('|', '/') for cell in cells)} |\n"
+        return table_row(cells) + "\n"
 
 
 def selftest_text(rows: Sequence[Row]) -> str:

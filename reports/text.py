@@ -19,10 +19,15 @@ from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 ELLIPSIS: Final = "\N{HORIZONTAL ELLIPSIS}"
 _LIMIT: Final = 400  # characters
 
-# C0 and C1 controls, zero-width and direction marks, separators, lone surrogates, non-characters.
+# C0 and C1 controls, zero-width and direction marks, separators, lone surrogates, non-characters. Also the beginning
+# of ``##[error]``: GitHub Actions and Azure Pipelines obey such a command anywhere in a line.
 _UNSAFE: Final = re.compile(
     "[\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff\ufff9-\uffff]"
+    r"|#(?=#(?:vso)?\[)"
 )
+_STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what ``terminal.Page`` uses
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]|#(?=#(?:vso)?\[)")
+_COMMAND: Final = re.compile(r"^([^\S\n]*+):(?=:)", re.MULTILINE)  # of GitHub Actions: ``::error::`` begins a line
 
 
 def printable(value: Any, limit: int = _LIMIT) -> str:
@@ -34,7 +39,11 @@ def printable(value: Any, limit: int = _LIMIT) -> str:
 
 def escaped(text: str) -> str:
     """Write unsafe characters in the way of JSON: a line feed becomes ``u000a`` after a backslash."""
-    return _UNSAFE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
+    return _UNSAFE.sub(_escape, text)
+
+
+def _escape(match: re.Match[str]) -> str:
+    return f"\\u{ord(match[0]):04x}"
 
 
 def as_json(content: Any) -> str:
@@ -96,10 +105,16 @@ def lower_first(text: str) -> str:
 
 
 def show(text: str) -> None:
-    """Print a result."""
-    print(text)  # noqa: T201 (the purpose of this function)
+    """Print a result. It may have colours; other commands for a terminal or for CI become text."""
+    parts = _STYLE.split(text)
+    parts[::2] = map(_without_commands, parts[::2])
+    print("".join(parts))  # noqa: T201 (the purpose of this function)
 
 
 def say(text: str) -> None:
-    """Print a message about the progress or a problem."""
-    print(text, file=sys.stderr, flush=True)  # noqa: T201
+    """Print a message about the progress or a problem. Commands for a terminal or for CI become text."""
+    print(_without_commands(text), file=sys.stderr, flush=True)  # noqa: T201
+
+
+def _without_commands(text: str) -> str:
+    return _COMMAND.sub(r"\1\\u003a", _CONTROL.sub(_escape, text))

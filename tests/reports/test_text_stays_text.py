@@ -1,0 +1,113 @@
+"""No output turns the text of a user, or of the system under test, into markup or into a command."""
+
+from __future__ import annotations
+
+import re
+import xml.etree.ElementTree as ET
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from markdown_it import MarkdownIt
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.verdict import AcceptedAnomaly
+from quorumquake.reports import plots
+from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
+from quorumquake.reports.markdown import code_cell, table_row, text_cell
+from quorumquake.reports.selftest import Row, write_table
+from quorumquake.reports.text import escaped, say, show
+
+MARKUP = r"![a](https://a.example/i) **b** _c_ `d` <b>e</b> \| &amp; ~~f~~ [/bold] :smile: $x$ | end"
+CONTROL = "\x1b]0;title\x07\r\n::error::x ##[error]y \x9b"
+PARSER = MarkdownIt("commonmark").enable(["table", "strikethrough"])
+
+
+def cells_of(markdown: str, kinds: tuple[str, ...] = ("text",)) -> list[str]:
+    """Return the text of all headings and cells, and check that they have no other markup."""
+    cells = [token.children or [] for token in PARSER.parse(markdown) if token.type == "inline"]
+    assert {token.type for cell in cells for token in cell} <= set(kinds)
+    return ["".join(token.content for token in cell) for cell in cells]
+
+
+def outcomes_with(text: str) -> dict[str, RunOutcome]:
+    known = [AcceptedAnomaly(anomaly="lost", text="x", link=text, until="2099-01-01")]
+    return {text: RunOutcome(ExitCode.ANOMALY, text, text, text, known=known)}
+
+
+@pytest.fixture
+def summary(tmp_path, monkeypatch):
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
+    return tmp_path / "summary.md"
+
+
+@settings(max_examples=100, deadline=None)
+@given(st.text("\\`*_[]()<>&#;!|~a1 \n", min_size=1).filter(lambda text: text == text.strip(" ")))
+def test_a_cell_shows_its_text(text):
+    table = "| a | b | c |\n|---|---|---|\n" + table_row([text_cell(text), text_cell(text), "end"])
+    assert cells_of(table)[3:] == [escaped(text), escaped(text), "end"]
+    assert cells_of(f"| {code_cell(text)} |\n|---|", ("text", "code_inline")) == [escaped(text)]
+
+
+def test_what_only_github_renders_is_escaped():
+    assert text_cell("http://a www.a.b :x: $x$ start_ts") == r"http\://a www\.a.b \:x: \$x\$ start_ts"
+
+
+@pytest.mark.parametrize("text", [MARKUP, CONTROL], ids=["markup", "control"])
+def test_the_summary_of_a_job(summary, text):
+    annotate_github(outcomes_with(text))
+    cells = cells_of(summary.read_text(encoding="utf-8"))
+    assert cells[4:7] == [escaped(text), "anomaly", escaped(text)]
+    assert cells[9] == f"{escaped(text)} (lost)"
+
+
+@pytest.mark.usefixtures("summary")
+def test_annotations_are_the_only_commands(capsys):
+    annotate_github(outcomes_with(CONTROL))
+    lines = capsys.readouterr().err.splitlines()
+    assert [line.partition(" ")[0] for line in lines] == ["::error", "::warning"]
+    assert all(line.isprintable() and "##[" not in line for line in lines)
+
+
+def test_the_table_of_bugs(tmp_path):
+    write_table(tmp_path / "bugs.md", {"a": Row("a", MARKUP, MARKUP, "run `x` | y")}, ["a"])
+    cells = cells_of((tmp_path / "bugs.md").read_text(encoding="utf-8"), ("text", "code_inline"))
+    assert cells[8:12] == ["a", MARKUP, MARKUP, "run `x` | y"]
+
+
+@pytest.mark.parametrize("text", [MARKUP, CONTROL], ids=["markup", "control"])
+def test_junit(text):
+    suite = ET.fromstring(junit(outcomes_with(text)))
+    assert [case.get("name") for case in suite] == [escaped(text), f"known: {escaped(text)} (lost)"]
+
+
+def test_the_line_of_a_run_has_no_markup_of_rich(capsys):
+    with LiveRuns(1) as live:
+        live.end(MARKUP, outcomes_with(MARKUP)[MARKUP])
+    assert capsys.readouterr().err == f"anomaly  {MARKUP}\n"
+
+
+def test_printed_text_has_no_commands(capsys):
+    say(CONTROL)
+    show(CONTROL)
+    show(runs_text(outcomes_with("::error::x"), ExitCode.ANOMALY))
+    for line in "".join(capsys.readouterr()).split("\n"):
+        assert line.isprintable()
+        assert not re.search(r"^\s*::|##\[", line)
+
+
+def test_a_page_keeps_its_colours(capsys, monkeypatch):
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.delenv("NO_COLOR", raising=False)
+    page = runs_text(outcomes_with("a"), ExitCode.ANOMALY)
+    show(page)
+    assert "\x1b[" in page
+    assert capsys.readouterr().out == page + "\n"
+
+
+def test_a_name_in_a_figure():
+    name = '$a^$ <b> url(#x) id="'
+    figure = plots._figure("name", "title", [1.0], lambda axes: axes.text(0, 0, name))
+    assert name in ET.fromstring(figure).itertext()
