@@ -1,50 +1,75 @@
 # Needs Python 3.11 (or newer) and make; everything else is set up here.
 
-PYTHON ?= $(shell command -v python3.11 || command -v python3)
+PYTHON ?= $(firstword $(foreach name,3.11 3.12 3.13 3.14 3,$(shell command -v python$(name))))
 VENV := .venv
+LOCK := requirements/pinned.txt
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
+PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps
+PYTEST := $(BIN)/pytest --quiet --dist loadgroup --durations=10 --durations-min=10
+LONG := $(PYTEST) --hypothesis-profile long
+UV := uv==0.13.15
 
 unexport PYTHONDONTWRITEBYTECODE # the tests start hundreds of processes, which start faster from bytecode
+MAKEFLAGS += --no-print-directory
 
-.PHONY: demo test test-long lint types imports unit bench wheels clean help
+.PHONY: help setup demo test lint types imports unit sample test-long long-servers long-others bench wheels lock clean
 
 help:
-	@echo "make demo       set up, then run bank transfers on the simulated cluster under all faults"
-	@echo "make test       set up, then lint, types, import order and the tests (below 15 minutes)"
-	@echo "make test-long  what takes longer: many seeds, a real PD with a stand-in store"
+	@echo "make demo       set up, then test a simulated cluster under all faults"
+	@echo "make test       set up, then lint, types, import order and the quick tests"
+	@echo "make test-long  the other tests: many seeds, Docker, Go, SQL servers"
 	@echo "make bench      the benchmarks"
-	@echo "make wheels     dist/: a wheel with client-go for each platform, and one without it for all others"
+	@echo "make wheels     dist/: a wheel with client-go for each platform, one without"
+	@echo "make lock       renew the versions in requirements/"
 
-$(READY): pyproject.toml
+setup: $(READY)
+
+$(READY): pyproject.toml $(LOCK)
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed; set PYTHON=/path/to/python3" >&2; exit 4; }
 	@"$(PYTHON)" -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 		|| { echo "Python 3.11 or newer is needed, $(PYTHON) is older; set PYTHON=/path/to/python3.11" >&2; exit 4; }
+	@"$(PYTHON)" -c 'import ensurepip, venv' 2>/dev/null \
+		|| { package=python3.$$("$(PYTHON)" -c 'import sys; print(sys.version_info[1])')-venv; \
+		echo "$(PYTHON) has no venv: on Debian or Ubuntu, run 'sudo apt install $$package'" >&2; exit 4; }
 	@echo "setting up $(VENV) ..."
-	@"$(PYTHON)" -m venv $(VENV)
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[dev]'
+	@"$(PYTHON)" -m venv --clear $(VENV)
+	@$(PIP) --requirement $(LOCK)
+	@$(PIP) --no-build-isolation --editable .
 	@touch $(READY)
 
 demo: $(READY)
 	$(BIN)/quorumquake run bank --seed 7
 
-test: lint types imports unit
+test: $(READY)
+	@$(MAKE) -j4 lint types imports unit
 
 lint: $(READY)
-	$(BIN)/ruff check .
-	$(BIN)/ruff format --check .
+	$(BIN)/ruff check --quiet .
+	$(BIN)/ruff format --quiet --check .
 
 types: $(READY)
-	$(BIN)/pyright
+	PYRIGHT_PYTHON_IGNORE_WARNINGS=1 $(BIN)/pyright --pythonpath $(BIN)/python
 
 imports: $(READY)
-	$(BIN)/lint-imports
+	@out=$$($(BIN)/lint-imports 2>&1) || { echo "$$out"; exit 1; }
 
 unit: $(READY)
-	$(BIN)/pytest -n auto --dist loadgroup --durations=20 --durations-min=10
+	$(PYTEST) -n auto
+
+# What depends most on the versions of Python and of the libraries. .ci/run tries it in two more environments.
+sample: demo
+	$(PYTEST) -n auto $$(grep -v '^#' tests/sample.txt)
 
 test-long: $(READY)
-	$(BIN)/pytest -m long -n auto --dist loadgroup --durations=20 --durations-min=10
+	@$(MAKE) -j2 long-others long-servers
+
+# These mostly wait, so there are more of them than cores. The others take the CPU time that they leave.
+long-servers: $(READY)
+	$(LONG) -n 4 -m 'long and servers'
+
+long-others: $(READY)
+	nice $(LONG) -n auto -m '(long or hypothesis) and not (long and servers)'
 
 bench: $(READY)
 	$(BIN)/python benchmarks/run_all.py
@@ -58,6 +83,15 @@ wheels: $(READY)
 			|| exit; \
 	done
 	@ls -l dist
+
+# pinned.txt has the newest versions that work with every Python; lowest.txt the lowest that pyproject.toml allows.
+COMPILE := build/uv/bin/uv pip compile pyproject.toml --extra dev --python-version 3.11 --upgrade --quiet \
+	--no-annotate --custom-compile-command 'make lock'
+lock:
+	"$(PYTHON)" -m venv build/uv
+	build/uv/bin/pip install --quiet --disable-pip-version-check $(UV)
+	$(COMPILE) --universal --fork-strategy fewest --output-file requirements/pinned.txt
+	$(COMPILE) --resolution lowest-direct --output-file requirements/lowest.txt
 
 clean:
 	rm -rf $(VENV) build dist .pytest_cache .ruff_cache .hypothesis .import_linter_cache

@@ -138,15 +138,16 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
     from quorumquake.harness.stored_run import read_results  # noqa: PLC0415 (as judge_run)
 
     folder = RunFolder.open(Path(target))
-    interrupted, deadline = read_results(folder).interrupted, _search_deadline(options)
+    before, deadline = read_results(folder), _search_deadline(options)
     results, history = judge_run(
         folder,
-        interrupted=interrupted,
+        interrupted=before.interrupted,
         models=options.model,
         deadline=deadline,
         report=report,
         known=None if options.known is None else _read_known(options),
     )
+    results.failure = before.failure  # the history does not show it
     error = ""
     try:
         folder.write_json(folder.results, results)

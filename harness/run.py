@@ -54,7 +54,7 @@ def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
     results, history = judge_run(folder, interrupted=recorded.interrupted)
     results.warnings += recorded.warnings
     failure = recorded.failure or faults_left(spec, folder)
-    results.exit_code = _code(results, failure)
+    _note_failure(results, failure)
     try:
         write_spec(folder, spec, plan.cluster)  # again, since the cluster can describe more of itself now
         folder.write_json(folder.results, results)
@@ -63,17 +63,17 @@ def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
         write_report(folder, history)
     except Exception as error:  # noqa: BLE001 (the verdict is still reported)
         failure = failure or error
-        results.exit_code = _code(results, failure)
+        _note_failure(results, failure)
     if failure and describe(failure)[1] == ExitCode.INTERNAL:
         traceback.print_exception(failure)
-    return Finished(folder, results, history, ExitCode(results.exit_code), describe(failure)[0] if failure else "")
+    return Finished(folder, results, history, ExitCode(results.exit_code), results.failure)
 
 
-def _code(results: Results, failure: Exception | None) -> ExitCode:
-    """The exit code: an anomaly counts more than a failure, and a failure more than the rest."""
-    if failure is None:
-        return ExitCode(results.exit_code)
-    return worst_code([code_of(results.valid), describe(failure)[1]])
+def _note_failure(results: Results, failure: Exception | None) -> None:
+    """Add a failure to the results. For the exit code, an anomaly counts more than it, and it more than the rest."""
+    if failure is not None:
+        results.failure, code = describe(failure)
+        results.exit_code = worst_code([code_of(results.valid), code])
 
 
 def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:

@@ -285,6 +285,8 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview) -> list[tu
         missing = f"was not found. Expected: {either(bug.expects)}" if is_bank else "was not found"
         outcome = f"was found: {found[0]}" if found else missing
         notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
+    if results.failure:
+        notes.append(("The run ended with an error:", results.failure))
     if results.interrupted:
         notes.append(("Interrupted.", "The verdict is about what was recorded until then."))
     return notes

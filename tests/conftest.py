@@ -4,7 +4,6 @@ import shutil
 import signal
 
 import pytest
-from hypothesis import settings
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.harness.core.signals import STOPPING
@@ -14,13 +13,21 @@ from quorumquake.harness.judge_run import judge_run
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.stored_run import write_spec
 
-pytest_plugins = ["tests.standin.fixtures", "tests.sql.fixtures"]
-
-settings.register_profile("busy machine", settings(), deadline=None)  # a slow example is no failure
-settings.load_profile("busy machine")
+pytest_plugins = ["tests.needs", "tests.properties", "tests.standin.fixtures", "tests.sql.fixtures"]
 
 # Shells start background jobs with SIGINT ignored, and the programs that the tests interrupt would inherit this.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+SERVERS = {"docker_engine", "standin_binaries", "fake_cluster", "sql_server", "postgresql", "mariadb"}
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """Mark the tests with real servers. They mostly wait, so ``make test-long`` runs several beside the others."""
+    for item in items:
+        if SERVERS.intersection(item.fixturenames):
+            item.add_marker(pytest.mark.servers)
 
 
 @pytest.fixture(autouse=True)

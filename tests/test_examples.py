@@ -10,6 +10,7 @@ from hatchling.builders.wheel import WheelBuilder
 
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from tests.forked import quorumquake
 
 EXAMPLES = Path(__file__).resolve().parent.parent / "examples"
 
@@ -63,26 +64,14 @@ def test_the_example_finds_its_planted_bug(tmp_path):
 def test_the_workload_of_the_example_finds_a_planted_bug(tmp_path):
     command = ["run", "examples.tickets:Tickets", "--seed", "1", "--time-limit", "10", "--out", tmp_path]
     for more, code in (([], 0), (["--bug", "skip-write-conflict"], 1)):
-        done = subprocess.run(
-            [Path(sys.executable).with_name("quorumquake"), *command, *more],
-            cwd=EXAMPLES.parent,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        done = quorumquake(*command, *more, cwd=EXAMPLES.parent)
         assert done.returncode == code, done.stdout + done.stderr
         assert ("sold-twice" in done.stdout) is bool(code)
 
 
 def test_the_example_file_of_options_gives_a_schedule(tmp_path):
     command = ["run", "bank", "--config", EXAMPLES / "quorumquake.toml", "--seed", "7", "--dry-run"]
-    done = subprocess.run(
-        [sys.executable, "-m", "quorumquake", *command],
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    done = quorumquake(*command, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
     assert "--time-limit 120 --concurrency 20 --rate 150 --seed 7" in done.stdout
 

@@ -167,7 +167,6 @@ def test_the_documented_jobs_pass_and_fail(system, wheel, fresh_environment, tmp
 
 
 @pytest.mark.long
-@pytest.mark.xdist_group("docker")
 @pytest.mark.skipif(sys.platform != "linux", reason="the stand-in needs Linux")
 def test_the_wheel_for_this_platform_tests_a_real_cluster_without_go(fresh_environment, standin, tmp_path):
     """It contains client-go, which is chosen and works. The dependencies come from the environment of the tests."""

@@ -46,7 +46,7 @@ def patched(text, diff):
 @pytest.fixture
 def tree(tmp_path):
     for package in PACKAGES:
-        shutil.copytree(ROOT / package, tmp_path / package, ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copytree(ROOT / package, tmp_path / package)  # with the bytecode, which saves seconds
     shutil.copytree(ROOT / "quorumquake", tmp_path / "quorumquake", symlinks=True)
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     return tmp_path
@@ -70,7 +70,7 @@ def python(tree, *arguments):
         capture_output=True,
         text=True,
         check=False,
-        env={**os.environ, "PYTHONPATH": str(tree), "PYTHONDONTWRITEBYTECODE": "1"},
+        env={**os.environ, "PYTHONPATH": str(tree)},
     )
 
 

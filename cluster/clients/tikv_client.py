@@ -38,13 +38,16 @@ from quorumquake.cluster.errors import (
     Undetermined,
     WriteConflict,
 )
+from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.install_hint import install_hint
 from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.history.locks import lock_held
 
 T = TypeVar("T")
 
 PINNED: Final = "0.0.4"  # the meaning of error messages is known for this version only
+REQUIREMENT: Final = f"tikv-client=={PINNED}"
 RPC_TIMEOUT_S: Final = 2.0  # for each request inside the client, which retries
 CONNECT_TIMEOUT_S: Final = 8.0
 CALL_TIMEOUT_S: Final = 8.0  # less than the harness gives an operation (20 s), so that the error has a name
@@ -68,9 +71,8 @@ def load_extension() -> Any:
     except (importlib.metadata.PackageNotFoundError, ImportError) as error:
         raise EnvironmentFailure(_missing(error)) from None
     if installed != PINNED:
-        raise EnvironmentFailure(
-            f"tikv-client {installed} is installed, but quorumquake needs {PINNED}: pip install tikv-client=={PINNED}"
-        )
+        remedy = install_hint(REQUIREMENT)
+        raise EnvironmentFailure(f"tikv-client {installed} is installed, but quorumquake needs {PINNED}: {remedy}")
     return extension
 
 
@@ -85,7 +87,7 @@ def client_version() -> str:
 def _missing(error: Exception) -> str:
     here = f"{platform.python_implementation()} {platform.python_version()} on {sys.platform} {platform.machine()}"
     if sys.version_info[:2] == (3, 11) and platform.machine() in {"x86_64", "AMD64"}:
-        remedy = f"pip install tikv-client=={PINNED}"
+        remedy = install_hint(REQUIREMENT)
     else:
         remedy = "use CPython 3.11 on x86-64, or the simulated cluster (--cluster sim)"
     reason = " ".join(str(error).split())
@@ -208,7 +210,7 @@ class TikvStore:
         beginning: asyncio.Future[Any] = asyncio.ensure_future(connection.begin(locks == "pessimistic"))
         try:
             # Do not cancel it: that could drop a transaction that has just become active.
-            inner = await self.call(asyncio.shield(beginning))
+            inner = await self.call(shield(beginning))
         except BaseException:
             self._keep(beginning)
             beginning.add_done_callback(self._roll_back_late)
@@ -384,14 +386,14 @@ class TikvTxn:
         # The exception keeps this frame alive, and the object would extend its locks as long as it exists.
         del inner
         if self._rolling_back is not None:
-            await asyncio.shield(self._rolling_back)
+            await shield(self._rolling_back)
         raise outcome
 
     async def rollback(self) -> None:
         """Release all locks. It gives up after a timeout; the locks then expire. Does nothing after ``commit``."""
         self.end()
         if self._rolling_back is not None:
-            await asyncio.shield(self._rolling_back)
+            await shield(self._rolling_back)
 
     def end(self) -> None:
         """Start to roll back the transaction if it is active. ``rollback`` and ``TikvStore.close`` wait for it."""

@@ -36,6 +36,7 @@ from quorumquake.cluster.docker.netns import (
 )
 from quorumquake.cluster.docker.node import remove_container
 from quorumquake.cluster.docker.ownership import temporary_folder
+from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 T = TypeVar("T")
@@ -236,7 +237,7 @@ class HelperRunner:
         async with self._locks.setdefault(node.container, asyncio.Lock()):
             task = asyncio.create_task(asyncio.to_thread(self._work, node, Path(self._folder.name), work))
             try:
-                return await asyncio.shield(task)
+                return await shield(task)
             except asyncio.CancelledError:
                 await asyncio.wait([task])
                 if not task.cancelled() and task.exception() is None:

@@ -21,6 +21,7 @@ from quorumquake.cluster.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, tar_ar
 from quorumquake.cluster.docker.layout import CONFIG, NETWORK_PART, SERVER_PART, VOLUME, Layout, NodeSpec
 from quorumquake.cluster.docker.netns import NetNode
 from quorumquake.cluster.pd_api import PdApi, until
+from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 T = TypeVar("T")
@@ -253,7 +254,7 @@ class DockerNode:
         await self._one_call.acquire()
         call = asyncio.ensure_future(self._engine.call(function, *arguments, **options))
         call.add_done_callback(self._call_ended)
-        return await asyncio.shield(call)
+        return await shield(call)
 
     def _call_ended(self, call: asyncio.Future[Any]) -> None:
         self._one_call.release()

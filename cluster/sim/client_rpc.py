@@ -20,6 +20,7 @@ from quorumquake.cluster.errors import Aborted, LockTimeout, StoreError, Unavail
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.network import Network, RpcError
 from quorumquake.cluster.sim.node import SimNode
+from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
@@ -391,7 +392,7 @@ class Connection:
 
     async def to_the_end(self, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of ``work``. It goes on if the caller is cancelled, or the client closed."""
-        return await asyncio.shield(self._start(work, until_closed=False))
+        return await shield(self._start(work, until_closed=False))
 
     def _start(self, work: Coroutine[Any, Any, T], *, until_closed: bool) -> asyncio.Task[T]:
         task = self.loop.create_task(work)

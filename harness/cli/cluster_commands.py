@@ -38,10 +38,12 @@ async def _up(cluster: DockerCluster) -> None:
     await cluster.stop()
 
 
-def status(typed: dict[str, Any]) -> ExitCode:
-    """Print the clusters, their nodes and the faults in force."""
+def status(name: str, typed: dict[str, Any]) -> ExitCode:
+    """Print the cluster with this name, or without one all clusters, with their nodes and the faults in force."""
     engine = Engine()
-    described = [asyncio.run(_status(engine, found)) for found in find_clusters(engine)]
+    described = [asyncio.run(_status(engine, found)) for found in find_clusters(engine) if name in ("", found.name)]
+    if name and not described:
+        raise UsageError(f"there is no cluster {name!r}")
     if typed.get("format") == "json":
         show(as_json([{**each, "is": each["state"]} for each in described]))  # "is" was the name in the first release
         return ExitCode.VALID

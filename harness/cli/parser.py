@@ -387,9 +387,10 @@ def up(**options: Any) -> ExitCode:
 
 
 @cluster.command()
+@click.argument("name", metavar="[NAME]", default="")
 @_takes(OUTPUT)
 def status(**options: Any) -> ExitCode:
-    """List the clusters, their nodes and the faults in force."""
+    """List one cluster or all, with their nodes and the faults in force."""
     return _cluster_commands().status(**options)
 
 

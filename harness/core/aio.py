@@ -1,4 +1,4 @@
-"""Concurrent tasks that all finish, even if one of them fails."""
+"""Tasks that finish, even if another task fails or their caller is cancelled."""
 
 from __future__ import annotations
 
@@ -21,3 +21,29 @@ async def all_of(work: Iterable[Awaitable[T]]) -> list[T]:
             raise result
         results.append(result)
     return results
+
+
+def shield(inner: asyncio.Future[T]) -> asyncio.Future[T]:
+    """Return a future with the outcome of ``inner``. If it is cancelled, ``inner`` goes on.
+
+    From Python 3.14 on, ``asyncio.shield`` passes the error of an abandoned future to the loop's exception handler,
+    also if its owner handles the error. That ends a simulated run.
+    """
+    if inner.done():
+        return inner
+    outer: asyncio.Future[T] = inner.get_loop().create_future()
+
+    def pass_on(_: object) -> None:
+        if inner.cancelled():
+            outer.cancel()
+        elif (error := inner.exception()) is not None and not outer.cancelled():
+            outer.set_exception(error)
+        elif not outer.cancelled():
+            outer.set_result(inner.result())
+
+    def abandon(_: object) -> None:
+        inner.remove_done_callback(pass_on)
+
+    inner.add_done_callback(pass_on)
+    outer.add_done_callback(abandon)
+    return outer

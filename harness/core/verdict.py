@@ -162,6 +162,7 @@ class Results(msgspec.Struct):
         warnings: sentences about problems of the run, the file or the check.
         took_s: the CPU seconds of all checks.
         known: the entries of ``--known``. The anomalies that they cover are here, and no longer in ``verdicts``.
+        failure: the error with which the run ended, in one sentence.
     """
 
     schema_version: int = 1
@@ -182,6 +183,7 @@ class Results(msgspec.Struct):
     warnings: list[str] = []
     took_s: float = 0.0
     known: list[AcceptedAnomaly] = []
+    failure: str = ""
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts. Those that another cause may explain follow the others."""

@@ -208,9 +208,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         """See asyncio."""
         return asyncio.Future(loop=self)
 
-    def create_task(self, coro: Any, *, name: str | None = None, context: Context | None = None) -> asyncio.Task[Any]:
-        """See asyncio."""
-        task = self._make_task(coro, loop=self, name=name, context=context)
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        """See asyncio, whose options depend on the version of Python."""
+        task = self._make_task(coro, loop=self, **options)
         self._tasks_begun += 1
         self._tasks[self._tasks_begun] = task
         return task
@@ -249,6 +249,8 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """End the run with the exception of a callback or of a task that no other task awaits."""
+        if context.get("message", "").endswith("exception in shielded future"):
+            return  # Python 3.14 says so about a user's task also if its owner handles the error
         if self._failure is None:
             self._failure = context.get("exception") or RuntimeError(context["message"])
 

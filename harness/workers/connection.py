@@ -9,6 +9,7 @@ import signal
 import socket
 from typing import TYPE_CHECKING, Final, cast
 
+from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.frames import Frames, frame
 from quorumquake.harness.core.op import INFO, Op, TimedOp
@@ -72,7 +73,7 @@ class RemoteClient:
         self._open = OpenOp(op)
         completion = self._open.completion
         try:
-            return await asyncio.shield(completion)
+            return await shield(completion)
         except asyncio.CancelledError:
             await self._cancel(completion)
             if not completion.done():

@@ -20,6 +20,7 @@ import msgspec
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.clients.library import DEFAULT
 from quorumquake.cluster.sql.store import Session
+from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
@@ -124,7 +125,7 @@ class WorkerPool:
     async def _ready(self, place: int) -> None:
         while not self._connections[place].is_lost:
             with contextlib.suppress(ProcessLost):
-                return await asyncio.shield(self._connections[place].ready)
+                return await shield(self._connections[place].ready)
         where = f"; see {self._log}" if self._log else ""
         raise EnvironmentFailure(f"client processes exit right after their start{where}")
 

@@ -13,10 +13,11 @@ from quorumquake.checkers.arrays import (
     running_maximum,
     running_total,
 )
+from tests.properties import examples
 
 SMALL = st.lists(st.integers(-3, 3), max_size=12)
 FLAGS = st.lists(st.booleans(), max_size=12)
-random_cases = settings(max_examples=200, deadline=None, derandomize=True)
+random_cases = settings(max_examples=examples(200), deadline=None, derandomize=True)
 
 
 @random_cases

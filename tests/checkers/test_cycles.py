@@ -24,6 +24,7 @@ from quorumquake.checkers.graph.levels import (
     within,
 )
 from quorumquake.checkers.graph.order_search import parts_of
+from tests.properties import examples
 
 ORDER = ["G0", "G1c", "G-single", "G-nonadjacent", "G2-item"]
 SUFFIXES = ["", "-process", "-realtime"]
@@ -127,7 +128,7 @@ def lowest_walk(n, graph):
 FORBIDDEN = (1, 2, 4, 5)  # how many names of ``ORDER`` each level forbids
 
 
-@settings(max_examples=300, deadline=None, derandomize=True)
+@settings(max_examples=examples(300), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32))
 def test_each_broken_model_is_explained_by_the_fewest_transactions(seed):
     n, edges, intervals, process = draw(seed)
@@ -162,7 +163,7 @@ def test_each_broken_model_is_explained_by_the_fewest_transactions(seed):
                 assert not own or earliest in {last(txns) for _, _, txns in shown if len(txns) == fewest}
 
 
-@settings(max_examples=500, deadline=None, derandomize=True)
+@settings(max_examples=examples(500), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32))
 def test_every_level_and_order_is_decided(seed):
     n, edges, intervals, process = draw(seed)
@@ -174,7 +175,7 @@ def test_every_level_and_order_is_decided(seed):
         assert lowest == by_force
 
 
-@settings(max_examples=500, deadline=None, derandomize=True)
+@settings(max_examples=examples(500), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.sampled_from([NONADJACENT, HIGHEST]), st.integers(0, REALTIME), st.integers(1, 4))
 def test_each_part_of_a_component_gets_its_own_cycle(seed, level, order, at_most):
     _, edges, intervals, process = draw(seed)

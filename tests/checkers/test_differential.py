@@ -13,6 +13,7 @@ from quorumquake.checkers.bank.strict_serializability import StrictSerializabili
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.bank_sim import Chaos, explainable
+from tests.properties import examples
 
 SEEDS = st.integers(0, 2**32)
 
@@ -26,7 +27,7 @@ def judge(ops):
     return StrictSerializability().check(History.from_ops(ops, BANK_ENCODER), CheckContext())
 
 
-@settings(max_examples=350, deadline=None, derandomize=True)
+@settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from([0, 5, 15, 30]))
 def test_a_history_is_valid_if_and_only_if_some_order_explains_it(seed, wild):
     ops = draw(seed, wild)
@@ -48,7 +49,7 @@ def test_twenty_thousand_more_histories_agree():
         assert judge(ops).valid is explainable(ops), seed
 
 
-@settings(max_examples=150, deadline=None, derandomize=True)
+@settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(SEEDS)
 def test_renaming_does_not_change_the_verdict(seed):
     ops = draw(seed, 15)
@@ -78,7 +79,7 @@ def test_renaming_does_not_change_the_verdict(seed):
     assert after.counts == before.counts
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(SEEDS)
 def test_every_anomaly_has_operations_and_an_explanation(seed):
     ops = draw(seed, 30)

@@ -19,6 +19,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.history import History
 from tests.checkers.bank_sim import Chaos
+from tests.properties import examples
 
 CORPUS = Path(__file__).resolve().parent.parent / "corpus"
 FOLDERS = {"formats/*.log": "register", "formats/kv-*.txt": "kv", "formats/*.edn": "list-append",
@@ -174,7 +175,7 @@ def outcome(ops, encoder):
 
 @pytest.mark.parametrize("kind", KINDS)
 @given(entries)
-@settings(derandomize=True, deadline=None, max_examples=150)
+@settings(derandomize=True, deadline=None, max_examples=examples(150))
 def test_an_encoder_accepts_a_value_or_explains_the_error(kind, entries):
     ops = []
     for process, (f, asked, done, end) in enumerate(entries):

@@ -14,6 +14,7 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.judge import judge_file
+from tests.properties import examples
 
 START = [[0, 10, 0, 0, -1], [1, 10, 0, 0, -1]]
 MOVED = [[0, 5, 1, 1, 0], [1, 15, 1, 1, 0]]
@@ -124,7 +125,7 @@ def places(value, path=()):
         yield from places(inner, (*path, step))
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(st.data(), st.sampled_from(sorted(KINDS)))
 def test_no_value_crashes_a_checker(tmp_path_factory, data, kind):
     ops = entries(kind)

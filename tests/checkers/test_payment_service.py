@@ -17,6 +17,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
+from tests.properties import examples
 
 ACCOUNTS = ("anna", "ben", "carla")
 MISTAKES = {
@@ -111,21 +112,21 @@ class Service:
         return Invariant("money", find).check(history, CheckContext())
 
 
-@settings(max_examples=150, deadline=None, derandomize=True)
+@settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.integers(0, 120), st.booleans())
 def test_a_correct_service_is_valid(seed, size, snapshot):
     verdict = Service(seed, size).judge(snapshot=snapshot)
     assert verdict.valid is True, verdict.anomalies
 
 
-@settings(max_examples=100, deadline=None, derandomize=True)
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.integers(2, 120), st.sampled_from(sorted(MISTAKES)))
 def test_a_mistake_is_found_and_named(seed, size, mistake):
     verdict = Service(seed, size, mistake).judge()
     assert set(verdict.counts) == MISTAKES[mistake]
 
 
-@settings(max_examples=100, deadline=None, derandomize=True)
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.integers(2, 120), st.sampled_from(["", *MISTAKES]))
 def test_a_service_for_which_202_means_done(seed, size, mistake):
     verdict = Service(seed, size, mistake, done=202).judge(may_decline_later=True)
@@ -136,7 +137,7 @@ def test_a_service_for_which_202_means_done(seed, size, mistake):
         assert set(verdict.counts) <= MISTAKES.get(mistake, set())
 
 
-@settings(max_examples=100, deadline=None, derandomize=True)
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.integers(0, 120))
 def test_a_service_that_declines_transfers_after_202_has_no_anomaly(seed, size):
     service = Service(seed, size, done=202, declines=True)

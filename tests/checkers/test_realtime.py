@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.checkers.graph.dsg import NEVER, Intervals, realtime_edges
+from tests.properties import examples
 
 
 @st.composite
@@ -22,7 +23,7 @@ def intervals(draw):
     return Intervals(np.array(invoked, np.int32), np.array(completed, np.int32), 2 * n)
 
 
-@settings(max_examples=150, deadline=None, derandomize=True)
+@settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(intervals())
 def test_paths_agree_with_the_order_in_real_time(given_intervals):
     n = len(given_intervals.invoked)

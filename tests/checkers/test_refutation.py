@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.graph.dsg import RW, WR, WW
 from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT
 from quorumquake.checkers.graph.refutation import argue
+from tests.properties import examples
 
 TXNS = 5
 txn = st.integers(0, TXNS - 1)
@@ -76,7 +77,7 @@ def check(argument, known, alternatives, level):
     )
 
 
-@settings(max_examples=350, deadline=None, derandomize=True)
+@settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(certain, st.lists(alternative(), min_size=1, max_size=4), st.sampled_from([NONADJACENT, HIGHEST]))
 def test_a_proof_exists_if_and_only_if_there_is_no_order(edges, alternatives, level):
     if is_forbidden(edges, level):

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.checkers.graph.acyclicity_solver import Choice, Fan, OutOfTime, solve
+from tests.properties import examples
 
 VERTICES = 6
 vertex = st.integers(0, VERTICES - 1)
@@ -30,7 +31,7 @@ def all_edges(edges, choices, ways):
     ]
 
 
-@settings(max_examples=350, deadline=None, derandomize=True)
+@settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(pairs, choices)
 def test_a_solution_exists_if_and_only_if_some_choice_has_no_cycle(edges, choices):
     answer = solve(VERTICES, edges, choices, math.inf)

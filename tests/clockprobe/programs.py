@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import pytest
+from tests.needs import missing, need_go
 
 HERE = Path(__file__).parent
 BUILD = {
@@ -14,7 +14,6 @@ BUILD = {
     "rust": ["rustc", "-O", "-o", "{}", "waits.rs"],
 }
 INSTALL = {"go": "golang", "c": "gcc libc6-dev", "rust": "rustc"}
-ALWAYS = {"go"}  # CI has it; the others only add to what is tested
 
 
 def can_build(language):
@@ -26,9 +25,10 @@ def can_build(language):
 
 def built(language, folder):
     """The path of the program in that language; skips where there is no compiler."""
+    if language == "go":
+        need_go()
     if not can_build(language):
-        say = pytest.fail if os.environ.get("CI") and language in ALWAYS else pytest.skip
-        say(f"a compiler is needed: apt-get install {INSTALL[language]}, and run this again")
+        missing(f"{BUILD[language][0]}: install it (Debian: apt install {INSTALL[language]})")
     program = folder / f"clockprobe-{language}"
     command = [word.format(program) for word in BUILD[language]]
     environment = {**os.environ, "CGO_ENABLED": "0"}

@@ -26,9 +26,10 @@ from tests.cluster.test_tikv_standin import (
     write_while_pd_restarts,
     write_while_stores_are_killed,
 )
+from tests.needs import GO_ENVIRONMENT, need_go
 from tests.processes import ends_within, has_ended
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("standin")]
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("client-go")]
 
 COMMITS = ("two-phase", "async", "one-phase")
 
@@ -39,9 +40,9 @@ def go_process(store: Any) -> Any:
 
 
 def test_the_tests_of_the_program_pass():
-    for command in (["vet", "."], ["test", "."]):
+    for command in (["vet", "./..."], ["test", "-vet=off", "./..."]):
         done = subprocess.run(
-            [build.find_go(), *command], cwd=build.SOURCES, capture_output=True, text=True, check=False
+            [need_go(), *command], cwd=build.SOURCES, env=GO_ENVIRONMENT, capture_output=True, text=True, check=False
         )
         assert done.returncode == 0, done.stdout + done.stderr
 
@@ -50,7 +51,7 @@ def test_the_program_needs_no_c_compiler_on_macos():
     """Otherwise no other machine could build the wheels for it."""
     template = "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}"
     environment = {**os.environ, "GOOS": "darwin", "CGO_ENABLED": "1"}
-    command = [build.find_go(), "list", "-deps", "-f", template, "."]
+    command = [need_go(), "list", "-deps", "-f", template, "."]
     done = subprocess.run(command, cwd=build.SOURCES, env=environment, capture_output=True, text=True, check=True)
     assert done.stdout == ""
 

@@ -21,10 +21,6 @@ from quorumquake.cluster.external import REASON, ExternalCluster
 from quorumquake.cluster.probe import probe
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 
-has_wheel = pytest.mark.skipif(
-    sys.version_info[:2] != (3, 11) or not tikv_wheel.client_version(), reason="tikv-client has wheels for 3.11 only"
-)
-
 
 @pytest.fixture
 def silent_port() -> Iterator[int]:
@@ -55,7 +51,7 @@ def run_bank(url: str, folder: Path) -> list[str]:
     return [done.stdout.strip(), *said]
 
 
-@has_wheel
+@pytest.mark.tikv_client
 def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, tmp_path):
     ended, *said = run_bank(f"pd://127.0.0.1:{dead_port}", tmp_path)
     assert ended == f"{ExitCode.ENVIRONMENT} False"
@@ -65,7 +61,7 @@ def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, t
     assert not list(tmp_path.glob("bank/*/history.jsonl"))
 
 
-@has_wheel
+@pytest.mark.tikv_client
 def test_a_frozen_pd_causes_a_timeout(silent_port, tmp_path):
     ended, *said = run_bank(f"pd://127.0.0.1:{silent_port}", tmp_path)  # the client itself would wait forever
     assert ended == f"{ExitCode.ENVIRONMENT} False"

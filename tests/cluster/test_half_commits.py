@@ -6,18 +6,17 @@ The fake store is correct, unless an option makes it miss write conflicts. These
 from __future__ import annotations
 
 import json
-import shutil
 import socket
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.standin.fixtures import missing
+from tests import forked
+from tests.needs import GO_ENVIRONMENT, need_go, need_tikv_client
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("standin")]
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("fake-cluster")]
 
 SOURCES = Path(__file__).parents[1] / "standin" / "fake"
 DROPS = ("-drop-prewrites", "15", "-drop-commits", "15")
@@ -25,11 +24,15 @@ DROPS = ("-drop-prewrites", "15", "-drop-commits", "15")
 
 @pytest.fixture(scope="session")
 def fake_cluster_program(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    if not shutil.which("go"):
-        missing("the fake PD and TiKV need Go to be built: install Go 1.24 or newer")
+    need_tikv_client()
     program = tmp_path_factory.mktemp("fake") / "fake"
     built = subprocess.run(
-        ["go", "build", "-o", program, "."], cwd=SOURCES, capture_output=True, text=True, check=False
+        [need_go(), "build", "-o", program, "."],
+        cwd=SOURCES,
+        env=GO_ENVIRONMENT,
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert built.returncode == 0, built.stderr[-2000:]
     return program
@@ -56,10 +59,7 @@ def fake_cluster(fake_cluster_program: Path) -> Iterator[Callable[..., str]]:
 
 
 def quorumquake(*words: str) -> tuple[int, dict]:
-    program = Path(sys.executable).with_name("quorumquake")
-    ran = subprocess.run(
-        [program, *words, "--format", "json"], capture_output=True, text=True, check=False, timeout=600
-    )
+    ran = forked.quorumquake(*words, "--format", "json")
     assert ran.stdout, ran.stderr
     return ran.returncode, json.loads(ran.stdout)
 

@@ -17,7 +17,7 @@ from quorumquake.cluster.errors import Aborted, LockTimeout, StoreError, Unavail
 from quorumquake.cluster.external import ExternalCluster
 from quorumquake.harness.history.locks import find_lock
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("standin")]
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("tikv-client"), pytest.mark.tikv_client]
 
 
 async def write(store: TikvStore, mode, **pairs: bytes) -> int:

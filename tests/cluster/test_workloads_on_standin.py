@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,13 +11,9 @@ from quorumquake.cluster.external import ExternalCluster
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.plan import obstacle
 from quorumquake.harness.registry import WORKLOADS
+from tests.forked import quorumquake
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("standin")]
-
-
-def quorumquake(*words: str) -> subprocess.CompletedProcess[str]:
-    program = Path(sys.executable).with_name("quorumquake")
-    return subprocess.run([program, *words], capture_output=True, text=True, check=False, timeout=600)
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("workloads")]
 
 
 POSSIBLE = [name for name, each in WORKLOADS.items() if not obstacle(each, ExternalCluster("pd://127.0.0.1:1"))]
@@ -27,7 +21,10 @@ POSSIBLE = [name for name, each in WORKLOADS.items() if not obstacle(each, Exter
 
 @pytest.mark.parametrize(
     ("workload", "client"),
-    [*((name, "client-go") for name in POSSIBLE), ("append", "tikv-client"), ("bank", "tikv-client")],
+    [
+        *((name, "client-go") for name in POSSIBLE),
+        *(pytest.param(name, "tikv-client", marks=pytest.mark.tikv_client) for name in ("append", "bank")),
+    ],
 )
 def test_every_workload_is_valid_on_the_stand_in(workload, client, standin, tmp_path):
     words = ["run", workload, "--cluster", standin.url, "--client", client, "--time-limit", "10"]

@@ -1,4 +1,4 @@
-"""The command line in real processes: messages, exit codes, and no traceback."""
+"""The command line in processes of its own: messages, exit codes, and no traceback."""
 
 import json
 import os
@@ -12,12 +12,15 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
+from tests.forked import quorumquake
 
 TIKV_CLIENT = ["--client", "tikv-client"]  # client-go would be built first
 SHORT = ["run", "bank", "--time-limit", "4", "--nemesis", "none", "--seed", "3"]
 
 
 def call(folder, *arguments, before=()):
+    if not before:
+        return quorumquake(*arguments, cwd=folder, NO_COLOR="1")
     return subprocess.run(
         [*before, sys.executable, "-m", "quorumquake", *arguments],
         cwd=folder,

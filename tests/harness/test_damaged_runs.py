@@ -6,8 +6,6 @@ import json
 import os
 import secrets
 import shutil
-import subprocess
-import sys
 
 import pytest
 
@@ -15,6 +13,7 @@ from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.judge_run import judge_run
+from tests.forked import quorumquake
 
 
 @pytest.fixture(scope="module")
@@ -47,8 +46,7 @@ def test_pipes_instead_of_files_do_not_block_a_report(folder):
     for file in (folder.leaders, folder.columns, folder.results, folder.origin):
         file.unlink(missing_ok=True)
         os.mkfifo(file)
-    command = [sys.executable, "-m", "quorumquake", "report", str(folder.path)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    done = quorumquake("report", folder.path)
     assert (done.returncode, done.stdout) == (ExitCode.VALID, f"{folder.report}\n")
 
 

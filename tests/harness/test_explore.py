@@ -12,11 +12,13 @@ import time
 
 import pytest
 
+from tests.forked import quorumquake
+
 EXPLORE = [sys.executable, "-m", "quorumquake", "explore", "append", "--format", "json"]
 
 
 def explore(folder, *options):
-    done = subprocess.run([*EXPLORE, *options], cwd=folder, capture_output=True, text=True, check=False)
+    done = quorumquake(*EXPLORE[3:], *options, cwd=folder)
     return done.returncode, done.stdout and json.loads(done.stdout), done.stderr
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
 import xml.etree.ElementTree as ET
@@ -19,22 +18,19 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.option_types import SEEDS
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.reports.text import count
+from tests.forked import quorumquake
 
 SHORT = ("--time-limit", "5", "--nemesis", "none")
 
 
 def run(folder, *words):
-    command = [sys.executable, "-m", "quorumquake", "run", "bank", "--out", str(folder), *words]
-    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
+    return quorumquake("run", "bank", "--out", folder, *words)
 
 
 def gate(folder, text, *words):
     (folder / "gate.toml").write_text(text)
-    command = [sys.executable, "-m", "quorumquake", "gate", "gate.toml", *words]
-    environment = {**os.environ, "GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(folder / "summary.md")}
-    return subprocess.run(
-        command, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=300
-    )
+    github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(folder / "summary.md")}
+    return quorumquake("gate", "gate.toml", *words, cwd=folder, **github)
 
 
 def test_a_gate_upgrades_the_first_version_to_the_last(tmp_path):

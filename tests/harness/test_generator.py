@@ -16,6 +16,7 @@ from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.harness.histories import assert_complete
+from tests.properties import examples
 
 
 def invocations(history: list[Op]) -> list[Op]:
@@ -263,7 +264,7 @@ def outcomes(seed: int):
     return complete
 
 
-@settings(deadline=None, max_examples=150, derandomize=True)
+@settings(deadline=None, max_examples=examples(150), derandomize=True)
 @given(tree=trees, seed=st.integers(0, 1000))
 def test_any_combination_ends(tree, seed):
     history = simulate(gen.clients(build(tree)), concurrency=3, complete=outcomes(seed))

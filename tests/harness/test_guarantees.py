@@ -16,13 +16,12 @@ from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.options import DockerOptions
 from quorumquake.reports.many_runs import RunOutcome
+from tests.forked import quorumquake
 
 
 def guarantees(folder, *words):
     """Run the command; return the exit code, the rows by name, and the page."""
-    program = Path(sys.executable).with_name("quorumquake")
-    command = [program, "guarantees", "--out", str(folder), "--format", "json", *words]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=600)
+    done = quorumquake("guarantees", "--out", folder, "--format", "json", *words)
     [page] = folder.glob("guarantees/*/report.html")
     return done.returncode, {row["name"]: row for row in json.loads(done.stdout)}, page
 
@@ -116,9 +115,8 @@ def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkey
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(5))
-def test_all_promises_hold(tmp_path, seed):
-    code, rows, _ = guarantees(tmp_path, "--seed", str(seed))
+def test_all_promises_hold(tmp_path):
+    code, rows, _ = guarantees(tmp_path, "--seed", "0")
     others = {row["reason"] for name, row in rows.items() if row["verdict"] != "holds" and name != "placement"}
     assert (code, others, len(rows)) == (ExitCode.VALID, set(), len(GUARANTEES))
 

@@ -23,6 +23,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
 from tests.harness.histories import RegisterEncoder, assert_same, random_ops, record_all
+from tests.properties import examples
 
 ENCODER = RegisterEncoder()
 
@@ -386,13 +387,13 @@ def survives(content: bytes, columns: bytes | None = None) -> None:
         assert history.row_start[-1] == len(history.rows["number"])
 
 
-@settings(deadline=None, max_examples=200, derandomize=True)
+@settings(deadline=None, max_examples=examples(200), derandomize=True)
 @given(st.binary(max_size=300))
 def test_random_bytes_are_an_error(content):
     survives(content)
 
 
-@settings(deadline=None, max_examples=150, derandomize=True)
+@settings(deadline=None, max_examples=examples(150), derandomize=True)
 @given(st.lists(strange_ops, max_size=4))
 def test_unusual_operations_are_errors(ops):
     survives(b"".join(msgspec.json.encode(op) + b"\n" for op in ops))
@@ -405,7 +406,7 @@ def recorded(tmp_path_factory) -> tuple[bytes, bytes]:
     return (folder / "history.jsonl").read_bytes(), (folder / "columns.bin").read_bytes()
 
 
-@settings(deadline=None, max_examples=150, derandomize=True)
+@settings(deadline=None, max_examples=examples(150), derandomize=True)
 @given(data=st.data())
 def test_a_mutated_history_is_read_or_refused(recorded, data):
     content, columns = bytearray(recorded[0]), bytearray(recorded[1])

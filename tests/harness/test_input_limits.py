@@ -30,6 +30,7 @@ from quorumquake.harness.known_file import read_known
 from quorumquake.harness.scenario import read_scenario
 from quorumquake.harness.stored_run import read_results, read_spec
 from quorumquake.workloads.parts.http_mapping import read_mapping
+from tests.properties import examples
 
 PAGE = Path(__file__).parents[2] / "docs" / "limits.md"
 LIMITS = [each for each in vars(limits).values() if isinstance(each, limits.Limit)]
@@ -89,7 +90,7 @@ def test_toml_at_and_beyond_a_limit(name):
         parse_toml(f"# it's\n{make(most + 1)}", "file")
 
 
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=examples(80), deadline=None)
 @given(
     st.sampled_from(['"', "'", '"""', "'''"]),
     st.lists(st.sampled_from(['"', "'", "\\\\", '\\"', "\n", "#", ".a" * 25, "[" * 25, "]", "x" * 1001]), max_size=4),
@@ -208,7 +209,7 @@ def depth_of(value) -> int:
     return 1 + max(map(depth_of, value), default=0) if isinstance(value, list) else 0
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=examples(30), deadline=None)
 @given(st.lists(TEXTS | st.lists(TEXTS | st.lists(TEXTS, max_size=2), max_size=2), max_size=3), st.integers(1, 9))
 def test_depth_and_ends_do_not_depend_on_the_blocks(value, block):
     text = json.dumps(value).encode()

@@ -15,6 +15,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.given_options import read_file
 from quorumquake.harness.core.options import IN_FILE, RUN, RunSpec
 from quorumquake.harness.plan import make_spec, spec_of
+from tests.properties import examples
 
 NAMES = st.text("abcdefgh-/._ '\"$", min_size=1, max_size=12).filter(lambda text: text[0] != "-")
 COMMON = {
@@ -46,14 +47,14 @@ def parse(line: str) -> RunSpec:
     return spec_of(params["workload"], {name: value for name, value in typed.items() if value is not None}, {})
 
 
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 @given(GIVEN, st.integers(2, 30))
 def test_the_printed_command_line_gives_the_same_spec(options, accounts):
     spec = make_spec("bank", {"accounts": accounts}, **options)
     assert parse(spec.command_line()) == spec
 
 
-@settings(deadline=None, max_examples=30)
+@settings(deadline=None, max_examples=examples(30))
 @given(GIVEN)
 def test_a_file_gives_the_same_spec_as_python(tmp_path_factory, options):
     file = tmp_path_factory.mktemp("toml") / "options.toml"

@@ -22,6 +22,7 @@ from hypothesis import strategies as st
 import quorumquake as qq
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from tests.properties import examples
 
 ROOT = Path(__file__).parents[2]
 
@@ -326,7 +327,7 @@ def append(history, store, element):
         yield
 
 
-@settings(max_examples=100, deadline=None, derandomize=True)
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @example(bug=True, steps=[0, 0, 1, 1, 0, 1])
 @given(bug=st.booleans(), steps=st.lists(st.integers(0, 3), max_size=40))
 def test_a_lost_update_is_found_and_a_correct_store_is_valid(tmp_path_factory, bug, steps):

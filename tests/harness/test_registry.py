@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import subprocess
 import sys
@@ -13,6 +12,7 @@ import pytest
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.registry import WORKLOADS, workload_class
+from tests import forked
 
 TICKETS = Path(__file__).parents[2] / "examples" / "tickets.py"
 
@@ -39,10 +39,8 @@ def project(tmp_path):
     return tmp_path
 
 
-def quorumquake(*words: str | Path, cwd: Path, path: str = "") -> subprocess.CompletedProcess[str]:
-    program = Path(sys.executable).with_name("quorumquake")
-    environment = {**os.environ, "PYTHONPATH": path}
-    return subprocess.run([program, *words], cwd=cwd, env=environment, capture_output=True, text=True, check=False)
+def quorumquake(*words, cwd, path=""):
+    return forked.quorumquake(*words, cwd=cwd, PYTHONPATH=path)
 
 
 RUN = ("--seed", "1", "--time-limit", "5", "--nemesis", "none", "--format", "json")

@@ -20,6 +20,7 @@ from quorumquake.harness.scenario import Scenario, read_scenario, scenario_of, s
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import complete_schedule, draw_schedule
 from quorumquake.nemesis.situation import Topology
+from tests.properties import examples
 
 LIMIT = 100 * SECOND
 STORES = tuple(f"kv{number}" for number in range(1, 6))
@@ -38,7 +39,7 @@ OPERATIONS = st.builds(
 )
 
 
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 @given(st.integers(0, 2**32), st.sets(st.sampled_from(sorted(FAULTS)), min_size=1), st.data())
 def test_every_drawn_schedule_survives_a_file(tmp_path_factory, seed, kinds, data):
     schedule = draw_schedule(sorted(kinds), TOPOLOGY, Streams(seed), interval_ns=2 * SECOND, limit_ns=LIMIT)

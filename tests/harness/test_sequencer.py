@@ -35,6 +35,7 @@ from quorumquake.harness.workers.messages import (
 from quorumquake.harness.workers.pool import PER_WORKER, WorkerPool
 from quorumquake.harness.workers.sequencer import Sequencer
 from tests.harness.badly_behaved import BadlyBehaved
+from tests.properties import examples
 
 PLACES = 2  # client processes at a time
 
@@ -270,7 +271,7 @@ actions = st.one_of(
 steps = st.lists(st.tuples(st.integers(0, 3), st.integers(0, PLACES - 1), actions), min_size=20, max_size=60)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(st.sampled_from((1, PLACES * PER_WORKER)), steps)
 def test_the_history_is_sorted_by_time(concurrency, happenings):
     async def main() -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.core import version
+from tests.needs import need_program
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 COMMIT = "1f0c5ae2b7d94c0e8a6f3b5d7c9e1a2b4c6d8e0f"
@@ -17,6 +18,8 @@ COMMIT = "1f0c5ae2b7d94c0e8a6f3b5d7c9e1a2b4c6d8e0f"
 
 @pytest.fixture
 def git(tmp_path):
+    need_program("git")
+
     def run(*arguments, folder=tmp_path / "repository"):
         folder.mkdir(exist_ok=True)
         identity = ["-c", "user.name=a", "-c", "user.email=a@example.com", "-c", "init.defaultBranch=main"]

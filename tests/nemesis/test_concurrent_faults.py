@@ -17,6 +17,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.nemesis.schedule import PlannedFault, Schedule
+from tests.properties import examples
 
 PDS = ["pd1", "pd2", "pd3"]
 NODES = ("kv1", "kv2")  # few, so that faults meet
@@ -46,7 +47,7 @@ def slow_down(faults, seconds) -> None:
         setattr(faults, name, delayed(getattr(faults, name)))
 
 
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 @given(
     st.lists(
         st.tuples(st.sampled_from(list(PLANS)), st.sampled_from(NODES), st.integers(0, 50), st.integers(0, 50)),

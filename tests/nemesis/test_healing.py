@@ -17,6 +17,7 @@ from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.situation import Topology
+from tests.properties import examples
 
 LASTING = [kind for kind, fault in FAULTS.items() if isinstance(fault, LastingFault)]
 SIMULATED = [kind for kind in LASTING if set(FAULTS[kind].needs) <= set(MODELLED)]
@@ -30,7 +31,7 @@ def faults_of(seed: int, kinds: list[str] = SIMULATED, count: int = 12):
     return schedule.faults[:count]
 
 
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 @given(st.integers(0, 2**32), st.data())
 def test_any_order_of_faults_can_be_healed(make_cluster, seed, data):
     cluster = make_cluster()
@@ -63,7 +64,7 @@ def test_any_order_of_faults_can_be_healed(make_cluster, seed, data):
     cluster.run(main())
 
 
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 @given(st.integers(0, 2**32), st.data())
 def test_any_order_of_faults_can_be_healed_if_clocks_belong_to_processes(make_docker_like, seed, data):
     cluster = make_docker_like()
@@ -99,7 +100,7 @@ def check_rates(cluster, client, fault):
             assert cluster.servers[effect.node].clocks.ppm in asked
 
 
-@settings(deadline=None, max_examples=80)
+@settings(deadline=None, max_examples=examples(80))
 @given(st.lists(st.tuples(st.sampled_from(["kill", "pause"]), st.sampled_from(["kv1", "pd1"])), max_size=8), st.data())
 def test_a_node_is_down_exactly_while_a_fault_holds_it_down(make_cluster, events, data):
     """The model: a node is dead if there is a kill, else paused if there is a pause, else running."""
@@ -152,7 +153,7 @@ class Flaky:
         return call
 
 
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 @given(st.integers(0, 2**32), st.lists(st.sampled_from(["", "before", "after"]), max_size=25))
 def test_an_unreliable_injector_leaves_nothing_behind(make_cluster, seed, failures):
     cluster = make_cluster()

@@ -19,6 +19,7 @@ from quorumquake.nemesis.journal_healing import heal_from_journal
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.situation import Topology
+from tests.properties import examples
 
 LASTING = [kind for kind, fault in FAULTS.items() if isinstance(fault, LastingFault)]
 TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6))
@@ -34,7 +35,7 @@ def heal_all(cluster, entries):
     return cluster.run(heal_from_journal(entries, cluster.faults, marked.append)), marked
 
 
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 @given(st.integers(0, 2**32), st.data())
 def test_the_journal_is_enough_after_a_crash_at_any_moment(make_docker_like, tmp_path_factory, seed, data):
     """Some faults start, some of them stop, then the harness dies, perhaps between a journal entry and its fault."""

@@ -20,6 +20,7 @@ from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.upgrade import BETWEEN_NS, UPGRADE, RollingUpgrade, UpgradePlan
 from quorumquake.nemesis.upgrade_generator import UpgradeGenerator
 from tests.nemesis.conftest import KEYS, PDS, SPLIT_KEYS, STORES, IdleCluster, Nemesis
+from tests.properties import examples
 
 TOPOLOGY = Topology(PDS, STORES[:3], keys=8, boundaries=(2, 4, 6))
 LIMIT_S = 300
@@ -92,7 +93,7 @@ def test_a_leader_that_changes_meanwhile_still_comes_last():
     assert state.next_node("pd2") == "pd2"
 
 
-@settings(max_examples=10)
+@settings(max_examples=examples(10))
 @given(st.integers(0, 2**32))
 def test_no_fault_is_in_force_during_a_step(seed):
     kinds = ("partition", "pause", "kill", "clock-skew", "leader-transfer")

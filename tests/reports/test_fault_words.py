@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.reports.fault_wording import measurement_words, plan_words
+from tests.properties import examples
 from tests.reports.made import SECOND, Bank
 
 
@@ -93,7 +94,7 @@ JSON = st.recursive(
 )
 
 
-@settings(deadline=None, derandomize=True, max_examples=100)
+@settings(deadline=None, derandomize=True, max_examples=examples(100))
 @given(st.dictionaries(st.text(), JSON))
 def test_any_plan_can_be_described(given: dict[str, Any]) -> None:
     assert len(plan_words(fault(given))) <= 200

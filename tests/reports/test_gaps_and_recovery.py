@@ -17,6 +17,7 @@ from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
 from quorumquake.harness.history.history import History
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text
+from tests.properties import examples
 from tests.reports import made
 
 THREADS = 3
@@ -75,7 +76,7 @@ def naive_recovery(ops: list[Op], end: int) -> ThreadRecovery:
     return ThreadRecovery(back[0][0], back[(len(back) + 1) // 2 - 1][0], last, who, len(back), never)
 
 
-@settings(deadline=None, derandomize=True, max_examples=200)
+@settings(deadline=None, derandomize=True, max_examples=examples(200))
 @given(WORK.filter(any), FAULTS)
 def test_recovery_is_measured_for_each_thread(work: list[list[Any]], faults: list[tuple[int, int, bool]]) -> None:
     history, ops = history_of(work, faults)
@@ -101,7 +102,7 @@ def naive_gaps(ops: list[Op]) -> tuple[list[tuple[int, int]], int]:
     return found, tried
 
 
-@settings(deadline=None, derandomize=True, max_examples=200)
+@settings(deadline=None, derandomize=True, max_examples=examples(200))
 @given(WORK.filter(any), FAULTS)
 def test_outages_lie_between_successes_and_name_the_faults(
     work: list[list[Any]], faults: list[tuple[int, int, bool]]

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import html
-import os
 import re
-import shutil
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
@@ -25,15 +23,10 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.html import render_report, write_report
 from quorumquake.reports.node_logs import NodeLogs
+from tests.needs import need_program
 from tests.reports import made
 
-CHROMIUM = shutil.which("chromium")
-pytestmark = [
-    pytest.mark.xdist_group("chromium"),
-    pytest.mark.skipif(
-        CHROMIUM is None and not os.environ.get("CI"), reason="chromium is not installed (Debian: apt install chromium)"
-    ),
-]
+pytestmark = pytest.mark.xdist_group("chromium")
 FLAGS = (
     "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-dev-shm-usage",
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--hide-scrollbars",
@@ -65,12 +58,12 @@ def visited() -> Iterator[tuple[str, list[str]]]:
 @pytest.fixture
 def browse(tmp_path: Path) -> Callable[..., str]:
     """Open a page as a file in chromium; return the document as it is after everything had its chance to run."""
-    assert CHROMIUM is not None, "in CI chromium must be installed: .ci/run does it"
+    chromium = need_program("chromium")
 
     def dump(page: str, *flags: str) -> str:
         file = tmp_path / "page.html"
         file.write_text(page, encoding="utf-8")
-        command = [CHROMIUM, *FLAGS, f"--user-data-dir={tmp_path / 'profile'}", "--virtual-time-budget=2000"]
+        command = [chromium, *FLAGS, f"--user-data-dir={tmp_path / 'profile'}", "--virtual-time-budget=2000"]
         done = subprocess.run(
             [*command, "--dump-dom", *flags, file.as_uri()], capture_output=True, timeout=120, check=True
         )

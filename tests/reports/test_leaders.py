@@ -12,6 +12,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.leaders import Term, leader_moves, leader_terms, leaders_words, read_leaders
 from quorumquake.reports.plots import leader_figure
+from tests.properties import examples
 
 LOOKS = st.lists(
     st.dictionaries(st.sampled_from(["pd", "region 1", "region 2"]), st.sampled_from(["a", "b", "c"])), max_size=12
@@ -26,7 +27,7 @@ def written(looks: list[dict[str, str]]) -> list[LeaderChange]:
     return found
 
 
-@settings(deadline=None, derandomize=True, max_examples=200)
+@settings(deadline=None, derandomize=True, max_examples=examples(200))
 @given(LOOKS)
 def test_leaders_are_known_for_every_sample(looks: list[dict[str, str]]) -> None:
     rows = leader_terms(written(looks))

@@ -17,6 +17,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports import node_logs
 from quorumquake.reports.node_logs import NodeLogs
+from tests.properties import examples
 from tests.reports import made
 
 ZONES = (0, 2, -7)
@@ -78,7 +79,7 @@ def written(base: Path, content: bytes) -> NodeLogs:
     return logs
 
 
-@settings(deadline=None, derandomize=True, max_examples=150)
+@settings(deadline=None, derandomize=True, max_examples=examples(150))
 @given(LINES, st.booleans(), st.tuples(st.integers(-500, 12_000), st.integers(0, 2000), st.integers(0, 2000)))
 def test_lines_around_a_fault_agree_with_a_simple_search(
     tmp_path_factory: pytest.TempPathFactory, lines: list, torn: bool, window: tuple[int, int, int]

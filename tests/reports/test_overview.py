@@ -14,6 +14,7 @@ from quorumquake.harness.history.faults import EXCEEDS_ASSUMPTIONS
 from quorumquake.harness.history.history import History
 from quorumquake.nemesis.registry import FAULTS, beyond_assumptions
 from quorumquake.reports.statistics import Overview, overview
+from tests.properties import examples
 
 
 def client(begin: int, end: int, type_: Any, process: int = 0, f: str = "read") -> list[Op]:
@@ -88,7 +89,7 @@ def test_outages_include_both_ends_of_the_run() -> None:
     assert (outage.begin, outage.end) == (SECOND, 9 * SECOND)
 
 
-@settings(deadline=None, derandomize=True, max_examples=60)
+@settings(deadline=None, derandomize=True, max_examples=examples(60))
 @given(st.lists(st.tuples(st.integers(0, 50), st.integers(0, 50), st.sampled_from(["ok", "fail", "info"])), min_size=1))
 def test_statistics_agree_with_a_simple_count(given: list[tuple[int, int, Any]]) -> None:
     parts = [client(begin, begin + took, type_, n, f"f{n % 3}") for n, (begin, took, type_) in enumerate(given)]

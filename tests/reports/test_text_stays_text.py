@@ -17,6 +17,7 @@ from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github,
 from quorumquake.reports.markdown import code_cell, table_row, text_cell
 from quorumquake.reports.selftest import Row, write_table
 from quorumquake.reports.text import escaped, say, show
+from tests.properties import examples
 
 MARKUP = r"![a](https://a.example/i) **b** _c_ `d` <b>e</b> \| &amp; ~~f~~ [/bold] :smile: $x$ | end"
 CONTROL = "\x1b]0;title\x07\r\n::error::x ##[error]y \x9b"
@@ -42,7 +43,7 @@ def summary(tmp_path, monkeypatch):
     return tmp_path / "summary.md"
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(st.text("\\`*_[]()<>&#;!|~a1 \n", min_size=1).filter(lambda text: text == text.strip(" ")))
 def test_a_cell_shows_its_text(text):
     table = "| a | b | c |\n|---|---|---|\n" + table_row([text_cell(text), text_cell(text), "end"])

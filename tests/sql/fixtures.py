@@ -7,8 +7,8 @@ import pytest
 from quorumquake.cluster.sql.cluster import SqlCluster, identify
 from quorumquake.cluster.sql.store import Session
 from quorumquake.harness.cli import guarded, invoke
+from tests.needs import missing
 from tests.sql.servers import SERVERS, Mariadb, Postgresql
-from tests.standin.fixtures import missing
 
 
 @contextlib.contextmanager

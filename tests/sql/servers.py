@@ -27,7 +27,7 @@ def find_program(name):
     folders = [os.environ["PATH"], "/usr/sbin", *map(str, sorted(Path("/usr/lib/postgresql").glob("*/bin"))[::-1])]
     found = shutil.which(name, path=os.pathsep.join(folders))
     if found is None:
-        raise FileNotFoundError(f"{name} is not installed (Debian: apt install postgresql mariadb-server)")
+        raise FileNotFoundError("SQL servers: install them (Debian: apt install postgresql mariadb-server openssl)")
     return found
 
 

@@ -122,6 +122,7 @@ def run_with_a_crash(server, folder):
 
 
 @pytest.mark.long
+@pytest.mark.servers
 @pytest.mark.parametrize("kind", SERVERS)
 def test_a_run_goes_on_after_the_server_has_crashed(kind, tmp_path):
     with running(SERVERS[kind]()) as server:
@@ -132,6 +133,7 @@ def test_a_run_goes_on_after_the_server_has_crashed(kind, tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.servers
 def test_commits_that_a_crash_loses_are_found(tmp_path):
     with running(Mariadb("--innodb-flush-log-at-trx-commit=0", "--innodb-flush-log-at-timeout=600")) as server:
         results, _ = run_with_a_crash(server, tmp_path)

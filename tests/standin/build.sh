@@ -16,6 +16,7 @@ if [ -x "$out/pd-server" ] && [ -x "$out/tikv-server" ] && [ "$(cat "$out/source
     exit 0
 fi
 rm -f "$out/sources"
+export GOGC=400 # the compiler is faster with more memory
 export CGO_ENABLED=0 GOFLAGS='-mod=readonly -trimpath -buildvcs=false'
 # PD's dashboard is another 100 modules of web pages. The overlay adds PD's own main.go to the package in pd/.
 (

@@ -7,28 +7,20 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NoReturn
 
 import pytest
 
+from tests.needs import missing, need_go, need_program
 from tests.standin.processes import StandIn
 
 HERE = Path(__file__).parent
 BUILD = HERE / "build.sh"
 IMAGES = HERE / "images.sh"
-START_ENGINE = "apt-get install docker.io iptables && dockerd"
 
 
 def pytest_addoption(parser):
     """Let the contract be tried on a cluster that somebody runs."""
     parser.addoption("--contract-cluster", metavar="pd://HOST:PORT", help="try tests/contract on this cluster too")
-
-
-def missing(what: str) -> NoReturn:
-    """A test cannot run here: it is skipped, but in CI, where everything is to be there, it fails."""
-    if os.environ.get("CI"):
-        pytest.fail(what)
-    pytest.skip(what)
 
 
 def _build(script: Path, directory: Path) -> None:
@@ -41,10 +33,9 @@ def _build(script: Path, directory: Path) -> None:
 def standin_binaries() -> Path:
     """The directory of the stand-in's programs, built where they are not there yet."""
     cache = Path(os.environ.get("QUORUMQUAKE_STANDIN") or Path.home() / ".cache" / "quorumquake" / "standin")
-    if shutil.which("go"):
+    if shutil.which("go") or not (cache / "sources").exists():
+        need_go()
         _build(BUILD, cache)
-    elif not (cache / "sources").exists():
-        missing(f"the stand-in for PD and TiKV needs Go to be built: install it, then run {BUILD}")
     return cache
 
 
@@ -57,8 +48,8 @@ def docker_engine():
     try:
         engine = docker.from_env()
         engine.ping()
-    except DockerException as error:
-        missing(f"no Docker engine answers ({error}): install and start one, on Debian with '{START_ENGINE}'")
+    except DockerException:
+        missing("Docker: start an engine that you may use (Debian: apt install docker.io)")
     yield engine
     engine.close()
 
@@ -66,8 +57,7 @@ def docker_engine():
 @pytest.fixture(scope="session")
 def standin_images(docker_engine, standin_binaries: Path) -> tuple[str, str, str]:
     """The images of the stand-in, made where the engine does not have them: PD's, TiKV's, and the tag of both."""
-    if not shutil.which("docker"):
-        missing("the stand-in's images are made with the docker command: install it")
+    need_program("docker", "docker.io")
     _build(IMAGES, standin_binaries)
     return "quorumquake-standin/pd", "quorumquake-standin/tikv", "dev"
 

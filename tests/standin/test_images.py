@@ -8,7 +8,7 @@ import pytest
 
 from tests.standin.fixtures import IMAGES
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
+pytestmark = pytest.mark.long
 
 
 def test_images_start_like_those_of_a_release_and_are_cached(docker_engine, standin_images, standin_binaries):

@@ -13,6 +13,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.http_mapping import read_mapping
+from tests.forked import quorumquake
 
 MAPPING = """
 accounts = ["account 0", "account 1", "account 2", "account 3"]
@@ -62,10 +63,7 @@ def run(url, folder, mapping=MAPPING, *more):
     file = folder / "mapping.toml"
     file.write_text(mapping)
     words = ["run", "http", "--target", url, "--mapping", file, "--time-limit", "3", "--out", folder, *more]
-    program = Path(sys.executable).with_name("quorumquake")
-    return subprocess.run(
-        [program, *words, "--format", "json"], capture_output=True, text=True, check=False, timeout=60
-    )
+    return quorumquake(*words, "--format", "json")
 
 
 @pytest.mark.parametrize("name", ["correct", "busy"])
@@ -77,8 +75,7 @@ def test_a_service_at_a_url(name, wallet, tmp_path):
     assert ',0,"POST' in history  # a request that was repeated after a time-out
     assert (',409,"POST' in history) is (name == "busy")
     (tmp_path / "mapping.toml").unlink()
-    program = Path(sys.executable).with_name("quorumquake")
-    assert subprocess.run([program, "check", folder], capture_output=True, check=False).returncode == 0
+    assert quorumquake("check", folder).returncode == 0
 
 
 @pytest.mark.long

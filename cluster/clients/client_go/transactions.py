@@ -13,6 +13,7 @@ from quorumquake.cluster import errors
 from quorumquake.cluster.api import CommitMode, ReadSource
 from quorumquake.cluster.clients.client_go import process
 from quorumquake.cluster.clients.client_go.process import ClientGoEnded, Reply, Request
+from quorumquake.harness.core.aio import shield
 
 if TYPE_CHECKING:
     from quorumquake.cluster.clients.client_go.store import GoStore
@@ -145,7 +146,7 @@ class GoTxn(_Reads):
         self.end()
         if self._rolling_back is not None:
             with contextlib.suppress(ClientGoEnded):
-                await asyncio.shield(self._rolling_back)
+                await shield(self._rolling_back)
 
     def end(self) -> None:
         """Start to roll back the transaction if it is active."""

@@ -10,6 +10,7 @@ from quorumquake.checkers.kinds import COUNTER, QUEUE, SET
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.verdict import worst
 from tests.checkers.collections.writing import Writer, interleaved, judge
+from tests.properties import examples
 
 KINDS = {
     "set": (SET, ("add", "read")),
@@ -37,7 +38,7 @@ def histories(name):
 
 
 @pytest.mark.parametrize("name", KINDS)
-@settings(max_examples=60, derandomize=True, deadline=None)
+@settings(max_examples=examples(60), derandomize=True, deadline=None)
 @given(st.data())
 def test_keys_are_judged_as_histories_of_their_own(name, data):
     ops = data.draw(histories(name))

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from quorumquake.checkers.kinds import COUNTER
 from tests.checkers.collections.writing import Writer, calls, interleaved, judge, only
+from tests.properties import examples
 
 
 def begin(draw, number):
@@ -33,7 +34,7 @@ def truth(ops):
     return wrong
 
 
-@settings(max_examples=300, derandomize=True, deadline=None)
+@settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(interleaved(begin, finish))
 def test_verdicts_agree_with_the_definition(ops):
     verdict = judge(COUNTER, ops)

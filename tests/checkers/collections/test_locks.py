@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.kinds import LOCK
 from tests.checkers.collections.writing import Writer, calls, interleaved, judge, only
 from tests.checkers.some_order import some_order
+from tests.properties import examples
 
 
 def begin(draw, _):
@@ -31,7 +32,7 @@ def has_an_order(ops):
     return some_order(operations, lambda call: call[2] < math.inf, lambda a, b: a[2] < b[1], step)
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(interleaved(begin, lambda *_: None, most=8, kinds=("ok",) * 4 + ("info", "fail")))
 def test_locks_agree_with_a_search_through_all_orders(ops):
     verdict = judge(LOCK, ops)

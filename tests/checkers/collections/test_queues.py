@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.kinds import QUEUE
 from tests.checkers.collections.writing import Writer, calls, interleaved, judge, only
 from tests.checkers.some_order import some_order
+from tests.properties import examples
 
 
 def begin(draw, number):
@@ -33,7 +34,7 @@ def _ok(call):
     return call[1] is not None and call[1].type == "ok"
 
 
-@settings(max_examples=400, derandomize=True, deadline=None)
+@settings(max_examples=examples(400), derandomize=True, deadline=None)
 @given(interleaved(begin, finish, kinds=("ok", "ok", "ok", "fail")))
 def test_verdicts_are_exact_without_unknown_outcomes(ops):
     open_at_the_end = sum(op.type == "invoke" for op in ops) > sum(op.type != "invoke" for op in ops)
@@ -44,7 +45,7 @@ def test_verdicts_are_exact_without_unknown_outcomes(ops):
         assert not is_fifo(ops)
 
 
-@settings(max_examples=400, derandomize=True, deadline=None)
+@settings(max_examples=examples(400), derandomize=True, deadline=None)
 @given(interleaved(begin, finish, kinds=("ok", "ok", "ok", "info")))
 def test_a_correct_queue_is_valid(ops):
     verdict = judge(QUEUE, ops)
@@ -53,7 +54,7 @@ def test_a_correct_queue_is_valid(ops):
         assert not is_fifo(ops)
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(interleaved(begin, finish), st.permutations(range(10)), st.permutations(range(3, 30)))
 def test_renaming_elements_does_not_change_the_verdict(ops, values, processes):
     def other(value):

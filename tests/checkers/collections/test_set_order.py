@@ -9,6 +9,7 @@ from quorumquake.checkers.kinds import SET
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.collections.writing import Writer, calls, interleaved, only
+from tests.properties import examples
 
 
 def judge(ops):
@@ -47,7 +48,7 @@ def is_linearizable(ops):
     return search(frozenset(all_of_them), frozenset())
 
 
-@settings(max_examples=350, derandomize=True, deadline=None)
+@settings(max_examples=examples(350), derandomize=True, deadline=None)
 @given(interleaved(begin, finish, most=7))
 def test_the_decision_agrees_with_a_search_through_all_orders(ops):
     verdict = judge(ops)

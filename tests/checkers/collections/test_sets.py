@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.kinds import SET
 from quorumquake.harness.core.errors import UsageError
 from tests.checkers.collections.writing import Writer, calls, interleaved, judge, only
+from tests.properties import examples
 
 
 def begin(draw, number):
@@ -37,7 +38,7 @@ def truth(ops):
     return {name: count for name, count in found.items() if count}
 
 
-@settings(max_examples=300, derandomize=True, deadline=None)
+@settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(interleaved(begin, finish))
 def test_verdicts_agree_with_the_definition(ops):
     verdict = judge(SET, ops)
@@ -46,7 +47,7 @@ def test_verdicts_agree_with_the_definition(ops):
     assert verdict.valid is (not verdict.counts if read else "unknown")
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(interleaved(begin, finish), st.permutations(range(6)), st.permutations(range(3, 30)))
 def test_new_names_change_nothing(ops, values, processes):
     def other(value):

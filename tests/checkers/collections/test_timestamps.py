@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from quorumquake.checkers.kinds import TIMESTAMPS
 from tests.checkers.collections.writing import Writer, calls, interleaved, judge, only
+from tests.properties import examples
 
 
 def begin(draw, number):
@@ -26,7 +27,7 @@ def truth(ops):
     return len(values) - len(set(values)), late
 
 
-@settings(max_examples=300, derandomize=True, deadline=None)
+@settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(st.one_of(giving(st.integers(0, 9)), giving(st.tuples(st.integers(0, 3), st.integers(0, 2)).map(list))))
 def test_verdicts_agree_with_the_definition(ops):
     counts = judge(TIMESTAMPS, ops).counts

@@ -10,6 +10,7 @@ from quorumquake.checkers.register.columns import RegisterEncoder
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.history import History
+from tests.properties import examples
 
 scalars = st.none() | st.integers(-3, 3) | st.sampled_from(["a", "b", True, 1.5, 2**62, -(2**62), 2**63 - 1])
 pairs = st.lists(scalars, min_size=2, max_size=2)
@@ -47,7 +48,7 @@ def meaning(ops, encoder, names):
 @given(
     calls, st.lists(st.sampled_from(["ok", "fail", "info"]), min_size=6, max_size=6), st.booleans(), st.integers(1, 400)
 )
-@settings(derandomize=True, deadline=None, max_examples=200)
+@settings(derandomize=True, deadline=None, max_examples=examples(200))
 def test_encoding_many_values_agrees_with_encoding_each(calls, ends, nemesis, block):
     ops = [Op(0, 0, NEMESIS, INFO, "kill", {"id": 1})] if nemesis else []
     for process, (f, value) in enumerate(calls):

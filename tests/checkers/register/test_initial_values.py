@@ -15,6 +15,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.brute import done, linearizable, sequential, without_unseen
 from tests.checkers.register.writing import Registers, register_ops
+from tests.properties import examples
 
 MODELS = ("linearizable", "sequential")
 
@@ -37,7 +38,7 @@ def beginning_with(ops, initial):
     return [op.replace(value=other(op)) for op in ops]
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(st.booleans().flatmap(lambda unique: register_ops(unique=unique, most=5)), st.sampled_from([0, 1, 7, "a", 0.5]))
 def test_given_values_agree_with_a_search_through_all_orders(ops, initial):
     ops = beginning_with(ops, initial)
@@ -72,7 +73,7 @@ def values_before_writes(ops):
     return list(seen)
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(st.booleans().flatmap(lambda unique: register_ops(unique=unique, most=5)), st.sampled_from([None, 0, 1, 7, "a"]))
 def test_derived_values_agree_with_a_search_through_all_orders(ops, initial):
     ops = beginning_with(ops, initial)

@@ -12,6 +12,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.writing import Registers
 from tests.checkers.some_order import some_order
+from tests.properties import examples
 
 
 def judge(ops):
@@ -75,7 +76,7 @@ def linearizable(ops):
     return some_order(counted(ops), lambda call: call[1] < inf, lambda a, b: a[1] < b[0], step)
 
 
-@settings(max_examples=250, derandomize=True, deadline=None)
+@settings(max_examples=examples(250), derandomize=True, deadline=None)
 @given(store_ops())
 def test_verdicts_agree_with_a_search_through_all_orders(ops):
     assert judge(ops).valid is linearizable(ops)

@@ -19,6 +19,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.brute import done, linearizable
 from tests.checkers.register.writing import Registers, register_ops
+from tests.properties import examples
 
 LINEARIZABLE = CheckContext(models=("linearizable",))
 
@@ -33,25 +34,25 @@ def happened(ops):
     return history, possible.where(seen(possible, history.n)), failed
 
 
-@settings(max_examples=350, derandomize=True, deadline=None)
+@settings(max_examples=examples(350), derandomize=True, deadline=None)
 @given(register_ops())
 def test_zones_agree_with_a_search_through_all_orders(ops):
     assert judge(ops).valid is linearizable(done(ops))
 
 
-@settings(max_examples=400, derandomize=True, deadline=None)
+@settings(max_examples=examples(400), derandomize=True, deadline=None)
 @given(register_ops(keys=1, most=8))
 def test_zones_of_one_register_agree_with_a_search_through_all_orders(ops):
     assert judge(ops).valid is linearizable(done(ops))
 
 
-@settings(max_examples=400, derandomize=True, deadline=None)
+@settings(max_examples=examples(400), derandomize=True, deadline=None)
 @given(register_ops(unique=False, most=8))
 def test_repeated_values_agree_with_a_search_through_all_orders(ops):
     assert judge(ops).valid is linearizable(done(ops))
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(register_ops(keys=1, processes=5, most=30, stale=1))
 def test_search_and_zones_agree_on_longer_histories(ops):
     history, own, failed = happened(ops)
@@ -62,7 +63,7 @@ def test_search_and_zones_agree_on_longer_histories(ops):
         assert linearizability(history, own, failed, math.inf).valid is by_search
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(register_ops(processes=4, most=14), st.permutations(range(200)), st.permutations(range(4, 60)))
 def test_renaming_keys_values_and_processes_does_not_change_the_verdict(ops, values, processes):
     def other(f, value):
@@ -241,7 +242,7 @@ def test_a_search_gives_up_at_its_deadline():
 def test_a_search_with_limited_memory_stays_correct():
     answers = set()
 
-    @settings(max_examples=150, derandomize=True, deadline=None)
+    @settings(max_examples=examples(150), derandomize=True, deadline=None)
     @given(register_ops(keys=1, unique=False, processes=4, most=12))
     def compare(ops):
         history, own, _ = happened(ops)

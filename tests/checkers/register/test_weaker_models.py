@@ -11,6 +11,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.brute import Causality, done, linearizable, sequential, without_unseen
 from tests.checkers.register.writing import Registers, register_ops
+from tests.properties import examples
 
 GUARANTEES = ("monotonic-reads", "monotonic-writes", "read-your-writes", "writes-follow-reads")
 
@@ -31,32 +32,32 @@ def agrees(ops):
         assert models[model] is kept or (models[model] == "unknown" and truth.circular), model
 
 
-@settings(max_examples=300, derandomize=True, deadline=None)
+@settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(register_ops(processes=3, most=8))
 def test_two_keys_agree_with_the_definitions(ops):
     agrees(ops)
 
 
-@settings(max_examples=300, derandomize=True, deadline=None)
+@settings(max_examples=examples(300), derandomize=True, deadline=None)
 @given(register_ops(keys=1, processes=3, most=8))
 def test_one_key_agrees_with_the_definitions(ops):
     agrees(ops)
 
 
-@settings(max_examples=250, derandomize=True, deadline=None)
+@settings(max_examples=examples(250), derandomize=True, deadline=None)
 @given(register_ops(processes=2, most=9, stale=1))
 def test_two_processes_agree_with_the_definitions(ops):
     agrees(ops)
 
 
-@settings(max_examples=250, derandomize=True, deadline=None)
+@settings(max_examples=examples(250), derandomize=True, deadline=None)
 @given(register_ops(unique=False, processes=3, most=8))
 def test_repeated_values_agree_with_the_definition_of_sequential(ops):
     models = judge(ops).models
     assert models["sequential"] is sequential(done(ops))
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=examples(150), derandomize=True, deadline=None)
 @given(register_ops(processes=4, most=25, stale=2))
 def test_a_broken_model_breaks_all_stronger_ones(ops):
     models = judge(ops, "sequential").models
@@ -241,7 +242,7 @@ def writes_and_final_reads(draw):
     return world.ops
 
 
-@settings(max_examples=250, derandomize=True, deadline=None)
+@settings(max_examples=examples(250), derandomize=True, deadline=None)
 @given(writes_and_final_reads())
 def test_final_reads_may_show_any_of_the_last_concurrent_writes(ops):
     """Without other reads this is linearizability. Only writes of unknown outcome may make it unknown."""

@@ -12,6 +12,7 @@ from quorumquake.checkers.streaming.bank import StreamingBank
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.bank_sim import Chaos
+from tests.properties import examples
 
 SEEDS = st.integers(0, 2**32)
 BLOCKS = st.sampled_from([1, 1, 2, 3, 7])
@@ -38,13 +39,13 @@ def agrees(ops, block):
     assert verdict.valid is afterwards(ops) or (verdict.valid == "unknown" and verdict.details["undecided"])
 
 
-@settings(max_examples=350, deadline=None, derandomize=True)
+@settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from([0, 5, 15, 30]), BLOCKS)
 def test_small_histories_get_the_same_verdict_as_after_the_run(seed, wild, block):
     agrees(draw(seed, wild, 8), block)
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from([0, 0, 1, 2]), BLOCKS)
 def test_longer_histories_get_the_same_verdict_as_after_the_run(seed, wild, block):
     agrees(draw(seed, wild, 80), block)

@@ -10,6 +10,7 @@ from quorumquake.checkers.streaming.registers import StreamingRegisters
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.writing import Registers, register_ops
+from tests.properties import examples
 
 
 def afterwards(ops):
@@ -27,19 +28,19 @@ def streamed(ops, block):
 BLOCKS = st.sampled_from([1, 1, 2, 3, 7])
 
 
-@settings(max_examples=350, deadline=None, derandomize=True)
+@settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(register_ops(most=14), BLOCKS)
 def test_small_histories_get_the_verdict_of_the_check_afterwards(ops, block):
     assert streamed(ops, block).valid is afterwards(ops)
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(register_ops(keys=1, processes=4, most=40, stale=1), BLOCKS)
 def test_longer_histories_get_the_same_verdict_as_after_the_run(ops, block):
     assert streamed(ops, block).valid is afterwards(ops)
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(register_ops(unique=False, most=14))
 def test_repeated_values_are_left_to_the_check_after_the_run(ops):
     said = streamed(ops, 1000)

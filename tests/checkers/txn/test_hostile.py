@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
 from tests.checkers.txn.txns import KINDS, judge, load
+from tests.properties import examples
 
 ATOMS = st.one_of(
     st.integers(0, 3),
@@ -59,13 +60,13 @@ def decided(ops, family):
     assert all(anomaly.explanation.startswith(anomaly.name) for anomaly in verdict.anomalies)
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(st.data(), st.sampled_from(["list-append", "rw-register"]))
 def test_unusual_values_are_accepted(data, family):
     decided(data.draw(histories(family)), family)
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(JSON, st.sampled_from(["list-append", "rw-register"]), st.sampled_from(["invoke", "ok"]))
 def test_malformed_values_are_errors_and_never_crash(value, family, kind):
     asked = value if kind == "invoke" else []

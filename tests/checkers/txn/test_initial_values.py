@@ -14,6 +14,7 @@ from quorumquake.checkers.models import TRANSACTIONAL
 from tests.checkers.txn.brute import choices, transactions, verdicts
 from tests.checkers.txn.txn_sim import NAMES, Chaos, guesses
 from tests.checkers.txn.txns import Txns, judge
+from tests.properties import examples
 
 FAMILY = "rw-register"
 
@@ -64,7 +65,7 @@ def expected(ops, initial):
     return found
 
 
-@settings(max_examples=70, deadline=None, derandomize=True)
+@settings(max_examples=examples(70), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.sampled_from([*NAMES, "guesses"]), st.sampled_from([0, 1, 5000]))
 def test_given_values_agree_with_all_choices_of_the_reads_that_saw_them(seed, source, initial):
     ops = draw(seed, source, initial)

@@ -12,6 +12,7 @@ from quorumquake.checkers.models import VISIBLE
 from tests.checkers.txn.brute import choices, transactions, verdicts
 from tests.checkers.txn.txn_sim import NAMES, Chaos, guesses
 from tests.checkers.txn.txns import Txns, judge
+from tests.properties import examples
 
 FAMILIES = ("list-append", "rw-register")
 
@@ -33,7 +34,7 @@ def draw(seed, family, source, size=5):
     return [op.replace(value=[[f, key, fewer(what)] for f, key, what in op.value]) for op in ops]
 
 
-@settings(max_examples=150, deadline=None, derandomize=True)
+@settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.sampled_from(FAMILIES), st.sampled_from([*NAMES, "guesses"]))
 def test_a_model_holds_exactly_where_some_choice_of_the_writers_satisfies_it(seed, family, source):
     ops = draw(seed, family, source)

@@ -25,6 +25,7 @@ from tests.checkers.txn.brute import (
 )
 from tests.checkers.txn.txn_sim import NAMES, Chaos, guesses
 from tests.checkers.txn.txns import judge
+from tests.properties import examples
 
 SEEDS = st.integers(0, 2**32)
 FAMILIES = ("list-append", "rw-register")
@@ -38,14 +39,14 @@ def draw(seed, family, source, size=6):
     return Chaos(rng, family, source, rng.randint(1, size)).draw()
 
 
-@settings(max_examples=350, deadline=None, derandomize=True)
+@settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(SOURCES))
 def test_every_model_agrees_with_its_definition(seed, family, source):
     ops = draw(seed, family, source)
     assert judge(ops, family).models == verdicts(ops, family)
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES))
 def test_causes_over_three_keys_agree_with_the_definitions(seed, family):
     """With two keys, nearly all that breaks causal consistency also breaks read atomicity."""
@@ -77,7 +78,7 @@ def longer(rng, family, source):
     return ops
 
 
-@settings(max_examples=150, deadline=None, derandomize=True)
+@settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(["sound", "isolated"]))
 def test_longer_histories_agree_with_the_definitions(seed, family, source):
     ops = longer(random.Random(seed), family, source)
@@ -96,7 +97,7 @@ def test_four_thousand_more_histories_agree(family):
         assert judge(ops, family).models == verdicts(ops, family), seed
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(SOURCES))
 def test_renaming_keys_values_and_processes_does_not_change_the_verdict(seed, family, source):
     ops = draw(seed, family, source)
@@ -119,7 +120,7 @@ def test_renaming_keys_values_and_processes_does_not_change_the_verdict(seed, fa
     assert after.counts == before.counts
 
 
-@settings(max_examples=100, deadline=None, derandomize=True)
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(SOURCES), st.sampled_from(TRANSACTIONAL))
 def test_a_broken_model_breaks_all_stronger_ones(seed, family, source, model):
     ops = draw(seed, family, source)
@@ -129,7 +130,7 @@ def test_a_broken_model_breaks_all_stronger_ones(seed, family, source, model):
         assert valid or judge(ops, family, models=(above,)).valid is False
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(SOURCES))
 def test_every_broken_model_has_an_anomaly(seed, family, source):
     ops = draw(seed, family, source)

@@ -1,7 +1,6 @@
 """Fixtures for changes of processes and of network namespaces of this machine."""
 
 import asyncio
-import os
 
 import pytest
 
@@ -10,15 +9,17 @@ from quorumquake.cluster.docker.netns import HostRunner
 from quorumquake.cluster.docker.network import NodeNetworks
 from tests.cluster.docker.clock_child import Child
 from tests.cluster.docker.namespaces import NetworkLab, require
+from tests.cluster.docker.shell import Shell
+from tests.needs import missing, need_root
 
 
 @pytest.fixture(scope="session")
 def _clocks_work():
-    """Skip the test if clocks of processes cannot be changed; fail in CI."""
+    """Skip the test if clocks of processes cannot be changed."""
+    need_root()
     capability = ProcessClocks().capability()
     if not capability.available:
-        say = pytest.fail if os.environ.get("CI") else pytest.skip
-        say(f"{capability.reason}: run the tests as root, on Linux on x86-64")
+        missing(f"faults of clocks: {capability.reason}")
 
 
 @pytest.fixture
@@ -43,3 +44,15 @@ def lab(shared_lab):
     """Five nodes without faults."""
     yield shared_lab
     asyncio.run(NodeNetworks(lambda: shared_lab.nodes, HostRunner()).clear())
+
+
+@pytest.fixture
+def shell(tmp_path, docker_engine, standin_images):
+    shell = Shell(tmp_path, standin_images)
+    yield shell
+    for process in shell.processes:  # left by a failed test
+        process.kill()
+        process.communicate()
+    for name in shell.clusters():
+        left = shell.run("cluster", "down", name)
+        assert left.returncode == 0, left.stderr

@@ -5,17 +5,14 @@ Their servers are listening sockets; the kernel accepts connections for them.
 
 import contextlib
 import ctypes
-import os
-import shutil
 import socket
 import subprocess
 import threading
 import time
 from pathlib import Path
 
-import pytest
-
-from quorumquake.cluster.docker.netns import NetNode, is_privileged
+from quorumquake.cluster.docker.netns import NetNode
+from tests.needs import need_program, need_root
 
 PORT = 20160
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -23,13 +20,10 @@ _CLONE_NEWNET = 0x40000000
 
 
 def require(*programs):
-    """Skip the test without root or these programs; fail in CI."""
-    missing = [program for program in programs if shutil.which(program, path="/usr/sbin:/sbin:/usr/bin:/bin") is None]
-    if is_privileged() and not missing:
-        return
-    say = pytest.fail if os.environ.get("CI") else pytest.skip
-    what = f"install {', '.join(missing)} (Debian: apt install iptables iproute2)" if missing else "run it as root"
-    say(f"network faults need root, iptables and tc: {what}")
+    """Skip the test without root or these programs."""
+    need_root()
+    for program in programs:
+        need_program(program, "iptables iproute2", path="/usr/sbin:/sbin:/usr/bin:/bin")
 
 
 def inside(pid, work):

@@ -35,6 +35,7 @@ from quorumquake.cluster.docker.host_process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.docker.clock_child import CPU_CLOCKS, Child
+from tests.properties import examples
 
 HOUR = 3600 * SECOND
 NO_PROCESS = 2**22 + 1  # larger than any pid
@@ -170,7 +171,7 @@ def shared_child(_clocks_work):
 
 
 @given(st.lists(ROWS, min_size=3, max_size=3))
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 def test_the_code_computes_the_same_readings_as_python(shared_child, rows):
     """Only wall clocks may show negative times. A coarse clock stands still, so its reading is known exactly."""
     wanted = list(TRUE.rows)

@@ -10,9 +10,9 @@ import pytest
 from quorumquake.cluster.docker.cluster import DockerCluster
 from quorumquake.cluster.docker.layout import CLUSTER, NODE, PART, SERVER_PART
 from quorumquake.harness.core.errors import ExitCode
-from tests.cluster.docker.test_docker_cluster import SMALL, shell  # noqa: F401 (a fixture)
+from tests.cluster.docker.shell import SMALL, SUBNET
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
+pytestmark = pytest.mark.long
 
 
 def server(engine, cluster, node):
@@ -39,7 +39,7 @@ def wait_for_operations(folder):
         ("SIGSEGV", ExitCode.ANOMALY, "Anomaly found on a cluster in Docker: server crashed"),
     ],
 )
-def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine, signal, code, verdict):  # noqa: F811
+def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine, signal, code, verdict):
     again = signal == "SIGSEGV"
     options = ("--cluster", "docker", "--nemesis", "none", "--time-limit", "20", "--client-anomalies", "ignore")
     run = shell.start("run", "set", *options, *SMALL, *shell.images)
@@ -61,7 +61,7 @@ def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine, sign
     assert verdict in " ".join(checked.stdout.split())
 
 
-GATE = """
+GATE = f"""
 workloads = ["bank"]
 nemesis = ["none"]
 seeds = "1"
@@ -71,7 +71,7 @@ known = "known.toml"
 cluster = "docker"
 client = "client-go"
 time-limit = "45s"
-subnet = "198.18.90.0/24"
+subnet = "{SUBNET}"
 rate = 40
 concurrency = 6
 """
@@ -88,7 +88,7 @@ until = 2099-12-31
     ("crashes", "code"),
     [({"kv2": "SIGSEGV"}, ExitCode.VALID), ({"kv2": "SIGSEGV", "kv1": "SIGABRT"}, ExitCode.ANOMALY)],
 )
-def test_a_gate_with_a_known_panic_is_green_and_with_another_one_red(shell, docker_engine, crashes, code):  # noqa: F811
+def test_a_gate_with_a_known_panic_is_green_and_with_another_one_red(shell, docker_engine, crashes, code):
     images = dict(zip(("pd-image", "kv-image", "version"), shell.images[1::2], strict=True))
     (shell.folder / "gate.toml").write_text(GATE + "".join(f'{name} = "{value}"\n' for name, value in images.items()))
     (shell.folder / "known.toml").write_text(KNOWN)
@@ -106,7 +106,7 @@ def test_a_gate_with_a_known_panic_is_green_and_with_another_one_red(shell, dock
     assert checked.returncode == code
 
 
-def test_a_store_that_gives_up_while_it_starts_is_started_again(shell):  # noqa: F811
+def test_a_store_that_gives_up_while_it_starts_is_started_again(shell):
     config = shell.folder / "kv.toml"
     config.write_text("[standin]\nfailed-starts = [1, 3]\n")
     options = ("--name", "weak", "--pd", "1", "--kv", "1", "--kv-config", str(config))

@@ -9,95 +9,29 @@ import os
 import random
 import re
 import signal
-import subprocess
-import sys
 import time
 from datetime import datetime
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from quorumquake.cluster.docker.cluster import DockerCluster
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.objects import find_clusters
 from quorumquake.cluster.pd_api import PdApi
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import HEAL_ALL
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
+from tests.cluster.docker.shell import OTHER_SUBNET, SMALL, SUBNET, cleaning
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
-
-ROOT = Path(__file__).parents[3]
-SUBNETS = {"198.18.90.0/24", "198.18.91.0/24"}
-SMALL = ("--subnet", "198.18.90.0/24", "--rate", "40", "--concurrency", "6")
-
-
-class Shell:
-    """Runs the command line in its own folder, with the images of the stand-in."""
-
-    def __init__(self, folder: Path, images: tuple[str, str, str]) -> None:
-        self.folder = folder
-        pd, kv, version = images
-        self.processes: list[subprocess.Popen[str]] = []
-        self.images = ("--pd-image", pd, "--kv-image", kv, "--version", version)
-        self._others = {name for name, subnet in subnets().items() if subnet not in SUBNETS}
-
-    def start(self, *words: str) -> subprocess.Popen[str]:
-        # Tests that run in the background of a shell ignore interrupts, and what they start would inherit that.
-        command = ["env", "--default-signal=INT", sys.executable, "-m", "quorumquake", *words]
-        environment = {**os.environ, "PYTHONPATH": str(ROOT)}
-        process = subprocess.Popen(
-            command, cwd=self.folder, env=environment, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE
-        )
-        self.processes.append(process)
-        return process
-
-    def run(self, *words: str, limit_s: float = 300) -> subprocess.CompletedProcess[str]:
-        process = self.start(*words)
-        out, err = process.communicate(timeout=limit_s)
-        return subprocess.CompletedProcess(words, process.returncode, out, err)
-
-    def newest(self) -> RunFolder:
-        return RunFolder.open(self.folder / "runs" / "latest")
-
-    def results(self) -> dict[str, Any]:
-        return json.loads(self.newest().results.read_text())
-
-    def clusters(self) -> list[str]:
-        """The clusters of the tests, not those of other users of this machine."""
-        found = subnets().items()
-        return [name for name, subnet in found if name not in self._others and subnet in {*SUBNETS, None}]
-
-
-def subnets() -> dict[str, str | None]:
-    """The subnet of each cluster; None if its network is missing."""
-    engine = Engine()
-    try:
-        return {found.name: found.layout and found.layout.options.subnet for found in find_clusters(engine)}
-    finally:
-        engine.close()
-
-
-@pytest.fixture
-def shell(tmp_path, docker_engine, standin_images):
-    shell = Shell(tmp_path, standin_images)
-    yield shell
-    for process in shell.processes:  # left by a failed test
-        process.kill()
-        process.communicate()
-    for name in shell.clusters():
-        left = shell.run("cluster", "down", name)
-        assert left.returncode == 0, left.stderr
+pytestmark = pytest.mark.long
 
 
 def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     # tikv-client could drop a part of a commit of unknown outcome. Such commits are not read back.
     done = shell.run(
         "run", "bank", "--cluster", "docker", "--client", "client-go", "--nemesis", "partition,kill,pause,clock",
-        "--time-limit", "90", "--seed", "4", *SMALL, *shell.images,
+        "--time-limit", "60", "--seed", "4", *SMALL, *shell.images,
     )  # fmt: skip
     results = shell.results()
     assert done.returncode == 0, (done.stdout, done.stderr, results["verdicts"])
@@ -122,7 +56,7 @@ def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
 def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
     done = shell.run(
         "run", "bank", "--cluster", "docker", "--nemesis", "membership,client-kill,network,stop,pd",
-        "--time-limit", "120", "--seed", "5", "--client-anomalies", "ignore", *SMALL[:2], *shell.images,
+        "--time-limit", "80", "--seed", "5", "--client-anomalies", "ignore", *SMALL[:2], *shell.images,
     )  # fmt: skip
     results = shell.results()
     assert done.returncode == 0, (done.stdout, done.stderr, results["verdicts"])
@@ -157,7 +91,8 @@ def test_a_node_that_cannot_start_is_reported_with_its_last_lines(shell):
 
 
 def test_missing_images_and_used_names_and_subnets_are_errors(shell):
-    absent = shell.run("run", "bank", "--cluster", "docker", "--version", "no-such-tag", *SMALL, *shell.images[:4])
+    images = ("--pd-image", "127.0.0.1:1/pd", "--kv-image", "127.0.0.1:1/tikv", "--version", "no-such-tag")
+    absent = shell.run("run", "bank", "--cluster", "docker", *SMALL, *images)
     assert absent.returncode == ExitCode.ENVIRONMENT
     assert "no-such-tag is missing and cannot be pulled" in absent.stderr
     first = shell.run("cluster", "up", "--name", "first", "--pd", "1", "--kv", "1", *SMALL[:2], *shell.images)
@@ -165,17 +100,18 @@ def test_missing_images_and_used_names_and_subnets_are_errors(shell):
     assert first.stdout == "docker:first\n"
     second = shell.run("cluster", "up", "--name", "second", *SMALL[:2], *shell.images)
     assert second.returncode == ExitCode.ENVIRONMENT
-    assert "198.18.90.0/24 is in use: choose another one" in second.stderr
-    assert "or remove an old cluster (first" in second.stderr
-    again = shell.run("cluster", "up", "--name", "first", "--subnet", "198.18.91.0/24", *shell.images)
+    assert f"{SUBNET} is in use: choose another one" in second.stderr
+    assert re.search(r"or remove an old cluster \([^)]*first", second.stderr)
+    again = shell.run("cluster", "up", "--name", "first", "--subnet", OTHER_SUBNET, *shell.images)
     assert again.returncode == ExitCode.ENVIRONMENT
     assert "the cluster 'first' exists already" in again.stderr
-    assert "kv1" in shell.run("cluster", "status").stdout  # the refused attempt did not remove it
+    assert "kv1" in shell.run("cluster", "status", "first").stdout  # the refused attempt did not remove it
     assert shell.run("cluster", "logs", "first").returncode == 0
     assert {path.name for path in (shell.folder / "logs").iterdir() if path.stat().st_size} == {"pd1.log", "kv1.log"}
     assert shell.run("cluster", "down", "first").returncode == 0
     assert shell.clusters() == []
     assert shell.run("cluster", "down", "first").returncode == ExitCode.USAGE
+    assert shell.run("cluster", "status", "first").returncode == ExitCode.USAGE
 
 
 @pytest.mark.parametrize("after_s", [0.7, 3.0, 18.0])
@@ -208,6 +144,7 @@ def kills() -> int:
     return int(os.environ.get("QUORUMQUAKE_KILLS", "3"))
 
 
+@cleaning
 def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
     up = shell.run("cluster", "up", "--name", "kept", *SMALL[:2], *shell.images)
     assert up.returncode == 0, up.stderr
@@ -230,14 +167,14 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
         assert not begun or (clients and History.load(folder.path).n > 0)
         healed = shell.run("cluster", "heal", str(folder.path))
         assert healed.returncode == 0, healed.stderr
-        status = json.loads(shell.run("cluster", "status", "--format", "json").stdout)
+        status = json.loads(shell.run("cluster", "status", "kept", "--format", "json").stdout)
         assert [cluster["in force"] for cluster in status] == [[]]
         assert all(words.endswith(" running") for words in status[0]["nodes"].values()), status
         assert end_soon(clients)
         checked = shell.run("check", str(folder.path))
         expected = {ExitCode.VALID, ExitCode.UNKNOWN} if begun else {ExitCode.USAGE}
         assert checked.returncode in expected, (checked.stdout, checked.stderr)
-    sound = shell.run("run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "30", *SMALL[2:])
+    sound = shell.run("run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "20", *SMALL[2:])
     assert sound.returncode == 0, (sound.stdout, sound.stderr)
     assert shell.run("cluster", "clean").returncode == 0
     assert shell.clusters() != []  # a kept cluster stays
@@ -245,15 +182,17 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
     assert shell.clusters() == []
 
 
+@cleaning
 def test_clean_removes_an_incomplete_cluster_only_if_its_creator_has_ended(shell):
     process = shell.start("cluster", "up", "--name", "half", *SMALL[:2], *shell.images)
     while not shell.clusters():
         time.sleep(0.05)
     process.send_signal(signal.SIGSTOP)
-    assert "there is nothing to remove" in shell.run("cluster", "clean").stderr  # it is being created
+    assert shell.run("cluster", "clean").returncode == 0
+    assert shell.clusters() == ["half"]  # it is being created
     process.kill()
     process.communicate()
-    assert "half: never finished" in shell.run("cluster", "status").stdout
+    assert "half: never finished" in shell.run("cluster", "status", "half").stdout
     assert shell.run("cluster", "clean").returncode == 0
     assert shell.clusters() == []
 

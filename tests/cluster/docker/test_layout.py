@@ -82,7 +82,8 @@ def test_invalid_options_are_refused(given_options, message):
 )
 def test_the_pause_program_sleeps_until_it_is_killed(tmp_path: Path):
     with tarfile.open(fileobj=BytesIO(pause_archive())) as archive:
-        archive.extractall(tmp_path, filter="data")
+        (tmp_path / "pause").write_bytes(archive.extractfile("pause").read())
+        (tmp_path / "pause").chmod(archive.getmember("pause").mode)
     process = subprocess.Popen([tmp_path / "pause"])
     try:
         time.sleep(0.3)

@@ -7,14 +7,14 @@ import re
 import pytest
 
 from quorumquake.harness.core.errors import ExitCode
-from tests.cluster.docker.test_docker_cluster import SMALL, shell  # noqa: F401 (a fixture)
+from tests.cluster.docker.shell import SMALL
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
+pytestmark = pytest.mark.long
 
 UPGRADE = ("--version", "v1", "--upgrade-to", "v2-mistake", "--pd", "1", "--time-limit", "100", "--nemesis", "none")
 
 
-def test_the_upgrade_shows_the_mistake_and_the_report_where(shell):  # noqa: F811
+def test_the_upgrade_shows_the_mistake_and_the_report_where(shell):
     done = shell.run(
         "run", "bank", "--cluster", "docker", *UPGRADE, "--client", "client-go", "--fail-fast", "--seed", "1",
         *SMALL, *shell.images[:4], limit_s=600,

@@ -16,6 +16,7 @@ from quorumquake.cluster.docker.netns import HostRunner, NetNode
 from quorumquake.cluster.docker.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.cluster.docker.namespaces import inside
+from tests.properties import examples
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 
@@ -278,7 +279,7 @@ _CUT = st.lists(_LINK, min_size=1, max_size=4, unique=True).map(lambda links: Cu
 
 
 @given(pool=st.lists(_CUT, min_size=1, max_size=3), data=st.data())
-@settings(max_examples=8, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=examples(8), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_any_sequence_of_cuts_leaves_the_right_links(lab, pool, data):
     networks = NodeNetworks(lambda: lab.nodes[:3], HostRunner())
     networks.cut_s = 0.05
@@ -313,7 +314,7 @@ _RULES = st.builds(
 
 
 @given(targets=st.lists(_RULES, min_size=1, max_size=3))
-@settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=examples(25), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_rules_are_read_as_they_were_written(lab, targets):
     node, runner = lab.nodes[0], HostRunner()
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import os
 import socket
 import threading
 import time
@@ -18,6 +17,7 @@ from quorumquake.cluster.docker.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
 from tests.cluster.docker.namespaces import inside, require
+from tests.properties import examples
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 
@@ -175,7 +175,7 @@ _GRAMMAR = ("What is", "Illegal", "Usage", "Garbage", "invalid", "must be")
 
 
 @given(hows=st.lists(_HOWS.filter(shaping.discipline), min_size=20, max_size=20))
-@settings(max_examples=10, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=examples(10), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_tc_understands_every_command(hows):
     require("tc")
     commands = [["tc", "qdisc", "replace", "dev", "lo", "root", *shaping.discipline(how)] for how in hows]
@@ -214,9 +214,7 @@ def test_capabilities_agree_with_the_kernel(lab, networks):
 def test_missing_programs_are_reported(monkeypatch):
     monkeypatch.setattr(netns, "_PATH", "")
     monkeypatch.setenv("PATH", "/nowhere")
-    need_root = os.geteuid() == 0
-    if not need_root:
-        pytest.skip("a new namespace needs root")
+    require()
     capabilities = NodeNetworks(list, HostRunner()).capabilities()
     assert capabilities["partition"].reason == "iptables-save is not installed (Debian: apt install iptables)"
     assert capabilities["rate"].reason == "tc is not installed (Debian: apt install iproute2)"

@@ -39,8 +39,9 @@ from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.options import DockerOptions
 from tests.cluster.docker.namespaces import inside, require
+from tests.cluster.docker.shell import cleaning
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
+pytestmark = [pytest.mark.long, cleaning]
 
 NAME = "netfault"
 IMAGE = "quorumquake-test/idle"
@@ -276,8 +277,8 @@ def test_a_user_without_root_can_heal_and_remove_what_a_killed_harness_left(engi
     def status():
         output = io.StringIO()
         with contextlib.redirect_stdout(output):
-            assert cluster_commands.status({"format": "json"}) == ExitCode.VALID
-        return next(cluster for cluster in json.loads(output.getvalue()) if cluster["name"] == NAME)
+            assert cluster_commands.status(NAME, {"format": "json"}) == ExitCode.VALID
+        return json.loads(output.getvalue())[0]
 
     assert as_user(cut_and_crash) is None
     assert open_links(nodes) == set()

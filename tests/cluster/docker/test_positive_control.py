@@ -10,10 +10,10 @@ import pytest
 
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.schedule import PlannedFault, Schedule
+from tests.cluster.docker.shell import SUBNET
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
+pytestmark = [pytest.mark.long, pytest.mark.tikv_client]
 
-SUBNET = "198.18.90.0/24"
 LEASE = '[raftstore]\nraft-store-max-leader-lease = "9s"\n'
 # A client that finds a lock asks for the current leader, and then reads no stale value. So locks must be rare.
 FEW_LOCKS = {"read_share": 94, "accounts": 64, "total": 6400}

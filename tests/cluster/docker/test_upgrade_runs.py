@@ -10,15 +10,15 @@ import pytest
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from tests.cluster.docker.test_docker_cluster import SMALL, shell  # noqa: F401 (a fixture)
+from tests.cluster.docker.shell import SMALL, cleaning
 
-pytestmark = [pytest.mark.long, pytest.mark.xdist_group("docker")]
+pytestmark = pytest.mark.long
 
 UPGRADE = ("--version", "v1", "--upgrade-to", "v2", "--client", "client-go", "--seed", "6")
 
 
 @pytest.fixture
-def upgrade(shell, docker_engine):  # noqa: F811
+def upgrade(shell, docker_engine):
     """Start a run with an upgrade. After the test, no cluster and no volume is left."""
     images = shell.images[:4]
 
@@ -28,10 +28,13 @@ def upgrade(shell, docker_engine):  # noqa: F811
     before = unused_volumes()
     yield lambda *words: shell.start("run", "append", "--cluster", "docker", *images, *UPGRADE, *SMALL, *words)
     assert shell.clusters() == []
-    assert unused_volumes() <= before
+    deadline = time.monotonic() + 30  # in another lane, a volume may be between two containers
+    while left := unused_volumes() - before:
+        assert time.monotonic() < deadline, left
+        time.sleep(0.2)
 
 
-def test_all_nodes_are_upgraded_while_the_workload_runs(shell, upgrade):  # noqa: F811
+def test_all_nodes_are_upgraded_while_the_workload_runs(shell, upgrade):
     out, err = upgrade("--pd", "3", "--time-limit", "140", "--nemesis", "partition,pause").communicate(timeout=600)
     assert shell.results()["exit_code"] == ExitCode.VALID, (out, err)
     folder = shell.newest()
@@ -55,7 +58,7 @@ def test_the_programs_in_the_images_decide_what_a_downgrade_is(upgrade):
     assert "--upgrade-to v1 is a downgrade, which TiKV does not support" in err
 
 
-def test_a_release_that_never_starts_stops_the_upgrade(shell, upgrade, tmp_path):  # noqa: F811
+def test_a_release_that_never_starts_stops_the_upgrade(shell, upgrade, tmp_path):
     config = tmp_path / "kv.toml"
     config.write_text(f"[standin]\nfailed-starts = {list(range(2, 200))}\n")
     process = upgrade("--pd", "1", "--time-limit", "100", "--nemesis", "none", "--kv-config", str(config))
@@ -67,8 +70,9 @@ def test_a_release_that_never_starts_stops_the_upgrade(shell, upgrade, tmp_path)
     assert verdict["details"]["upgraded"] == ["pd1"]
 
 
+@cleaning
 @pytest.mark.parametrize(("number", "after_s"), [(signal.SIGINT, 2.0), (signal.SIGKILL, 1.0)])
-def test_an_interrupted_upgrade_leaves_nothing_behind(shell, upgrade, number, after_s):  # noqa: F811
+def test_an_interrupted_upgrade_leaves_nothing_behind(shell, upgrade, number, after_s):
     process = upgrade("--pd", "1", "--kv", "1", "--time-limit", "60", "--nemesis", "none")
     while not any('"upgrade"' in path.read_text() for path in shell.folder.glob("runs/append/*/history.jsonl")):
         assert process.poll() is None, process.communicate()

@@ -3,7 +3,6 @@
 import contextlib
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -30,14 +29,14 @@ from quorumquake.cluster.docker.clock.vdso import (
     vdso_address,
 )
 from quorumquake.harness.core.errors import EnvironmentFailure
+from tests.needs import need_program
 
 INT64 = st.integers(-(2**63), 2**63 - 1)
 ANY_CLOCKS = st.builds(Clocks, st.tuples(*[st.builds(Row, INT64, INT64, INT64, INT64)] * ROWS), INT64, INT64)
 
 
 def test_readelf_finds_the_same_functions_and_free_space(tmp_path):
-    if shutil.which("readelf") is None:
-        pytest.skip("needs readelf: apt install binutils")
+    need_program("readelf", "binutils")
     vdso = our_vdso()
     (tmp_path / "vdso.so").write_bytes(vdso.image)
     output = subprocess.run(
@@ -102,8 +101,7 @@ def test_an_image_that_others_changed_is_detected(clocks, data):
 
 
 def test_the_code_agrees_with_its_assembly(tmp_path):
-    if shutil.which("as") is None or shutil.which("objcopy") is None:
-        pytest.skip("needs an assembler: apt install binutils")
+    need_program("objcopy", "binutils")  # and its assembler
     text = [".intel_syntax noprefix", ".zero 32", "rows:", f".zero {CODE_AT - 32}"]
     for name, listing in LISTING.items():
         text.append(f"{name.removeprefix('__vdso_')}:")

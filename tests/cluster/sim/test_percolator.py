@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.percolator import Evaluation, evaluate, latch_keys
+from tests.properties import examples
 
 KEYS = (b"a", b"b", b"c")
 
@@ -315,7 +316,7 @@ def check_same(mvcc: Mvcc, model: Model) -> None:
             assert mvcc.value(key, ts(at)) == model.read(key, ts(at))
 
 
-@settings(deadline=None, max_examples=250, derandomize=True)
+@settings(deadline=None, max_examples=examples(250), derandomize=True)
 @given(sequences(30))
 def test_every_command_agrees_with_the_model(sequence: list[wire.Command]) -> None:
     mvcc, model = Mvcc(), Model()
@@ -328,7 +329,7 @@ def test_every_command_agrees_with_the_model(sequence: list[wire.Command]) -> No
     check_same(mvcc, model)
 
 
-@settings(deadline=None, max_examples=250, derandomize=True)
+@settings(deadline=None, max_examples=examples(250), derandomize=True)
 @given(sequences(25))
 def test_outcomes_never_change(sequence: list[wire.Command]) -> None:
     mvcc = Mvcc()
@@ -343,7 +344,7 @@ def test_outcomes_never_change(sequence: list[wire.Command]) -> None:
                     outcomes[key, i] = outcome
 
 
-@settings(deadline=None, max_examples=250, derandomize=True)
+@settings(deadline=None, max_examples=examples(250), derandomize=True)
 @given(sequences(25))
 def test_commands_are_idempotent(sequence: list[wire.Command]) -> None:
     mvcc = Mvcc()
@@ -354,7 +355,7 @@ def test_commands_are_idempotent(sequence: list[wire.Command]) -> None:
         assert mvcc.snapshot() == before
 
 
-@settings(deadline=None, max_examples=250, derandomize=True)
+@settings(deadline=None, max_examples=examples(250), derandomize=True)
 @given(sequences(25))
 def test_commands_write_only_keys_that_they_latch(sequence: list[wire.Command]) -> None:
     mvcc = Mvcc()
@@ -366,7 +367,7 @@ def test_commands_write_only_keys_that_they_latch(sequence: list[wire.Command]) 
         assert written <= set(latched)
 
 
-@settings(deadline=None, max_examples=250, derandomize=True)
+@settings(deadline=None, max_examples=examples(250), derandomize=True)
 @given(sequences(20), sequences(10), st.sampled_from(KEYS))
 def test_commands_give_the_same_answer_after_a_split(
     before: list[wire.Command], after: list[wire.Command], at: bytes

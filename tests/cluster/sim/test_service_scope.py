@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from quorumquake.cluster.service import RemoteService, Request
 from quorumquake.cluster.sim.service import Exchange
 from quorumquake.harness.core.time import RealClock
+from tests.properties import examples
 
 LETTERS = "aZ0 -._~!$&'()*+,;=:@%/?#\"<>[]^`{|}\\üß中🎄"
 PARTS = st.text(LETTERS, max_size=8) | st.sampled_from(["%20", "%2F", "%zz", "%c3%bc", "..", ".", "//", "?a=b&c"])
@@ -63,7 +64,7 @@ def test_the_scope_of_a_request_is_that_of_uvicorn(served):
         exchange = Exchange(request, asyncio.get_running_loop().create_future())
         return exchange.scope({}), await messages(exchange.receive)
 
-    @settings(max_examples=150, deadline=None, derandomize=True, database=None)
+    @settings(max_examples=examples(150), deadline=None, derandomize=True, database=None)
     @given(st.sampled_from(["GET", "POST", "PUT", "DELETE"]), PATHS, HEADERS, BODIES)
     def compare(method, path, headers, body):
         request = Request(method, path, headers, body)

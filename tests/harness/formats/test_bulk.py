@@ -16,6 +16,7 @@ from quorumquake.harness.history.format import JsonLines, _decode_all, _Parser, 
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
 from tests.harness.histories import RegisterEncoder, assert_same, random_ops
+from tests.properties import examples
 
 
 class Bulk(RegisterEncoder):
@@ -128,7 +129,7 @@ PARTS = st.sampled_from(
 
 
 @given(st.integers(0, 20), st.data())
-@settings(derandomize=True, deadline=None, max_examples=200)
+@settings(derandomize=True, deadline=None, max_examples=examples(200))
 def test_reading_damaged_blocks_agrees_with_reading_lines(seed, data):
     text = text_of(random_ops(seed, 6))
     for _ in range(data.draw(st.integers(1, 3))):

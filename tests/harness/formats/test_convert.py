@@ -22,6 +22,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
 from tests.harness.formats.edn_texts import json_ops
 from tests.harness.histories import RegisterEncoder, assert_same, random_ops
+from tests.properties import examples
 
 FORMATS = Path(__file__).resolve().parents[2] / "corpus" / "formats"
 
@@ -41,7 +42,7 @@ def test_converting_to_edn_and_back_gives_the_same_bytes(tmp_path):
 
 
 @given(json_ops())
-@settings(derandomize=True, deadline=None, max_examples=100)
+@settings(derandomize=True, deadline=None, max_examples=examples(100))
 def test_any_operation_survives_both_conversions(ops):
     with tempfile.TemporaryDirectory() as name:
         middle, last = f"{name}/a.edn", f"{name}/b.jsonl"
@@ -162,7 +163,7 @@ def seen(file: Path) -> tuple:
 
 @pytest.mark.parametrize("kind", quorumquake.KINDS)
 @given(data=st.data())
-@settings(derandomize=True, deadline=None, max_examples=25)
+@settings(derandomize=True, deadline=None, max_examples=examples(25))
 def test_a_converted_history_is_the_same(kind, data):
     entries = []
     for process, f, asked, result in data.draw(st.lists(st.sampled_from(KINDS[kind]), min_size=1, max_size=6)):

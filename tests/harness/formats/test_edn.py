@@ -20,8 +20,9 @@ from quorumquake.harness.history.jepsen import Edn, FastLines, is_plain
 from quorumquake.harness.history.source import Source
 from tests.harness.formats.edn_texts import edn_histories, edn_ops, edn_values, json_ops
 from tests.harness.histories import random_ops
+from tests.properties import examples
 
-THOROUGH = settings(derandomize=True, deadline=None, max_examples=200)
+THOROUGH = settings(derandomize=True, deadline=None, max_examples=examples(200))
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
 from tests.harness.formats.edn_texts import edn_histories
 from tests.harness.histories import RegisterEncoder, assert_same, random_ops
+from tests.properties import examples
 
 CORPUS = Path(__file__).resolve().parents[2] / "corpus"
 FORMATS = CORPUS / "formats"
@@ -326,7 +327,7 @@ STRANGE = st.binary(max_size=60) | st.sampled_from(
 
 
 @given(edn_histories().map(str.encode) | st.sampled_from([path.read_bytes() for path in SMALL]), st.data())
-@settings(derandomize=True, deadline=None, max_examples=150)
+@settings(derandomize=True, deadline=None, max_examples=examples(150))
 def test_any_input_is_a_history_or_one_clear_error(text, data):
     for _ in range(data.draw(st.integers(0, 3))):
         at = data.draw(st.integers(0, len(text)))
@@ -345,7 +346,7 @@ def test_any_input_is_a_history_or_one_clear_error(text, data):
 
 
 @given(st.sampled_from([b"", b"{:", b"[{:type", b"INFO jepsen.util - ", b'{"index":0', b";"]), st.binary(max_size=300))
-@settings(derandomize=True, deadline=None, max_examples=150)
+@settings(derandomize=True, deadline=None, max_examples=examples(150))
 def test_binary_files_are_errors(beginning, text):
     with pytest.raises(UsageError):
         load(beginning + text)

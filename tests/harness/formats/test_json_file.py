@@ -14,6 +14,7 @@ from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
 from tests.harness.histories import RegisterEncoder, assert_same, random_ops
+from tests.properties import examples
 
 ENTRIES = [
     {"index": 0, "time": 0, "process": 0, "type": "invoke", "f": "write", "value": {"text": '}\n{"\\', "list": [{}]}},
@@ -132,7 +133,7 @@ def test_a_torn_end_is_a_warning():
 
 
 @given(st.integers(0, 50), st.sampled_from(["\n", "\n\n", " ", ",\n"]), st.booleans(), st.sampled_from([None, 1]))
-@settings(derandomize=True, deadline=None, max_examples=60)
+@settings(derandomize=True, deadline=None, max_examples=examples(60))
 def test_every_layout_gives_the_same_history(seed, between, in_array, indent):
     ops = random_ops(seed, 40)
     text = between.join(json.dumps(builtins_of(op, at), indent=indent) for at, op in enumerate(ops))

@@ -6,16 +6,14 @@ import gzip
 import json
 import math
 import random
-import subprocess
 from pathlib import Path
 
 import msgspec
 import pytest
 
 from quorumquake.checkers.kinds import KINDS
-from quorumquake.cluster.clients.client_go.build import build_program, find_go
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.go_program import SOURCES
+from quorumquake.cluster.clients.client_go.build import build_program
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history import native, reader
 from quorumquake.harness.history.format import JsonLines
 from quorumquake.harness.history.history import History
@@ -23,17 +21,17 @@ from quorumquake.harness.history.source import Source
 from quorumquake.harness.judge import judge_file
 from tests.harness.formats import json_histories
 from tests.harness.histories import assert_same
-from tests.standin.fixtures import missing
+from tests.needs import need_go
 
 CORPUS = Path(__file__).parents[2] / "corpus"
+
+pytestmark = pytest.mark.long  # the first test builds the program
 
 
 @pytest.fixture(scope="module", autouse=True)
 def program():
-    try:
-        build_program()
-    except EnvironmentFailure as failure:
-        missing(str(failure))
+    need_go()
+    build_program()
 
 
 @pytest.fixture
@@ -82,9 +80,8 @@ def corpus():
             yield entry["id"], "rw-register" if kind == "bank" else kind, text
 
 
-@pytest.mark.parametrize("step", [40, pytest.param(1, marks=pytest.mark.long)])
-def test_the_histories_of_the_corpus(both, step):
-    for name, kind, text in list(corpus())[::step]:
+def test_the_histories_of_the_corpus(both):
+    for name, kind, text in corpus():
         is_native, results = both(text, kind)
         assert is_native, name
         assert isinstance(results, dict)
@@ -103,16 +100,6 @@ def test_other_formats_are_left_to_python(both, name, kind):
     is_native, results = both((CORPUS / "formats" / name).read_bytes(), kind)
     assert not is_native
     assert isinstance(results, dict)
-
-
-def test_one_wrong_token_is_refused():
-    """See ``columns_test.go``."""
-    try:
-        command = [find_go(), "test", "./columns"]
-    except EnvironmentFailure as failure:
-        missing(str(failure))
-    done = subprocess.run(command, cwd=SOURCES, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize(
@@ -178,7 +165,6 @@ def test_a_history_of_several_blocks(kind, seed, tmp_path, monkeypatch):
     assert codes.min() < -(2**62) < codes.max()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("part", range(10))
 def test_generated_histories(both, part):
     read, accepted = compare(both, range(100 * part, 100 * part + 100))

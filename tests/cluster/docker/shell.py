@@ -1,0 +1,69 @@
+"""The command line with the stand-in's images. Each process of pytest is a lane with subnets of its own."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from quorumquake.cluster.docker.engine import Engine
+from quorumquake.cluster.docker.objects import find_clusters
+from quorumquake.harness.history.run_folder import RunFolder
+
+ROOT = Path(__file__).parents[3]
+LANE = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+SUBNET, OTHER_SUBNET = (f"198.18.{90 + 2 * LANE + more}.0/24" for more in (0, 1))
+SMALL = ("--subnet", SUBNET, "--rate", "40", "--concurrency", "6")
+# `cluster clean` removes what a dead process has left in any lane. Tests that call it or leave something take turns.
+cleaning = pytest.mark.xdist_group("cluster-clean")
+
+
+class Shell:
+    """Runs the command line in its own folder, with the images of the stand-in."""
+
+    def __init__(self, folder: Path, images: tuple[str, str, str]) -> None:
+        self.folder = folder
+        pd, kv, version = images
+        self.processes: list[subprocess.Popen[str]] = []
+        self.images = ("--pd-image", pd, "--kv-image", kv, "--version", version)
+        self._others = {name for name, subnet in subnets().items() if subnet not in (SUBNET, OTHER_SUBNET)}
+
+    def start(self, *words: str) -> subprocess.Popen[str]:
+        # Tests that run in the background of a shell ignore interrupts, and what they start would inherit that.
+        command = ["env", "--default-signal=INT", sys.executable, "-m", "quorumquake", *words]
+        environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+        process = subprocess.Popen(
+            command, cwd=self.folder, env=environment, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE
+        )
+        self.processes.append(process)
+        return process
+
+    def run(self, *words: str, limit_s: float = 300) -> subprocess.CompletedProcess[str]:
+        process = self.start(*words)
+        out, err = process.communicate(timeout=limit_s)
+        return subprocess.CompletedProcess(words, process.returncode, out, err)
+
+    def newest(self) -> RunFolder:
+        return RunFolder.open(self.folder / "runs" / "latest")
+
+    def results(self) -> dict[str, Any]:
+        return json.loads(self.newest().results.read_text())
+
+    def clusters(self) -> list[str]:
+        """The clusters of the tests, not those of other lanes or of other users of this machine."""
+        found = subnets().items() & subnets().items()  # one that is just being removed seems to lack its network
+        return [name for name, subnet in found if name not in self._others and subnet in (SUBNET, OTHER_SUBNET, None)]
+
+
+def subnets() -> dict[str, str | None]:
+    """The subnet of each cluster; None if its network is missing."""
+    engine = Engine()
+    try:
+        return {found.name: found.layout and found.layout.options.subnet for found in find_clusters(engine)}
+    finally:
+        engine.close()

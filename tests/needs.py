@@ -1,0 +1,67 @@
+"""What tests need beyond Python. A test that lacks it is skipped, and the last lines say what would enable it."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections import Counter
+from typing import NoReturn
+
+import pytest
+
+from quorumquake.cluster.clients import tikv_client
+from quorumquake.cluster.clients.client_go import build
+from quorumquake.cluster.docker.netns import is_privileged
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+SKIP_NOTHING = "QUORUMQUAKE_SKIP_NOTHING"  # .ci/run sets it, after it has installed everything
+# As client-go and the stand-in are built, so that Go compiles each package once.
+GO_ENVIRONMENT = {**os.environ, "CGO_ENABLED": "0", "GOFLAGS": "-mod=readonly -trimpath -buildvcs=false"}
+
+
+def missing(what: str) -> NoReturn:
+    """Skip the test. ``what`` names the thing that is missing and, after a colon, how to get it."""
+    if os.environ.get(SKIP_NOTHING):
+        pytest.fail(f"this test needs {what}")
+    pytest.skip(what)
+
+
+def need_program(name: str, package: str = "", path: str | None = None) -> str:
+    """Return the path of a program; ``package`` is Debian's, if it has another name."""
+    return shutil.which(name, path=path) or missing(f"{name}: install it (Debian: apt install {package or name})")
+
+
+def need_root() -> None:
+    if not is_privileged():
+        missing("faults of networks and clocks: run the tests as root on Linux")
+
+
+def need_go() -> str:
+    """Return the path of a Go that is new enough."""
+    try:
+        return build.find_go()
+    except EnvironmentFailure:
+        missing(f"Go {build.needed_go()} or newer: put it on the PATH")
+
+
+def need_tikv_client() -> None:
+    if tikv_client.client_version() != tikv_client.PINNED:
+        missing("tikv-client: use Python 3.11 on x86-64, for which it has wheels")
+
+
+def pytest_runtest_setup(item):
+    if item.get_closest_marker("tikv_client"):
+        need_tikv_client()
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_terminal_summary(terminalreporter):
+    """End with one line for each reason to skip."""
+    yield
+    reasons = Counter(
+        report.longrepr[2].removeprefix("Skipped: ") for report in terminalreporter.stats.get("skipped", ())
+    )
+    if reasons:
+        terminalreporter.section("skipped, and what would enable it")
+    for reason, count in reasons.most_common():
+        terminalreporter.line(f"{count:4} {reason}")
