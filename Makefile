@@ -5,7 +5,7 @@ VENV := .venv
 LOCK := requirements/pinned.txt
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
-PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps
+PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-compile
 PYTEST := $(BIN)/pytest --quiet --dist loadgroup --durations=10 --durations-min=10
 LONG := $(PYTEST) --hypothesis-profile long
 UV := uv==0.13.15
@@ -33,7 +33,7 @@ $(READY): pyproject.toml $(LOCK)
 		|| { package=python3.$$("$(PYTHON)" -c 'import sys; print(sys.version_info[1])')-venv; \
 		echo "$(PYTHON) has no venv: on Debian or Ubuntu, run 'sudo apt install $$package'" >&2; exit 4; }
 	@echo "setting up $(VENV) ..."
-	@"$(PYTHON)" -m venv --clear $(VENV)
+	@"$(PYTHON)" -m venv $(VENV)
 	@$(PIP) --requirement $(LOCK)
 	@$(PIP) --no-build-isolation --editable .
 	@touch $(READY)
@@ -59,7 +59,7 @@ unit: $(READY)
 
 # What depends most on the versions of Python and of the libraries. .ci/run tries it in two more environments.
 sample: demo
-	$(PYTEST) -n auto $$(grep -v '^#' tests/sample.txt)
+	$(PYTEST) -n auto -m '' $$(grep -v '^#' tests/sample.txt)
 
 test-long: $(READY)
 	@$(MAKE) -j2 long-others long-servers

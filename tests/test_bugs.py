@@ -4,6 +4,7 @@ The shortest run with each bug is in ``scenarios/``; `quorumquake selftest` has 
 """
 
 import dataclasses
+import re
 from pathlib import Path
 
 import pytest
@@ -11,15 +12,31 @@ import pytest
 from quorumquake.cluster.sim.bugs import circumstances
 from quorumquake.cluster.sim.bugs.bug import Bug, planted
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.selftest import search
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
+from quorumquake.harness.plan import make_spec
 from quorumquake.harness.scenario import read_scenario
 
 SCENARIOS = Path(__file__).parent / "scenarios"
+FOUND_BUGS = (SCENARIOS.parents[1] / "docs" / "found-bugs.md").read_text()
 
 
 def names_of(results):
     return {anomaly.name for anomaly in results.anomalies()}
+
+
+def undecided(results):
+    """The checkers that have no verdict. Coverage has none on a run that is this short."""
+    return {verdict.checker for verdict in results.verdicts if verdict.valid == "unknown"} - {"coverage"}
+
+
+def documented_run(bug):
+    """The run with the seed at which `quorumquake selftest` has found the bug."""
+    seed = int(re.search(rf"--bug {bug} [^`]*--seed (\d+)", FOUND_BUGS)[1])
+    return make_spec(BUGS[bug].workload, bug=bug, seed=seed, **BUGS[bug].options)
+
+
+def run_without(bug):
+    return dataclasses.replace(documented_run(bug), bug=None)
 
 
 @pytest.mark.parametrize("bug", BUGS)
@@ -29,21 +46,28 @@ def test_the_shortest_run_shows_the_bug(bug):
     assert names_of(results) & set(BUGS[bug].expects)
     assert results.history_sha256 == scenario.recorded.history
     results, _ = simulate_and_judge(dataclasses.replace(scenario.spec, bug=None))
-    assert names_of(results) == set()
+    assert (names_of(results), undecided(results)) == (set(), set())
     faults = scenario.spec.faults
     for left_out in faults:
         results, _ = simulate_and_judge(
             dataclasses.replace(scenario.spec, faults=tuple(each for each in faults if each is not left_out))
         )
         assert not names_of(results) & set(scenario.recorded.anomalies), left_out
+        assert not undecided(results), left_out
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_every_bug_is_found_among_many_operations(bug):
-    row, _ = search(bug)
-    assert row.anomaly, row.headline()
-    assert row.sound
+    results, _ = simulate_and_judge(documented_run(bug))
+    assert names_of(results) & set(BUGS[bug].expects)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", {run_without(bug).command_line(): bug for bug in BUGS}.values())
+def test_the_same_run_without_the_bug_is_valid(bug):
+    results, _ = simulate_and_judge(run_without(bug))
+    assert results.valid is True, results.verdicts
 
 
 def test_the_explanation_has_as_few_transactions_as_possible(judged):

@@ -48,6 +48,7 @@ def test_the_wheel_adds_one_top_level_package(wheel):
 
 def test_the_wheel_has_what_client_go_is_built_of(wheel):
     names = zipfile.ZipFile(wheel).namelist()
+    assert "quorumquake/cluster/clients/client_go/program/main.go" in names
     for source in (ROOT / "cluster" / "clients" / "client_go").rglob("*.*"):
         if source.parent.name in ("program", "columns", "gosigar"):
             assert f"quorumquake/{source.relative_to(ROOT)}" in names

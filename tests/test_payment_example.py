@@ -27,13 +27,10 @@ def test_a_mistake_is_found(judged, mistake):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("chunk", range(4))
-def test_the_system_is_valid_under_all_faults(judged, chunk):
-    """Now and then, faults take most of the time, so too many outcomes are unknown: one of 20 seeds when measured."""
-    results = [run(judged, "app:app", seed=seed) for seed in range(5 * chunk, 5 * chunk + 5)]
-    for each in results:
-        assert each.valid is not False, [anomaly.explanation for anomaly in each.anomalies()]
-    assert [each.valid for each in results].count(True) >= 4
+@pytest.mark.parametrize("seed", range(3))
+def test_the_system_is_valid_under_all_faults(judged, seed):
+    results = run(judged, "app:app", seed=seed)
+    assert results.valid is True, results.verdicts
 
 
 @pytest.mark.long

@@ -59,6 +59,7 @@ def test_a_replaced_name_warns_and_names_the_new_one(old, new):
         assert getattr(quorumquake, old) is getattr(quorumquake, new)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("at_home")
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_program_works(release, tmp_path):
@@ -83,6 +84,7 @@ def test_a_workload_or_service_of_a_user_runs(words, at_home, tmp_path):
     assert done.code == 0, done
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("at_home")
 def test_the_marker_and_the_fixture_of_pytest_work():
     gate = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-c", "/dev/null", "gate_of_a_user.py"]

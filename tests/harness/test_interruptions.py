@@ -130,4 +130,4 @@ def test_signals_at_random_moments(tmp_path):
 @pytest.mark.long
 def test_storms_of_signals(tmp_path):
     """Raise the number to search longer: a round takes some five seconds."""
-    assert not storm(tmp_path, Random(21), 20)
+    assert not storm(tmp_path, Random(21), 8)

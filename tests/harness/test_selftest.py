@@ -59,5 +59,5 @@ def test_soak_reports_anomalies(tmp_path, monkeypatch):
 
 
 @pytest.mark.long
-def test_no_run_of_a_sound_cluster_has_an_anomaly():
-    assert soak(100, None, None) == ExitCode.VALID
+def test_soak_finds_nothing_in_any_workload_of_a_sound_cluster():
+    assert soak(len(soaking._searches()), None, None) == ExitCode.VALID

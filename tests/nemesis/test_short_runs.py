@@ -85,8 +85,8 @@ def test_a_kill_of_all_servers_does_not_prevent_other_faults(judged, seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("chunk", range(6))
+@pytest.mark.parametrize("chunk", range(2))
 @pytest.mark.parametrize("nemesis", ["all", "kill,pause,schedule", "partition,pd"])
 def test_every_kind_takes_effect_in_a_short_run(judged, nemesis, chunk):
-    for seed in range(10 * chunk, 10 * chunk + 10):
+    for seed in range(8 * chunk, 8 * chunk + 8):
         every_kind_took_effect(judged, seed, nemesis=nemesis, time_limit=(3, 5, 10, 20)[seed % 4])

@@ -26,7 +26,7 @@ from quorumquake.reports.node_logs import NodeLogs
 from tests.needs import need_program
 from tests.reports import made
 
-pytestmark = pytest.mark.xdist_group("chromium")
+pytestmark = pytest.mark.long
 FLAGS = (
     "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-dev-shm-usage",
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--hide-scrollbars",

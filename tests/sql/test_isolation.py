@@ -59,6 +59,7 @@ def test_the_table_has_models_and_examples(mariadb, command_line):
         assert f"strict-serializable held in {serializable['transactions']:,} transactions" in text
         assert examples["G1b"] in text
         assert "proved" not in text
+    assert dirty["runs"]
     assert all((page.parent / run / "report.html").exists() for run in dirty["runs"])
 
 

@@ -85,6 +85,7 @@ def test_a_transaction_that_read_the_future_may_be_the_last(seed):
     assert len(verdict.anomalies[0].cycle) == 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(6))
 def test_a_transaction_that_read_the_future_and_was_read_decides_every_model(seed):
     """All transactions that read its writes must come after the last one, which decides every model.

@@ -41,6 +41,7 @@ def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     assert {"start-partition", "start-kill", "start-pause"} <= seen
     assert seen & {"start-clock-skew", "start-clock-drift"}
     coverage = next(verdict for verdict in results["verdicts"] if verdict["checker"] == "coverage")
+    assert coverage["details"]["faults"].keys() == {"partition", "kill", "pause", "clock"}
     for counts in coverage["details"]["faults"].values():
         assert counts["verified"] == counts["tried"] > 0
     healing = [op for op in history.nemesis_ops() if op.f == HEAL_ALL][-1]  # repeats removals that were not verified
@@ -120,22 +121,26 @@ def test_an_interrupted_run_leaves_nothing_behind(shell, after_s):
     time.sleep(after_s)
     process.send_signal(signal.SIGINT)
     _, err = process.communicate(timeout=300)
-    assert process.returncode in {ExitCode.INTERRUPTED, ExitCode.ANOMALY}, err
+    assert process.returncode == ExitCode.INTERRUPTED, err
     assert "Traceback" not in err
     assert shell.clusters() == []
+
+
+def wait_for_a_fault(shell, process):
+    while not any(journal.stat().st_size for journal in shell.folder.glob("runs/bank/*/journal.jsonl")):
+        assert process.poll() is None, process.communicate()
+        time.sleep(0.1)
 
 
 @pytest.mark.parametrize("more", [(), ("--seeds", "1-3")])
 def test_further_signals_do_not_keep_faults_and_servers(shell, more):
     process = shell.start("run", "bank", "--cluster", "docker", "--time-limit", "60", *more, *SMALL, *shell.images)
-    while not (list(shell.folder.glob("runs/bank/*/history.jsonl")) or process.poll()):
-        time.sleep(0.1)
-    time.sleep(8)  # the first fault begins
+    wait_for_a_fault(shell, process)
     for number in range(12):
         process.send_signal((signal.SIGINT, signal.SIGTERM)[number % 2])
         time.sleep(0.25)
     _, err = process.communicate(timeout=300)
-    assert process.returncode in {ExitCode.INTERRUPTED, ExitCode.ANOMALY}, err
+    assert process.returncode == ExitCode.INTERRUPTED, err
     assert "Traceback" not in err
     assert shell.clusters() == []
 
@@ -149,12 +154,14 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
     up = shell.run("cluster", "up", "--name", "kept", *SMALL[:2], *shell.images)
     assert up.returncode == 0, up.stderr
     chance = random.Random(11)
-    for _ in range(kills()):
+    for number in range(kills()):
         process = shell.start(
             "run", "bank", "--cluster", "docker:kept", "--nemesis", "partition,kill,pause,clock,network",
             "--nemesis-interval", "2", "--time-limit", "120", *SMALL[2:],
         )  # fmt: skip
-        time.sleep(chance.uniform(6, 25))
+        if number == 0:  # at least this one is killed among its faults
+            wait_for_a_fault(shell, process)
+        time.sleep(chance.uniform(6, 15))
         down = shell.run("cluster", "down", "kept")
         assert (down.returncode, "another run uses" in down.stderr) == (ExitCode.ENVIRONMENT, True)
         clients = descendants(process.pid)

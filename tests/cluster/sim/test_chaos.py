@@ -13,6 +13,7 @@ def runs():
     return [chaos.chaos(seed, seconds=12, faults=1 + seed % 2) for seed in SEEDS]
 
 
+@pytest.mark.long
 @one_worker
 def test_totals_are_constant_under_faults(runs):
     for seed, seen in zip(SEEDS, runs, strict=True):
@@ -24,6 +25,7 @@ def test_totals_are_constant_under_faults(runs):
     assert sum(len(seen.totals) for seen in runs) > len(runs) * 100
 
 
+@pytest.mark.long
 @one_worker
 def test_nearly_all_faults_are_verified(runs):
     evidence = [(kind, found.verified) for seen in runs for kind, found in seen.evidence]

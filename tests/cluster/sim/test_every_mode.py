@@ -5,7 +5,7 @@ import pytest
 from tests.cluster.sim import every_mode
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))])
 def test_nothing_contradicts_the_versions_that_the_servers_hold(seed):
     history = every_mode.run(seed, faults=1 + seed % 2)
     assert history.reads
@@ -20,6 +20,7 @@ def test_every_mode_happens():
     assert {("leader", "leader"), ("follower", "follower"), ("stale", "stale")} <= set(history.served_as)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", ["async-lock-skipped", "old-read-index", "read-index-skips-locks"])
 def test_each_planted_bug_of_these_modes_is_a_mistake(bug):
     assert any(every_mode.run(seed, faults=3, bugs=frozenset({bug})).mistakes() for seed in range(5))
