@@ -66,10 +66,10 @@ test-long: $(READY)
 
 # These mostly wait, so there are more of them than cores. The others take the CPU time that they leave.
 long-servers: $(READY)
-	$(LONG) -n 4 -m 'long and servers'
+	$(LONG) -n 4 -m servers
 
 long-others: $(READY)
-	nice $(LONG) -n auto -m '(long or hypothesis) and not (long and servers)'
+	nice $(LONG) -n auto -m '(long or hypothesis) and not servers'
 
 bench: $(READY)
 	$(BIN)/python benchmarks/run_all.py

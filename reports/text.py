@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.harness.core.errors import without_commands
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 
 ELLIPSIS: Final = "\N{HORIZONTAL ELLIPSIS}"
@@ -26,8 +27,6 @@ _UNSAFE: Final = re.compile(
     r"|#(?=#(?:vso)?\[)"
 )
 _STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what ``terminal.Page`` uses
-_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]|#(?=#(?:vso)?\[)")
-_COMMAND: Final = re.compile(r"^([^\S\n]*+):(?=:)", re.MULTILINE)  # of GitHub Actions: ``::error::`` begins a line
 
 
 def printable(value: Any, limit: int = _LIMIT) -> str:
@@ -107,14 +106,10 @@ def lower_first(text: str) -> str:
 def show(text: str) -> None:
     """Print a result. It may have colours; other commands for a terminal or for CI become text."""
     parts = _STYLE.split(text)
-    parts[::2] = map(_without_commands, parts[::2])
+    parts[::2] = map(without_commands, parts[::2])
     print("".join(parts))  # noqa: T201 (the purpose of this function)
 
 
 def say(text: str) -> None:
     """Print a message about the progress or a problem. Commands for a terminal or for CI become text."""
-    print(_without_commands(text), file=sys.stderr, flush=True)  # noqa: T201
-
-
-def _without_commands(text: str) -> str:
-    return _COMMAND.sub(r"\1\\u003a", _CONTROL.sub(_escape, text))
+    print(without_commands(text), file=sys.stderr, flush=True)  # noqa: T201

@@ -1,11 +1,13 @@
 """Whole runs for tests: recorded and judged as on the command line, without the report. And clusters to run them on."""
 
+import gc
 import shutil
 import signal
 
 import pytest
 
 from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.cluster.clients.library import CLIENT_GO, LibraryChoice
 from quorumquake.harness.core.signals import STOPPING
 from quorumquake.harness.execution import record_run
 from quorumquake.harness.history.run_folder import RunFolder
@@ -28,6 +30,21 @@ def pytest_collection_modifyitems(items):
     for item in items:
         if SERVERS.intersection(item.fixturenames):
             item.add_marker(pytest.mark.servers)
+        if item.get_closest_marker("servers"):
+            item.add_marker(pytest.mark.long)
+
+
+def pytest_collection_finish():
+    """Keep the garbage collector away from the thousands of tests and modules, which slow down each collection."""
+    gc.collect()
+    gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def _client_library(request, monkeypatch):
+    """A test without servers only plans runs on real clusters, so it needs no client library on this machine."""
+    if not request.node.get_closest_marker("servers"):
+        monkeypatch.setattr("quorumquake.harness.plan.choose_library", lambda: LibraryChoice(CLIENT_GO))
 
 
 @pytest.fixture(autouse=True)

@@ -10,12 +10,15 @@ import numpy as np
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.plan import obstacle
 from quorumquake.harness.registry import WORKLOADS
 
+SEEDS = int(os.environ.get("QUORUMQUAKE_SEEDS", "1"))
 NAMES = [name for name, each in WORKLOADS.items() if not obstacle(each, SimCluster(Streams(1)))]
 TRANSACTIONAL = [name for name in NAMES if WORKLOADS[name].has_transactions]
+PROMISED = {name for each in GUARANTEES for name, _ in each.workloads}  # tests/harness/test_guarantees.py runs these
 MIXED = {"locks": "mixed", "commit": "mixed", "read_from": "mixed"}
 OF_THE_BANK = [
     {"nodes": 3},
@@ -28,7 +31,7 @@ OF_THE_BANK = [
     {"nemesis_interval": "2s"},
 ]
 CASES = [
-    *({"workload": name} for name in NAMES if name != "bank"),
+    *({"workload": name} for name in NAMES if SEEDS > 1 or name not in PROMISED),
     *({"workload": name, "read_from": "stale", "time_limit": 20} for name in TRANSACTIONAL),
     # tests/test_same_histories.py has shorter runs of the others with all modes.
     *({"workload": name, **MIXED} for name in ("append", "bank", "set", "register")),
@@ -36,7 +39,7 @@ CASES = [
 ]
 
 
-@pytest.fixture(params=range(int(os.environ.get("QUORUMQUAKE_SEEDS", "1"))))
+@pytest.fixture(params=range(SEEDS))
 def valid_run(request, judged):
     """Run under all faults, and return the history."""
 
@@ -50,6 +53,7 @@ def valid_run(request, judged):
     return run
 
 
+@pytest.mark.long
 def test_the_bank_is_valid_with_many_transfers_and_faults(valid_run):
     history = valid_run(time_limit=60, rate=100)
     assert np.count_nonzero((history.f == history.f_names.index("transfer")) & (history.type == 0)) >= 500

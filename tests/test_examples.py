@@ -48,6 +48,7 @@ def test_pages_that_run_an_example_say_how_to_get_it():
             assert "quorumquake new examples" in text, page.name
 
 
+@pytest.mark.long
 def test_the_example_finds_its_planted_bug(tmp_path):
     script = EXAMPLES / "find_a_planted_bug.py"
     done = subprocess.run(
@@ -61,6 +62,7 @@ def test_the_example_finds_its_planted_bug(tmp_path):
     assert (tmp_path / report).read_text().startswith("<!doctype html>")
 
 
+@pytest.mark.long
 def test_the_workload_of_the_example_finds_a_planted_bug(tmp_path):
     command = ["run", "examples.tickets:Tickets", "--seed", "1", "--time-limit", "10", "--out", tmp_path]
     for more, code in (([], 0), (["--bug", "skip-write-conflict"], 1)):
@@ -76,6 +78,7 @@ def test_the_example_file_of_options_gives_a_schedule(tmp_path):
     assert "--time-limit 120 --concurrency 20 --rate 150 --seed 7" in done.stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("page", ["python.md", "ci.md", "own-tests.md"])
 def test_python_examples_in_the_docs_run(page, tmp_path):
     text = (EXAMPLES.parent / "docs" / page).read_text()

@@ -112,6 +112,7 @@ def test_the_build_installs_go_if_that_of_the_user_is_too_old(version, needed, t
     assert hook.dependencies() == needed
 
 
+@pytest.mark.long
 def test_a_project_may_have_folders_of_the_same_names(installed, tmp_path):
     project = tmp_path / "project"
     for folder in ("reports", "cluster", "harness"):
@@ -127,6 +128,7 @@ def test_a_project_may_have_folders_of_the_same_names(installed, tmp_path):
     assert "6 passed" in done.stdout, done.stdout + done.stderr  # five seeds and the own folders
 
 
+@pytest.mark.long
 def test_doctor_finds_nothing_wrong_in_an_installed_package(installed, tmp_path):
     command = [installed, "-m", "quorumquake", "doctor"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)

@@ -16,11 +16,13 @@ def run(judged, app, **options):
     return judged(workload="http", target=f"asgi:examples.payments.{app}", mapping=MAPPING, **options)[0]
 
 
+@pytest.mark.long
 def test_a_seed_gives_the_same_requests_again(judged):
     first, again = (run(judged, "app:app", seed=1, time_limit=10) for _ in range(2))
     assert first.history_sha256 == again.history_sha256
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mistake", ["without_lock", "confirms_first"])
 def test_a_mistake_is_found(judged, mistake):
     assert MISTAKES[mistake] in run(judged, f"mistakes:{mistake}", seed=1, time_limit=10, nemesis="none").counts()

@@ -15,6 +15,7 @@ PACKAGES = ("harness", "workloads", "nemesis", "checkers", "reports", "cluster")
 
 # A block is meant for the file that was named last before it, in the same section.
 NAMED = re.compile(r"`([\w./]+\.py)`")
+pytestmark = pytest.mark.long
 
 
 def sections():

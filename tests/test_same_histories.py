@@ -39,6 +39,7 @@ def test_a_workload_under_all_faults_is_valid_and_has_its_digest(judged, workloa
     assert (results.valid, results.history_sha256[:16]) == (True, DIGESTS[workload])
 
 
+@pytest.mark.long
 def test_the_demo_is_valid_and_has_its_digest(judged):
     results, _ = judged(seed=7)
     assert (results.valid, results.history_sha256[:16]) == (True, "e13f4b3c04e53abf")

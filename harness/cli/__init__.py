@@ -17,7 +17,7 @@ import warnings
 from collections.abc import Callable
 from typing import Any, Final, TextIO
 
-from quorumquake.harness.core.errors import ExitCode, describe, worst_code
+from quorumquake.harness.core.errors import ExitCode, describe, without_commands, worst_code
 from quorumquake.harness.core.signals import handle_signals
 
 _OUTPUT_S: Final = 5  # for the output after SIGTERM
@@ -89,7 +89,7 @@ def _show_warning(usual: Callable[..., None], message: Warning | str, category: 
 
 
 def _report(sentence: str, code: ExitCode) -> ExitCode:
-    print(f"quorumquake: {sentence}", file=sys.stderr)  # noqa: T201
+    print(f"quorumquake: {without_commands(sentence)}", file=sys.stderr)  # noqa: T201
     return code
 
 

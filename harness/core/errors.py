@@ -106,3 +106,9 @@ def unknown_name(what: str, name: str, known: Iterable[str]) -> UsageError:
 def similar_name(name: str, known: Iterable[str], likeness: float = 0.5) -> str:
     """Return the most similar known name; empty if none is that much alike (from 0 to 1)."""
     return next(iter(difflib.get_close_matches(name, list(known), n=1, cutoff=likeness)), "")
+
+
+def without_commands(text: str) -> str:
+    """Escape what a terminal or a CI system would obey: control characters, ``##[error]``, and ``::`` in front."""
+    text = re.sub(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]|#(?=#(?:vso)?\[)", lambda match: f"\\u{ord(match[0]):04x}", text)
+    return re.sub(r"^([^\S\n]*+):(?=:)", r"\1\\u003a", text, flags=re.MULTILINE)

@@ -69,6 +69,7 @@ def test_names_are_found_in_source(source, name):
     assert name in names_in(source)
 
 
+@pytest.mark.long
 def test_every_reported_anomaly_is_in_the_table():
     reported = {name: path for path, source in SOURCES.items() for name in names_in(source)}
     assert {"sold-twice", "lost", "frozen-for-ever", "CyclicCO"} <= reported.keys()

@@ -109,6 +109,7 @@ JSON = st.recursive(
 )
 
 
+@pytest.mark.long
 @given(st.sampled_from(["transfer", "read", "readback", "x"]), st.sampled_from(["invoke", "ok", "fail", "info"]), JSON)
 def test_any_value_is_encoded_or_refused(f, kind, value):
     try:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import copy
 import random
 
+import pytest
+
 from quorumquake.checkers.bank.balance import TotalBalance
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability
@@ -39,6 +41,7 @@ def verdict(ops):
         return None
 
 
+@pytest.mark.long
 def test_every_change_to_a_recorded_run_is_detected(judged):
     _, history = judged(seed=5, time_limit=8, rate=20)
     ops = list(history.ops())

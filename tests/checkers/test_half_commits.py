@@ -224,6 +224,7 @@ def test_a_correct_run_is_valid_for_any_share_of_readbacks(seed):
     assert valid(history, accounts) is True
 
 
+@pytest.mark.long
 def test_unread_half_commits_are_contradictions():
     """If readbacks changed nothing, the comparison above would prove nothing."""
     verdicts = [valid(drawn(seed, share=0.0)[1], drawn(seed, share=0.0)[2]) for seed in range(60)]

@@ -33,6 +33,7 @@ def test_the_kind_of_corpus_files_is_detected(pattern, kind):
     assert {detect_kind(History.load(path).ops()).name for path in files} == {kind}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "kind"), [("list-append", "list-append"), ("rw-register", "rw-register"), ("bank", "rw-register")]
 )

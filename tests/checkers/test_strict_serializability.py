@@ -331,6 +331,7 @@ def test_versions_and_account_numbers_may_be_large(bank, number):
     only(bank.judge(), "garbage-read")
 
 
+@pytest.mark.long
 def test_a_component_of_thirty_thousand_transactions(bank):
     """The last transfer of a long chain was read before the first began; one cycle through everything."""
     records, last = [[0, 100, 0, 0, -1], [1, 100, 0, 0, -1]], 30_000

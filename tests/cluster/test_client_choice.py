@@ -15,6 +15,11 @@ MAPPING = Path(__file__).resolve().parents[2] / "examples" / "payments" / "payme
 
 
 @pytest.fixture
+def _client_library():
+    """Replaces the fixture of conftest.py, which makes the choice."""
+
+
+@pytest.fixture
 def machine(tmp_path, monkeypatch):
     """Say what there is: the program of client-go, a Go, tikv-client."""
 

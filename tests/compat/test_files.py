@@ -28,6 +28,7 @@ def test_a_converted_history_gets_the_same_verdict(at_home, tmp_path):
     assert judged(tmp_path / "history.jsonl.gz") == EXPECTED["histories/append.edn"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("scenario", "codes"),
     [("recorded-scenario.toml", {1}), ("written-scenario.toml", {0, 3}), ("operations-scenario.toml", {0})],
@@ -75,6 +76,7 @@ def test_a_tally_goes_on(at_home):
     assert runs() == before + 1
 
 
+@pytest.mark.long
 def test_seeds_are_reported_as_junit(at_home, tmp_path):
     file = tmp_path / "junit.xml"
     options = ("--time-limit", "5", "--nemesis", "none", "--rate", "40", "--out", tmp_path)

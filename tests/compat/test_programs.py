@@ -70,6 +70,7 @@ def test_a_program_works(release, tmp_path):
     assert ("Bounce.strike" in warned) == (release == "5c397c9")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "words",
     [

@@ -31,7 +31,7 @@ def names_of(results):
 
 
 @pytest.mark.usefixtures("at_home")
-@pytest.mark.parametrize("run", RUNS)
+@pytest.mark.parametrize("run", [pytest.param(run, marks=() if "/bank/" in run else pytest.mark.long) for run in RUNS])
 def test_a_run_folder_opens_whole(run, files):
     folder = files / run
     before = json.loads((folder / "results.json").read_text())
@@ -55,6 +55,7 @@ def test_runs_are_listed(files):
         assert all(Path(run).name in listed.out for run in RUNS if version.name in run), listed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "run", {run.split("/")[1]: run for run in RUNS if "/bank/" in run and is_simulated(run)}.values()
 )

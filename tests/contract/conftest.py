@@ -18,12 +18,12 @@ STAND_INS = {"world": "standin", "world_of_three": "standin_of_three"}
 
 def pytest_generate_tests(metafunc):
     for fixture in STAND_INS.keys() & set(metafunc.fixturenames):
-        long = [pytest.mark.long, pytest.mark.servers, pytest.mark.xdist_group("standin")]
+        long = [pytest.mark.servers, pytest.mark.xdist_group("standin")]
         worlds = [("sim", "")]
         worlds += [pytest.param(("standin", "tikv-client"), marks=[*long, pytest.mark.tikv_client])]
         worlds += [pytest.param(("standin", "client-go"), marks=long)]
         if not metafunc.definition.get_closest_marker("tikv_only"):
-            worlds += [("sql", kind) for kind in SERVERS]
+            worlds += [pytest.param(("sql", kind), marks=pytest.mark.servers) for kind in SERVERS]
         if metafunc.config.getoption("--contract-cluster"):
             worlds += [("real", client) for client in CLIENTS]
         metafunc.parametrize(fixture, worlds, indirect=True, ids=lambda world: "-".join(filter(None, world)))

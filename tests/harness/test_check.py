@@ -89,6 +89,7 @@ def test_strings_by_key(check):
     assert "no order of the operations on key" in anomaly["explanation"]
 
 
+@pytest.mark.long
 def test_small_histories_of_the_corpus(check, tmp_path):
     lines = [
         json.loads(each)
@@ -273,6 +274,7 @@ def test_compressed_files_may_have_any_name(check, tmp_path):
         }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "command", ['cat "$0" | "$@" /dev/stdin', '"$@" /dev/stdin < "$0"', '"$@" <(cat "$0")', '"$@" <(gzip -c "$0")']
 )
@@ -341,6 +343,7 @@ def finished_run(tmp_path_factory):
     return folder / "bank" / "latest"
 
 
+@pytest.mark.long
 def test_a_run_has_the_same_output_as_a_file(check, finished_run, tmp_path):
     bare = tmp_path / "bare.jsonl"
     bare.write_bytes((finished_run / "history.jsonl").read_bytes())

@@ -145,6 +145,7 @@ sys.exit(done.returncode)
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ENDLESS)
 def test_a_line_of_a_gigabyte_is_an_error_and_needs_little_memory(name):
     command = f'{{ {ENDLESS[name]}; }} 2>/dev/null | "$0" -m quorumquake check /dev/stdin'

@@ -138,6 +138,7 @@ def test_after_the_time_limit_the_verdict_is_unknown(capsys, endless):
     assert "error" not in result
 
 
+@pytest.mark.long
 def test_a_long_search_does_not_hide_anomalies_of_other_keys(capsys, broken_behind):
     code, result = check(capsys, "--check-timeout", "2s", broken_behind)
     assert (code, result["valid"]) == (ExitCode.ANOMALY, False)
@@ -146,6 +147,7 @@ def test_a_long_search_does_not_hide_anomalies_of_other_keys(capsys, broken_behi
     assert any("operations on key 1" in anomaly["explanation"] for anomaly in result["anomalies"])
 
 
+@pytest.mark.long
 def test_intermediate_results_survive_the_time_limit(capsys, tmp_path, monkeypatch, broken_behind):
     """The search of the registers is kept from looking at the clock, so that it has to be killed."""
     monkeypatch.setattr("quorumquake.harness.check._SEARCH_SHARE", 1000.0)
@@ -169,6 +171,7 @@ def busy(send):
         pass
 
 
+@pytest.mark.long
 def test_the_limit_is_cpu_time():
     """A process that waits for the processor, or for anything else, uses up nothing of it."""
 
@@ -193,6 +196,7 @@ def test_a_process_that_uses_no_cpu_is_stopped_too(monkeypatch):
 # Memory.
 
 
+@pytest.mark.long
 def test_above_the_memory_limit_the_verdict_is_unknown(large):
     done = start("--check-memory", "100M", large)
     out, err = done.communicate(timeout=100)
@@ -220,6 +224,7 @@ def test_without_free_memory_the_verdict_is_unknown(capfd, large):
 # The end from outside.
 
 
+@pytest.mark.long
 def test_an_interruption_stops_both_processes(endless, large):
     for number in (signal.SIGINT, signal.SIGTERM):
         process = start(endless, large)
@@ -234,6 +239,7 @@ def test_an_interruption_stops_both_processes(endless, large):
         assert ends_within(30, child)
 
 
+@pytest.mark.long
 def test_an_anomaly_takes_precedence_over_an_interruption(broken_behind, endless):
     process = start(broken_behind, endless)
     wait_for_cpu(child_of(process), 4)

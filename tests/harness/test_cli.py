@@ -69,7 +69,7 @@ BAD_USAGE = [
     (["run", "append", "--cluster", "pd://127.0.0.1:1", *TIKV_CLIENT, "--commit", "async"], "client-go"),
     (["run", "bank", "--workload-opt", "read_share=101"], "read_share"),
     (["run", "bank", "--cluster", "docker!"], "pd://"),
-    (["run", "bank", "--cluster", "pd://nowhere"], "pd://"),
+    (["run", "bank", "--cluster", "pd://nowhere", *TIKV_CLIENT], "pd://"),
     (["run", "bank", "--config", "missing.toml"], "missing.toml"),
     (["run", "bank", "--sede", "3"], "--seed"),
     (["run"], "WORKLOAD"),
@@ -151,6 +151,7 @@ def test_a_run_on_the_simulated_cluster_ends_valid_with_a_report(qq, tmp_path):
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.long
 def test_check_repeats_the_verdict_of_the_run(qq, finished_run):
     checked = json.loads(qq("check", str(finished_run), "--format", "json").stdout)
     written = json.loads((finished_run / "results.json").read_text())
@@ -168,6 +169,7 @@ def test_a_replay_gives_the_same_history(qq, finished_run, tmp_path):
     assert first.read_bytes() == second.read_bytes()
 
 
+@pytest.mark.long
 def test_writing_a_report_again_gives_the_same_file(qq, finished_run):
     report = finished_run / "report.html"
     assert qq("report", str(finished_run)).returncode == 0  # another test may have judged the run again since
@@ -178,6 +180,7 @@ def test_writing_a_report_again_gives_the_same_file(qq, finished_run):
     assert Path(done.stdout.strip()).read_bytes() == before
 
 
+@pytest.mark.long
 def test_list_and_doctor_work(qq, finished_run):
     assert "skip-write-conflict" in qq("list", "bugs").stdout
     assert "clock-beyond" in qq("list").stdout
@@ -239,7 +242,7 @@ def test_an_unreachable_pd_is_an_environment_error(qq):
 
 
 def test_faults_on_an_external_cluster_are_errors(qq):
-    done = qq("run", "bank", "--cluster", "pd://127.0.0.1:1", "--nemesis", "kill")
+    done = qq("run", "bank", "--cluster", "pd://127.0.0.1:1", "--nemesis", "kill", *TIKV_CLIENT)
     assert done.returncode == ExitCode.ENVIRONMENT
     assert "kill" in done.stderr
 
@@ -264,6 +267,7 @@ def interrupt(folder, options, after_bytes):
     return process.returncode, stdout, history
 
 
+@pytest.mark.long
 def test_an_interrupted_run_is_judged(tmp_path):
     code, stdout, history = interrupt(tmp_path, ["--format", "json"], 200_000)
     assert code == ExitCode.INTERRUPTED
@@ -277,12 +281,14 @@ def test_an_interrupted_import_has_the_exit_code_of_an_interruption(qq, tmp_path
     assert (done.returncode, done.stderr.strip()) == (ExitCode.INTERRUPTED, "quorumquake: interrupted")
 
 
+@pytest.mark.long
 def test_an_anomaly_takes_precedence_over_an_interruption(tmp_path):
     bug = ["--nemesis", "none", "--bug", "skip-write-conflict", "--locks", "optimistic"]
     code, _, _ = interrupt(tmp_path, bug, 2_000_000)
     assert code == ExitCode.ANOMALY
 
 
+@pytest.mark.long
 def test_a_full_disk_is_an_environment_error_and_the_history_is_judged(qq):
     # A limit on the size of a file stands for a disk that is full: the write fails in the same place.
     limited = ["bash", "-c", 'ulimit -f 200; trap "" XFSZ; exec "$0" "$@"']

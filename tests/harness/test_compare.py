@@ -71,6 +71,7 @@ def compare(capsys):
     return call
 
 
+@pytest.mark.long
 def test_equal_releases_do_not_differ(compare, sets):
     code, text, _ = compare(sets / "old", sets / "same")
     assert code == ExitCode.VALID, text
@@ -96,6 +97,7 @@ def test_a_slower_release_is_worse_and_a_faster_one_is_not(compare, sets, tmp_pa
     assert states["p50"] == "better"
 
 
+@pytest.mark.long
 def test_one_run_on_each_side_has_no_interval(compare, sets):
     old, slow = (min((sets / name / "bank").glob("2*")) for name in ("old", "slow"))
     code, text, _ = compare(old, slow / "history.jsonl")

@@ -40,6 +40,7 @@ def test_no_file_is_written_through_a_link(folder, tmp_path, monkeypatch):
     assert victim.read_text() == "mine"
 
 
+@pytest.mark.long
 def test_pipes_instead_of_files_do_not_block_a_report(folder):
     folder.logs.mkdir()
     (folder.logs / "kv1.log").touch()

@@ -32,6 +32,7 @@ def call(arguments, redirection="", **environment):
     return done.returncode, done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("arguments", "redirection", "code"),
     [
@@ -45,12 +46,14 @@ def test_closed_or_full_streams_do_not_change_the_verdict(arguments, redirection
     assert call(arguments, redirection) == (code, "")
 
 
+@pytest.mark.long
 def test_commands_without_a_verdict_work_with_closed_streams(tmp_path):
     run = ["run", "bank", "--time-limit", "2", "--nemesis", "none", "--seed", "3", "--out", str(tmp_path)]
     for arguments in (run, ["list"]):
         assert call(arguments, ">&- 2>&-") == (ExitCode.VALID, "")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("arguments", "code"),
     [
@@ -68,6 +71,7 @@ def test_a_reader_that_has_gone_does_not_change_the_exit_code(arguments, code):
     assert (done.returncode, done.stderr) == (code, b"")
 
 
+@pytest.mark.long
 def test_a_result_that_cannot_be_written_is_an_environment_error_unless_there_is_an_anomaly():
     code, said = call(VALID, ">/dev/full")
     assert (code, said) == (ExitCode.ENVIRONMENT, "quorumquake: cannot write the result: No space left on device\n")

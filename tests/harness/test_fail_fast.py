@@ -17,6 +17,7 @@ def run(tmp_path, capsys, *options):
     return code, json.loads(capsys.readouterr().out), History.load(tmp_path / "bank" / "latest")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("bug", "seed"), [("skip-write-conflict", "1"), ("minority-leader", "1")])
 def test_a_planted_bug_ends_the_run(tmp_path, capsys, bug, seed):
     code, said, history = run(tmp_path, capsys, "--bug", bug, "--seed", seed, "--fail-fast")
@@ -29,6 +30,7 @@ def test_a_planted_bug_ends_the_run(tmp_path, capsys, bug, seed):
     assert "--fail-fast" in json.loads((tmp_path / "bank" / "latest" / "spec.json").read_text())["command"]
 
 
+@pytest.mark.long
 def test_a_valid_run_continues_to_its_end(tmp_path, capsys):
     code, said, history = run(tmp_path, capsys, "--seed", "3", "--nemesis", "kill", "--time-limit", "20", "--fail-fast")
     assert (code, said["valid"]) == (ExitCode.VALID, True)

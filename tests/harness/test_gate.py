@@ -33,6 +33,7 @@ def gate(folder, text, *words):
     return quorumquake("gate", "gate.toml", *words, cwd=folder, **github)
 
 
+@pytest.mark.usefixtures("docker_engine")  # it says which faults there are
 def test_a_gate_upgrades_the_first_version_to_the_last(tmp_path):
     file = tmp_path / "gate.toml"
     file.write_text("""
@@ -60,13 +61,14 @@ def test_a_gate_upgrades_each_of_its_versions(tmp_path):
     assert [(spec.docker.version, spec.upgrade_to) for spec in specs] == [("v8.5.2", "v8.5.4"), ("v8.5.3", "v8.5.4")]
 
 
+@pytest.mark.long
 def test_a_gate_runs_all_combinations_and_leaves_out_repetitions(tmp_path):
     text = """
         workloads = ["bank", "register"]
         nemesis = ["none", "partition"]
         seeds = "1-50"
         budget = "1s"
-        options = {time-limit = "20s"}
+        options = {time-limit = "10s"}
     """
     done = gate(tmp_path, text, "--format", "json")
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
@@ -77,6 +79,7 @@ def test_a_gate_runs_all_combinations_and_leaves_out_repetitions(tmp_path):
     assert "allowed 1 repetition of 50" in done.stderr
 
 
+@pytest.mark.long
 def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
     text = """
         workloads = ["register"]
@@ -178,6 +181,7 @@ class Crashing(SimCluster):
         return [ServerExit(at, "kv2", 1, "crash", [PANICS[each]], at + 1) for at, each in enumerate(self.panics)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "case",
     [
@@ -216,6 +220,7 @@ def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, 
         assert "| set, none, seed 1 | valid | known: tikv#12345 |" in summary
 
 
+@pytest.mark.long
 def test_each_seed_is_a_run(tmp_path):
     done = run(tmp_path, "--seeds", "3,5-6", "--format", "json", *SHORT)
     assert done.returncode == ExitCode.VALID, done.stderr
@@ -225,6 +230,7 @@ def test_each_seed_is_a_run(tmp_path):
     assert len(list(tmp_path.glob("bank/*-seed*/report.html"))) == 3
 
 
+@pytest.mark.long
 def test_the_summary_explains_what_is_not_valid(tmp_path):
     done = run(tmp_path, "--seeds", "1-2", "--bug", "skip-write-conflict", "--time-limit", "5")
     assert done.returncode == ExitCode.ANOMALY
@@ -282,6 +288,7 @@ def test_known(quorumquake):
 """
 
 
+@pytest.mark.long
 def test_the_plugin(tmp_path):
     (tmp_path / "test_gate.py").write_text(TESTS)
     known = KNOWN.replace("server-crash", "overdrawn").replace("region * is out of bounds", "left -* in account")

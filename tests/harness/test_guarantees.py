@@ -26,6 +26,7 @@ def guarantees(folder, *words):
     return done.returncode, {row["name"]: row for row in json.loads(done.stdout)}, page
 
 
+@pytest.mark.long
 def test_a_mistake_turns_its_own_row_red(tmp_path):
     names = "deductions,recovery,placement"
     code, rows, page = guarantees(tmp_path, "--only", names, "--bug", "application:check-then-deduct", "--seed", "1")
@@ -45,6 +46,7 @@ def test_a_mistake_turns_its_own_row_red(tmp_path):
         assert all((page.parent / run / "report.html").is_file() for run in row["runs"])
 
 
+@pytest.mark.long
 def test_a_known_bug_breaks_no_promise(tmp_path):
     keys = ("anomaly = 'overdrawn'", "text = 'a withdrawal left'", "link = 'PAY-17'", "until = 2099-12-31")
     (tmp_path / "known.toml").write_text("\n".join(["[[known]]", *keys]))
@@ -54,6 +56,7 @@ def test_a_known_bug_breaks_no_promise(tmp_path):
     assert "Apart from what is known: PAY-17." in page.read_text()
 
 
+@pytest.mark.long
 def test_the_longest_recovery_can_be_chosen(tmp_path):
     _, rows, page = guarantees(tmp_path, "--only", "recovery", "--max-recovery", "2m", "--seed", "1")
     [run] = rows["recovery"]["runs"]
@@ -61,7 +64,8 @@ def test_the_longest_recovery_can_be_chosen(tmp_path):
 
 
 def test_a_cluster_of_others_is_not_changed(tmp_path):
-    code, rows, _ = guarantees(tmp_path, "--only", "old-snapshots,replicas,placement", "--cluster", "pd://127.0.0.1:1")
+    cluster = ("--cluster", "pd://127.0.0.1:1", "--client", "client-go")
+    code, rows, _ = guarantees(tmp_path, "--only", "old-snapshots,replicas,placement", *cluster)
     assert code == ExitCode.UNKNOWN
     assert {row["verdict"] for row in rows.values()} == {"not applicable"}
 
@@ -87,6 +91,7 @@ def planned(tmp_path, monkeypatch, capsys):
         return {row["name"]: row for row in json.loads(output)}, specs, messages
 
     monkeypatch.setattr(docker_cluster, "Engine", Engine)
+    monkeypatch.setattr(docker_cluster.NodeNetworks, "capabilities", lambda _: {})  # which would need root
     monkeypatch.setattr(command, "run_all", fail_all)
     return call
 
@@ -116,11 +121,12 @@ def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkey
 
 @pytest.mark.long
 def test_all_promises_hold(tmp_path):
-    code, rows, _ = guarantees(tmp_path, "--seed", "0")
+    code, rows, _ = guarantees(tmp_path, "--seed", "0", "--time-limit", "30")
     others = {row["reason"] for name, row in rows.items() if row["verdict"] != "holds" and name != "placement"}
     assert (code, others, len(rows)) == (ExitCode.VALID, set(), len(GUARANTEES))
 
 
+@pytest.mark.long
 def test_sigterm_ends_all_runs_and_leaves_the_table(tmp_path):
     program = Path(sys.executable).with_name("quorumquake")
     command = [program, "guarantees", "--out", str(tmp_path), "--time-limit", "1h"]

@@ -138,6 +138,7 @@ def test_folders_without_a_history_are_errors(tmp_path):
 # What is forgiven.
 
 
+@pytest.mark.long
 def test_a_truncated_history_keeps_all_complete_lines(tmp_path):
     ops = random_ops(1, 12)
     record_all(tmp_path, ops, ENCODER)
@@ -173,6 +174,7 @@ def small_chunks(monkeypatch) -> None:
     monkeypatch.setattr("quorumquake.harness.history.columns.CHUNK_OPS", 16)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("small_chunks")
 def test_damaged_columns_do_not_change_the_history(tmp_path):
     record_all(tmp_path, random_ops(2, 100), ENCODER)

@@ -388,6 +388,7 @@ def test_the_generator_is_asked_at_the_time_it_named():
     assert outcome.ended == 5 * SECOND
 
 
+@pytest.mark.long
 def test_memory_does_not_grow_with_the_history():
     count = 0
 

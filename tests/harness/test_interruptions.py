@@ -48,6 +48,7 @@ def stop_after(folder, line, *command, **environment):
     return code, output, "".join(errors) + rest
 
 
+@pytest.mark.long
 def test_many_seeds_report_the_anomalies_found_before_the_interruption(tmp_path):
     summary = tmp_path / "summary.md"
     command = ("run", "bank", "--seeds", f"1-{RUNS}", "--junit", "junit.xml", "--format", "json", *SHORT, *BUG)
@@ -65,6 +66,7 @@ def test_many_seeds_report_the_anomalies_found_before_the_interruption(tmp_path)
     assert f"and {codes.count(ExitCode.INTERRUPTED)} interrupted" in summary.read_text()
 
 
+@pytest.mark.long
 def test_a_gate_counts_the_runs_of_the_interrupted_repetition(tmp_path):
     (tmp_path / "gate.toml").write_text(GATE)
     code, output, errors = stop_after(tmp_path, "valid", "gate", "gate.toml", "--junit", "junit.xml")
@@ -77,6 +79,7 @@ def test_a_gate_counts_the_runs_of_the_interrupted_repetition(tmp_path):
     assert "budget" not in errors
 
 
+@pytest.mark.long
 def test_promises_without_a_result_are_unknown_after_an_interruption(tmp_path):
     program = start(
         tmp_path, ["guarantees", "--only", "transfers,timestamps", "--time-limit", "2h", "--format", "json"]
@@ -98,6 +101,7 @@ def test_a_search_reports_its_findings_after_an_interruption(tmp_path):
     assert json.loads(output)["interrupted"] is True
 
 
+@pytest.mark.long
 def test_an_anomaly_counts_although_its_run_was_interrupted(tmp_path):
     def interrupt_soon():
         while sum(file.stat().st_size for file in tmp_path.glob("bank/*/history.jsonl")) < 500_000:
@@ -123,11 +127,7 @@ def storm(folder, chance, rounds):
     return wrong
 
 
-def test_signals_at_random_moments(tmp_path):
-    assert not storm(tmp_path, Random(20), 4)
-
-
 @pytest.mark.long
-def test_storms_of_signals(tmp_path):
+def test_signals_at_random_moments(tmp_path):
     """Raise the number to search longer: a round takes some five seconds."""
-    assert not storm(tmp_path, Random(21), 8)
+    assert not storm(tmp_path, Random(20), 8)

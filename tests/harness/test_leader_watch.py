@@ -40,6 +40,7 @@ def lines(folder: RunFolder) -> list[LeaderChange]:
     return [msgspec.json.decode(line, type=LeaderChange) for line in folder.leaders.read_bytes().splitlines()]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_watching_does_not_change_the_history(tmp_path, monkeypatch, seed):
     first, second = (carried_out(tmp_path, planned(seed, nemesis="all")) for _ in range(2))
@@ -57,6 +58,7 @@ def led_at(found: list[LeaderChange], what: str, time: int) -> str | None:
     return known[-1] if known else None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_leaders_agree_with_what_the_nemesis_measured(tmp_path, seed):
     folder = carried_out(tmp_path, planned(seed, nemesis="pd,kill", nemesis_interval="4s"))
@@ -168,6 +170,7 @@ class Logging(SimCluster):
         await super().stop()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("full", [False, True])
 def test_a_real_cluster_leaves_logs_and_the_wall_clock(tmp_path, full):
     plan = planned(4, nemesis="none")

@@ -109,6 +109,7 @@ def assert_the_truth(ops: list[Op], begun: list[str]) -> None:
                 retired.add(op.process)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("f", ["log_and_leave", "log_and_block", "log_and_hold", "log_and_refuse", "log_and_too_much"])
 def test_other_operations_go_on_however_one_ends(tmp_path, f):
     ops = run(tmp_path, {"log": 60, f: 1}, 3)
@@ -116,6 +117,7 @@ def test_other_operations_go_on_however_one_ends(tmp_path, f):
     assert any(op.f == "log" and op.type == OK for op in ops)
 
 
+@pytest.mark.long
 def test_all_operations_of_a_killed_client_process_are_recorded(tmp_path):
     ops = run(tmp_path, {"log": 60, "log_and_leave": 1, "log_and_refuse": 5}, 5, kill_every_s=0.08)
     ends = Counter(str(op.error_word) for op in ops if op.type == INFO)

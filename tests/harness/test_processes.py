@@ -47,6 +47,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("moment", ["start", "soon", "work"])
 @pytest.mark.parametrize("stop", ["SIGTERM", "SIGKILL", "ctrl-c", "ten of both"])
 @pytest.mark.parametrize("work", ["simulate", "use_cluster"])

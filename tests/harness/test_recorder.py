@@ -102,6 +102,7 @@ def test_an_operation_that_is_too_long_is_not_written(tmp_path):
         assert recorder.ops == 0
 
 
+@pytest.mark.long
 def test_memory_does_not_grow_with_the_history(tmp_path):
     def peak(name: str, count: int) -> int:
         tracemalloc.start()
@@ -180,6 +181,7 @@ def test_a_history_without_columns_is_complete(tmp_path):
     assert History.load(tmp_path, ENCODER).n == len(ops)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_space_for_columns")
 def test_a_run_without_columns_has_a_verdict(tmp_path, capsys):
     bug = ["--bug", "skip-write-conflict", "--locks", "optimistic", "--nemesis", "none", "--seed", "7"]
@@ -252,6 +254,7 @@ with Recorder(folder / "history.jsonl", folder / "columns.bin", RegisterEncoder(
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_a_kill_loses_no_recorded_operation(tmp_path, seed):
     """The child process acknowledges each operation after ``record`` returned. The history must have all of them."""

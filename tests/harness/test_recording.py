@@ -88,6 +88,7 @@ def use_bank(history, bank, worker, operations=20):
 # Workers.
 
 
+@pytest.mark.long
 def test_threads_record_a_history_that_the_command_line_judges(path, tmp_path, capsys):
     with qq.record(path) as history, ThreadPoolExecutor(8) as pool:
         bank = Bank(tmp_path / "bank.db")
@@ -100,6 +101,7 @@ def test_threads_record_a_history_that_the_command_line_judges(path, tmp_path, c
     assert Path(capsys.readouterr().out.strip()).read_text().startswith("<!doctype html>")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("start", ["spawn", "fork"])
 def test_processes_record_into_one_file(start, path, tmp_path):
     bank = Bank(tmp_path / "bank.db")

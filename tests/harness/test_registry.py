@@ -46,6 +46,7 @@ def quorumquake(*words, cwd, path=""):
 RUN = ("--seed", "1", "--time-limit", "5", "--nemesis", "none", "--format", "json")
 
 
+@pytest.mark.long
 def test_a_users_workload_is_found_from_its_run_folder(project, tmp_path_factory):
     (project / "docker.py").write_text("raise RuntimeError('hides a library')")
     ran = quorumquake("run", "shop.tickets:Tickets", *RUN, cwd=project)
@@ -58,6 +59,7 @@ def test_a_users_workload_is_found_from_its_run_folder(project, tmp_path_factory
     assert quorumquake("check", elsewhere / "tickets" / "latest", cwd=elsewhere).returncode == 0
 
 
+@pytest.mark.long
 def test_an_installed_package_adds_workloads(project, tmp_path_factory):
     metadata = project / "shop-1.0.dist-info"
     metadata.mkdir()

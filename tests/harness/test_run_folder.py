@@ -57,6 +57,7 @@ def test_a_run_is_found_from_any_file_inside_it(tmp_path):
             RunFolder.open(place)
 
 
+@pytest.mark.long
 def test_a_run_that_could_not_start_is_never_the_latest(tmp_path):
     run = ["run", "bank", "--time-limit", "2", "--nemesis", "none", "--out", str(tmp_path)]
     assert invoke([*run, "--seed", "1"]) == ExitCode.VALID

@@ -20,6 +20,7 @@ from quorumquake.harness.scenario import Scenario, read_scenario, scenario_of, s
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import complete_schedule, draw_schedule
 from quorumquake.nemesis.situation import Topology
+from tests.needs import need_root
 from tests.properties import examples
 
 LIMIT = 100 * SECOND
@@ -55,6 +56,7 @@ def test_every_drawn_schedule_survives_a_file(tmp_path_factory, seed, kinds, dat
     assert dataclasses.replace(again, faults=None, nemesis=()) == spec
 
 
+@pytest.mark.long
 def test_a_scenario_has_the_history_of_its_run(tmp_path, capsys):
     file, again = tmp_path / "a.toml", tmp_path / "b.toml"
     run = ["run", "append", "--seed", "3", "--time-limit", "12", "--commit", "mixed", "--out", str(tmp_path)]
@@ -189,7 +191,9 @@ def test_a_scenario_cannot_be_cut_off_unnoticed(tmp_path):
             read_scenario(file, {})
 
 
+@pytest.mark.usefixtures("docker_engine")
 def test_a_scenario_of_the_simulation_runs_in_docker(tmp_path):
+    need_root()
     file = tmp_path / "a.toml"
     file.write_text(BY_HAND.replace("seed = 4", 'seed = 4\nnodes = 4\nbug = "unsynced-log"'))
     spec = read_scenario(file, {"cluster": "docker"}).spec
@@ -209,6 +213,7 @@ def test_a_fault_that_the_cluster_cannot_have_is_refused(tmp_path):
     assert "client-kill" in str(caught.value)
 
 
+@pytest.mark.long
 def test_a_repeated_scenario_has_another_timing_each_time(tmp_path, capsys):
     file = tmp_path / "a.toml"
     file.write_text(BY_HAND.replace('"30s"', '"23s"').replace("seed = 4", 'seed = 4\nbug = "skip-write-conflict"'))

@@ -37,6 +37,7 @@ def test_selftest_refuses_unknown_bugs():
         selftest(["skip-write-conflicts"], None, None, None)
 
 
+@pytest.mark.long
 def test_soak_goes_on_where_it_ended(tmp_path):
     tally = tmp_path / "tally.json"
     assert soak(3, tally, None) == ExitCode.VALID
@@ -49,6 +50,7 @@ def test_soak_goes_on_where_it_ended(tmp_path):
         soak(1, tally, None)
 
 
+@pytest.mark.long
 def test_soak_reports_anomalies(tmp_path, monkeypatch):
     monkeypatch.setattr(soaking, "processes", lambda **_: ThreadPoolExecutor(1))  # the bug is planted in this process
     tally = tmp_path / "tally.json"

@@ -48,6 +48,7 @@ def folder(tmp_path_factory):
     return done.folder
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("exits", "valid"),
     [

@@ -38,13 +38,14 @@ def names(spec):
     return {anomaly.name for anomaly in simulate_and_judge(spec)[0].anomalies()}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "options", "faults", "operations"),
     [
         ("old-read-index", {"seed": 1, "time_limit": "15s"}, 1, 2),
         ("read-index-skips-locks", {"seed": 2, "time_limit": "5s"}, 0, 3),
-        pytest.param("unsynced-log", {"seed": 5}, 2, 4, marks=pytest.mark.long),
-        pytest.param("tso-fallback", {"seed": 9}, 2, 4, marks=pytest.mark.long),
+        ("unsynced-log", {"seed": 5}, 2, 4),
+        ("tso-fallback", {"seed": 9}, 2, 4),
     ],
 )
 def test_a_finding_shrinks_to_what_the_bug_needs(tmp_path, bug, options, faults, operations):
@@ -70,6 +71,7 @@ def test_a_run_without_the_anomaly_cannot_shrink():
         shrink(make_spec("append", cluster="docker", nemesis="none"))
 
 
+@pytest.mark.long
 def test_the_report_of_a_short_run_tells_its_story(tmp_path, capsys):
     run = ["run", "append", "--seed", "1", "--time-limit", "5", "--bug", "async-lock-skipped", "--commit", "async"]
     assert invoke([*run, "--out", str(tmp_path)]) == ExitCode.ANOMALY

@@ -29,6 +29,7 @@ def test_the_parser_imports_nothing_heavy(option):
     assert not found & (HEAVY | {"numpy"})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", HISTORIES)
 def test_a_small_check_imports_nothing_heavy(tmp_path, kind):
     f, value = HISTORIES[kind]

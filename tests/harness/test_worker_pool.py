@@ -156,6 +156,7 @@ def test_errors_have_the_same_outcomes_as_in_the_harness(tmp_path):
     assert (outcome.ok, outcome.fail, outcome.info) == (1, 1, 3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("f", "word"), [("leave", "worker-died"), ("block", "worker-hung"), ("freeze", "worker-hung")])
 def test_a_dead_client_process_is_replaced(tmp_path, f, word):
     steps = [("pid", None), (f, None), ("pid", None), ("pid", None)]
@@ -233,6 +234,7 @@ def test_a_mistake_in_the_setup_of_a_workload_names_its_line():
         asyncio.run(main())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("f", ["block", "freeze", "nap"])
 def test_client_processes_end_with_a_killed_harness(f):
     program = f"""
@@ -274,6 +276,7 @@ def test_losing_a_connection_does_not_wait_for_the_process():
     assert [connection.is_lost for connection in asyncio.run(main())] == [True]
 
 
+@pytest.mark.long
 def test_a_paused_harness_does_not_report_timeouts(tmp_path):
     async def stall(_pool: WorkerPool) -> None:
         await asyncio.sleep(0.2)

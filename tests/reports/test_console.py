@@ -78,6 +78,7 @@ print(file_text("history.edn", Results(valid=False, exit_code=1, warnings=["so m
 """
 
 
+@pytest.mark.long
 def test_the_verdict_is_as_wide_as_the_terminal_and_in_colour() -> None:
     for columns in (60, 80, 140):
         seen, _ = in_terminal(VERDICT, columns)

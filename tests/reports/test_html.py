@@ -48,6 +48,7 @@ def test_a_valid_verdict_describes_the_run(bank_history: History) -> None:
     assert page.index("Every check passed.") < page.index("The promise")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [2, 3, 9, 30])
 def test_the_cycle_comes_first_and_explains_every_edge(bank_history: History, size: int) -> None:
     anomaly = made.cycle_of(bank_history, size)
@@ -132,6 +133,7 @@ def test_failed_and_open_faults_are_marked() -> None:
     assert "&#10007; failed error no such process" in page
 
 
+@pytest.mark.long
 def test_the_report_depends_only_on_the_run_folder(tmp_path: Path, bank_history: History) -> None:
     folder = RunFolder.create(tmp_path, "bank", "seed7")
     with Recorder(folder.history, folder.columns, BANK_ENCODER) as recorder:
@@ -161,6 +163,7 @@ def test_a_folder_without_spec_and_results_has_a_report(tmp_path: Path, bank_his
     assert "Not checked." in page
 
 
+@pytest.mark.long
 def test_the_page_stays_small_for_a_long_history() -> None:
     bank = made.bank_run(seconds=604, step=6 * MS)
     history = History.from_ops(bank.ops(), BANK_ENCODER)
@@ -208,6 +211,7 @@ def test_the_report_of_a_real_cluster_shows_measurements_leaders_and_logs(tmp_pa
     assert "&lt;b&gt;&amp;lt;script&amp;gt;&lt;/b&gt;" in raw
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("gone", ["leaders.jsonl", "logs/origin.json", "logs"])
 def test_missing_files_are_left_out(tmp_path: Path, gone: str) -> None:
     folder = made.real_folder(tmp_path)

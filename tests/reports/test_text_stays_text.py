@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
+from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.reports import plots
@@ -92,6 +93,7 @@ def test_the_line_of_a_run_has_no_markup_of_rich(capsys):
 def test_printed_text_has_no_commands(capsys):
     say(CONTROL)
     show(CONTROL)
+    guarded(lambda: invoke(["run", "bank", "--config", "a\n::error::x ##[error]y"]))
     show(runs_text(outcomes_with("::error::x"), ExitCode.ANOMALY))
     for line in "".join(capsys.readouterr()).split("\n"):
         assert line.isprintable()

@@ -109,6 +109,7 @@ PLACES = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("begin", "end", "words", "after", "before"), PLACES)
 def test_an_anomaly_is_placed_between_the_steps(begin: int, end: int, words: str, after: Any, before: Any):
     history = upgraded_bank()

@@ -5,15 +5,11 @@ import pytest
 
 @pytest.fixture
 def catches(judged):
-    """Call with a workload, a planted bug, and anomalies: one of a few runs must find one of them."""
+    """Call with a workload, a planted bug, anomalies, and the length of a run: it must find one of the anomalies."""
 
-    def check(workload, bug, *names, seeds=range(1, 6)):
-        found = set()
-        for seed in seeds:
-            results, _ = judged(workload=workload, bug=bug, seed=seed)
-            found |= {anomaly.name for anomaly in results.anomalies()}
-            if results.valid is False and found & set(names):
-                return
-        raise AssertionError(f"{bug} was not caught by {workload}; found were {found}")
+    def check(workload, bug, *names, time_limit):
+        results, _ = judged(workload=workload, bug=bug, seed=1, time_limit=time_limit)
+        assert results.valid is False
+        assert set(names) & set(results.anomaly_names()), results.anomaly_names()
 
     return check

@@ -66,6 +66,7 @@ def run(url, folder, mapping=MAPPING, *more):
     return quorumquake(*words, "--format", "json")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["correct", "busy"])
 def test_a_service_at_a_url(name, wallet, tmp_path):
     done = run(wallet(name), tmp_path)
@@ -86,6 +87,7 @@ def test_connections_to_a_service_are_cut(wallet, tmp_path):
     assert any(fault.verified and fault.measured.get("connections_cut") for fault in faults)
 
 
+@pytest.mark.long
 def test_a_service_that_repeats_transfers(wallet, tmp_path):
     done = run(wallet("twice"), tmp_path)
     assert done.returncode == 1, done.stdout + done.stderr
@@ -106,12 +108,14 @@ def simulated(judged, tmp_path):
     return judge
 
 
+@pytest.mark.long
 def test_a_key_whose_first_request_is_still_running(simulated):
     assert simulated("busy").valid is True
     found = simulated("busy", MAPPING.replace("headers", "final = [409]\nheaders"))
     assert found.counts.keys() == {"refused-but-executed"}
 
 
+@pytest.mark.long
 def test_a_service_that_declines_transfers_later(simulated):
     verdict = simulated("later")
     assert verdict.valid == "unknown"
@@ -120,12 +124,14 @@ def test_a_service_that_declines_transfers_later(simulated):
     assert simulated("later", MAPPING.replace("headers", "done = [202]\nheaders")).counts.keys() == {"lost-transfer"}
 
 
+@pytest.mark.long
 def test_a_service_that_loses_accepted_transfers(simulated):
     found = simulated("loses", MAPPING + STATUS)
     assert found.valid is False
     assert found.counts.keys() <= {"lost-transfer", "refused-but-executed"}  # the balances do not tell which
 
 
+@pytest.mark.long
 def test_a_service_that_never_settles_a_transfer(simulated):
     verdict = simulated("forgets", MAPPING + STATUS)
     assert verdict.valid == "unknown"
@@ -140,6 +146,7 @@ def test_a_service_that_only_reports_errors_leaves_its_log(tmp_path):
     assert "RuntimeError: the service has no database" in log.read_text()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [

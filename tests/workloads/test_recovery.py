@@ -14,6 +14,7 @@ from quorumquake.workloads.recovery import Recovery
 SHORT = {"workload": "recovery", "nemesis": "all", "time_limit": 8, "rate": 40}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 3, 9, 10])
 def test_a_short_run_goes_on_until_the_cluster_has_recovered(judged, seed):
     results, history = judged(**SHORT, seed=seed)

@@ -1,9 +1,13 @@
 """The set workload finds what it promises to find."""
 
+import pytest
 
+
+@pytest.mark.long
 def test_it_finds_lost_writes(catches):
-    catches("set", "minority-leader", "lost")
+    catches("set", "minority-leader", "lost", time_limit=30)
 
 
+@pytest.mark.long
 def test_it_finds_stale_reads(catches):
-    catches("set", "tso-fallback", "non-linearizable")
+    catches("set", "tso-fallback", "non-linearizable", time_limit=60)

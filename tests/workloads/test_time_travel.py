@@ -69,6 +69,7 @@ def test_old_versions_must_be_seen_to_disappear(proofs, valid):
     assert ("they cannot compact" in verdict.note) == (valid != True)  # noqa: E712
 
 
+@pytest.mark.long
 def test_the_simulated_cluster_collects_garbage_after_the_faults(judged):
     results, history = judged(workload="time-travel", time_limit=40, seed=2)
     assert results.valid is True

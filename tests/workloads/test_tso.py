@@ -2,4 +2,4 @@
 
 
 def test_it_finds_decreasing_timestamps(catches):
-    catches("tso", "tso-fallback", "out-of-order")
+    catches("tso", "tso-fallback", "out-of-order", time_limit=30)

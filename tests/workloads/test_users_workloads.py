@@ -61,6 +61,7 @@ def run(name, out, **options):
     return qq.run(qq.plan_run(spec))
 
 
+@pytest.mark.long
 def test_a_short_workload_is_complete(write, tmp_path):
     name = write()
     finished = run(name, tmp_path, rate=100)
@@ -140,6 +141,7 @@ def test_a_mistake_outside_of_transactions_ends_the_run(old, new, said, write):
         simulate_run(plan)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("new", "said"),
     [
@@ -175,6 +177,7 @@ def test_a_search_reports_a_mistake_in_a_transaction(write):
     assert trial.summary.endswith("in add: KeyError")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("error", "word"),
     [("TimeoutError", "timeout"), ("type('SoldOut', (Exception,), {})", "SoldOut"), ("RuntimeError", "RuntimeError")],
@@ -194,6 +197,7 @@ def test_a_check_that_fails_names_its_line(write, tmp_path):
     assert note.endswith(", line 5)")
 
 
+@pytest.mark.long
 def test_a_new_workload_and_its_test_work(tmp_path):
     """Type the commands that ``quorumquake new workload`` prints."""
     program = sys.executable.rpartition("/")[0]

@@ -45,6 +45,7 @@ def test_small_histories_get_the_same_verdict_as_after_the_run(seed, wild, block
     agrees(draw(seed, wild, 8), block)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(200), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from([0, 0, 1, 2]), BLOCKS)
 def test_longer_histories_get_the_same_verdict_as_after_the_run(seed, wild, block):

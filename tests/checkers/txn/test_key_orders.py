@@ -60,6 +60,7 @@ def test_an_unknown_write_may_take_effect_after_later_ones():
         assert judge(h, **{option: True}).models["serializable"] is True
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("draw", ["chaos", "guesses"])
 def test_key_order_refutes_only_what_strict_serializability_refutes(draw):
     """Where strict serializability holds so do these orders; where they refute, it does not hold."""

@@ -56,6 +56,7 @@ def test_causes_over_three_keys_agree_with_the_definitions(seed, family):
     assert {model: models[model] for model in VISIBLE} == {model: expected[model] for model in VISIBLE}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("family", FAMILIES)
 def test_every_model_is_drawn_valid_and_broken(family):
     """Without both, the comparison above would prove nothing."""
@@ -78,6 +79,7 @@ def longer(rng, family, source):
     return ops
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from(FAMILIES), st.sampled_from(["sound", "isolated"]))
 def test_longer_histories_agree_with_the_definitions(seed, family, source):

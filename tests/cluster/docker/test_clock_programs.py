@@ -52,6 +52,7 @@ def change(pid, update):
 LANGUAGES = ["c", pytest.param("go", marks=pytest.mark.long)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_changes_cause_no_wrong_reading(start, language):
     hammer = start(language, "hammer", *OFFSETS_MS)
@@ -70,6 +71,7 @@ def test_changes_cause_no_wrong_reading(start, language):
     assert int(output.split()[0]) > 10 * CHANGES
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_monotonic_clocks_never_go_back_while_rates_change(start, language):
     hammer = start(language, "hammer")

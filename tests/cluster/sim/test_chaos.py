@@ -42,6 +42,7 @@ def test_nearly_all_faults_are_verified(runs):
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", ["drop-secondary", "read-skips-lock", "skip-write-conflict"])
 def test_planted_bugs_change_totals(bug):
     seen = chaos.chaos(1, seconds=6, faults=0, bugs=frozenset({bug}))

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.sim import chaos
 
 SCRIPT = Path(chaos.__file__)
@@ -19,6 +21,7 @@ def run_script(seed, hash_seed):
     return result.stdout.strip()
 
 
+@pytest.mark.long
 def test_a_run_depends_only_on_its_seed():
     here = chaos.chaos(5, seconds=12)
     assert chaos.chaos(5, seconds=12).hash() == here.hash()

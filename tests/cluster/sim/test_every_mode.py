@@ -5,7 +5,8 @@ import pytest
 from tests.cluster.sim import every_mode
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))])
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(6))
 def test_nothing_contradicts_the_versions_that_the_servers_hold(seed):
     history = every_mode.run(seed, faults=1 + seed % 2)
     assert history.reads

@@ -16,6 +16,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.sim.raft_group import CONFIG, RaftGroup
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, 60, 10))
 def test_no_violation_under_all_faults(first):
     acknowledged = lease_reads = elections = 0
@@ -30,6 +31,7 @@ def test_no_violation_under_all_faults(first):
     assert elections > 30
 
 
+@pytest.mark.long
 def test_no_violation_when_clock_rates_differ_by_the_maximum():
     elections = 0
     for seed in range(40):
@@ -54,6 +56,7 @@ def found(seeds, faults, **group):
     return broken
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "faults", "broken"),
     [

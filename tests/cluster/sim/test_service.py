@@ -66,6 +66,7 @@ def test_the_harness_keeps_the_real_clock():
     assert before <= now <= time.time()
 
 
+@pytest.mark.long
 def test_a_handler_goes_on_after_its_client_gave_up():
     async def give_up(ask, _):
         with pytest.raises(TimeoutError):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -178,6 +179,7 @@ class Pd:
         self.undo.clear()
 
 
+@pytest.mark.long
 def test_timestamps_increase_under_faults_and_pd_recovers() -> None:
     served, leaders = 0, 0
     for seed in range(20):
@@ -256,6 +258,7 @@ def test_a_leader_whose_lease_expired_during_a_pause_serves_nothing() -> None:
     assert pd.fallbacks == []
 
 
+@pytest.mark.long
 def test_an_isolated_leader_never_serves_beside_the_next() -> None:
     for seed in range(20):
         pd = Pd(seed)

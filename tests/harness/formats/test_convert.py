@@ -92,6 +92,7 @@ def test_values_that_edn_cannot_hold_are_errors(tmp_path):
         convert(Source.of(lines([Op(0, 0, 0, "invoke", "f", {"a": 2**63})]), "it"), str(tmp_path / "a.edn"))
 
 
+@pytest.mark.long
 def test_the_command_converts_a_history(tmp_path):
     (tmp_path / "history.jsonl").write_bytes(lines(random_ops(1, 50)) + b'{"index":')
     command = [sys.executable, "-m", "quorumquake", "convert"]
@@ -106,6 +107,7 @@ def test_the_command_converts_a_history(tmp_path):
     assert done.stderr.count("\n") == 1
 
 
+@pytest.mark.long
 def test_memory_does_not_grow_with_the_history(tmp_path):
     op = Op(0, 0, 0, "invoke", "write", ["x" * 300])
     with (tmp_path / "a.jsonl").open("wb") as file:

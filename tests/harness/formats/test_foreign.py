@@ -191,6 +191,7 @@ def test_nemesis_operations_may_have_any_form():
     assert history.op(4) == Op(4, 0, NEMESIS, "info", "look", ext={"process": "checker"})
 
 
+@pytest.mark.long
 def test_a_line_with_all_operations_may_exceed_the_limit_for_one(tmp_path):
     one = '{:type :invoke, :process %d, :f :write, :value "' + "x" * (1 << 20) + '"} '
     path = tmp_path / "long.edn"
