@@ -66,7 +66,7 @@ test-long: $(READY)
 
 # These mostly wait, so there are more of them than cores. The others take the CPU time that they leave.
 long-servers: $(READY)
-	$(LONG) -n 4 -m servers
+	$(LONG) -n 3 -m servers
 
 long-others: $(READY)
 	nice $(LONG) -n auto -m '(long or hypothesis) and not servers'

@@ -1,16 +1,20 @@
-"""How many examples a property gets: all in ``make test-long``, and a tenth otherwise."""
+"""How many examples a property gets: a tenth of its number, and half of it in ``make test-long``."""
+
+import os
 
 from hypothesis import HealthCheck, settings
+
+SEEDS = int(os.environ.get("QUORUMQUAKE_SEEDS", "1"))  # multiplies the seeds and examples of long tests
 
 # A slow example is no failure, and each run draws the same ones.
 _STEADY = settings(deadline=None, derandomize=True, database=None, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("quick", _STEADY, max_examples=10)
-settings.register_profile("long", _STEADY, max_examples=100)
+settings.register_profile("long", _STEADY, max_examples=50 * SEEDS)
 
 
-def examples(in_long_tests):
+def examples(number):
     """Return ``max_examples`` for the profile in use."""
-    return max(in_long_tests * settings.default.max_examples // 100, 3)
+    return max(number * settings.default.max_examples // 100, 3)
 
 
 def pytest_configure(config):

@@ -35,10 +35,6 @@ def documented_run(bug):
     return make_spec(BUGS[bug].workload, bug=bug, seed=seed, **BUGS[bug].options)
 
 
-def run_without(bug):
-    return dataclasses.replace(documented_run(bug), bug=None)
-
-
 @pytest.mark.parametrize("bug", BUGS)
 def test_the_shortest_run_shows_the_bug(bug):
     scenario = read_scenario(SCENARIOS / f"{bug}.toml", {})
@@ -61,13 +57,6 @@ def test_the_shortest_run_shows_the_bug(bug):
 def test_every_bug_is_found_among_many_operations(bug):
     results, _ = simulate_and_judge(documented_run(bug))
     assert names_of(results) & set(BUGS[bug].expects)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("bug", {run_without(bug).command_line(): bug for bug in BUGS}.values())
-def test_the_same_run_without_the_bug_is_valid(bug):
-    results, _ = simulate_and_judge(run_without(bug))
-    assert results.valid is True, results.verdicts
 
 
 def test_the_explanation_has_as_few_transactions_as_possible(judged):

@@ -3,7 +3,6 @@
 This is the one sweep of clean seeds. Each case has a seed of its own; QUORUMQUAKE_SEEDS=10 gives it ten.
 """
 
-import os
 import zlib
 
 import numpy as np
@@ -14,8 +13,8 @@ from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.plan import obstacle
 from quorumquake.harness.registry import WORKLOADS
+from tests import properties
 
-SEEDS = int(os.environ.get("QUORUMQUAKE_SEEDS", "1"))
 NAMES = [name for name, each in WORKLOADS.items() if not obstacle(each, SimCluster(Streams(1)))]
 TRANSACTIONAL = [name for name in NAMES if WORKLOADS[name].has_transactions]
 PROMISED = {name for each in GUARANTEES for name, _ in each.workloads}  # tests/harness/test_guarantees.py runs these
@@ -31,7 +30,7 @@ OF_THE_BANK = [
     {"nemesis_interval": "2s"},
 ]
 CASES = [
-    *({"workload": name} for name in NAMES if SEEDS > 1 or name not in PROMISED),
+    *({"workload": name} for name in NAMES if properties.SEEDS > 1 or name not in PROMISED),
     *({"workload": name, "read_from": "stale", "time_limit": 20} for name in TRANSACTIONAL),
     # tests/test_same_histories.py has shorter runs of the others with all modes.
     *({"workload": name, **MIXED} for name in ("append", "bank", "set", "register")),
@@ -39,7 +38,7 @@ CASES = [
 ]
 
 
-@pytest.fixture(params=range(SEEDS))
+@pytest.fixture(params=range(properties.SEEDS))
 def valid_run(request, judged):
     """Run under all faults, and return the history."""
 

@@ -153,12 +153,14 @@ def fresh_environment(tmp_path_factory):
 
 
 @pytest.mark.long
+@pytest.mark.xdist_group("fresh-environment")
 @pytest.mark.parametrize("system", ["GitHub Actions", "GitLab"])
 def test_the_documented_jobs_pass_and_fail(system, wheel, fresh_environment, tmp_path):
     own = {"PATH": f"{fresh_environment}:{os.environ['PATH']}", "QUORUMQUAKE": str(wheel)}
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST", "PYTHON"))}
-    environment |= {**own, "CI_PIPELINE_IID": "7"}
+    environment |= {**own, "CI_PIPELINE_IID": "7", "PIP_CONSTRAINT": str(ROOT / "requirements" / "pinned.txt")}
     install, gate = documented_steps(system)
+    install, gate = f"{install} --no-compile", f"{gate} --time-limit 10"  # both only save time
     for step, code in ((install, 0), (gate, 0), (f"{gate} --bug skip-write-conflict", 1)):
         done = subprocess.run(
             ["bash", "-ec", step], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False

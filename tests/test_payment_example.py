@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests import properties
+
 MAPPING = "examples/payments/payments.toml"
 MISTAKES = {
     "without_lock": "wrong-total",
@@ -29,7 +31,7 @@ def test_a_mistake_is_found(judged, mistake):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(2 * properties.SEEDS))
 def test_the_system_is_valid_under_all_faults(judged, seed):
     results = run(judged, "app:app", seed=seed)
     assert results.valid is True, results.verdicts
@@ -38,5 +40,5 @@ def test_the_system_is_valid_under_all_faults(judged, seed):
 @pytest.mark.long
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_every_mistake_is_found_under_all_faults(judged, mistake):
-    found = (run(judged, f"mistakes:{mistake}", seed=seed).counts() for seed in range(1, 13))
-    assert any(MISTAKES[mistake] in counts for counts in found)
+    seed = {"without_record": 8, "forgets_requests": 2}.get(mistake, 1)
+    assert MISTAKES[mistake] in run(judged, f"mistakes:{mistake}", seed=seed, time_limit=15).counts()

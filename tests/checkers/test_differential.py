@@ -12,6 +12,7 @@ from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
+from tests import properties
 from tests.checkers.bank_sim import Chaos, explainable
 from tests.properties import examples
 
@@ -43,8 +44,8 @@ def test_valid_and_broken_histories_are_drawn(wild):
 
 
 @pytest.mark.long
-def test_twenty_thousand_more_histories_agree():
-    for seed in range(20_000):
+def test_thousands_of_further_histories_agree():
+    for seed in range(2_000 * properties.SEEDS):
         ops = draw(seed, (0, 5, 15, 30)[seed % 4])
         assert judge(ops).valid is explainable(ops), seed
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import math
 import re
 import shutil
 from functools import partial
@@ -19,6 +20,7 @@ from quorumquake.harness.judge_run import judge_run
 from quorumquake.harness.known_file import draft_entries
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.stored_run import read_results, write_spec
+from tests import properties
 
 BUG = "https://github.com/tikv/tikv/issues/1"
 RUNS = 7  # on each side
@@ -257,14 +259,15 @@ def test_a_pattern_selects_runs(compare, sets):
 
 
 @pytest.mark.long
-def test_twenty_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
-    """At most one pair of equal releases differs. With 20 ms of added latency, every pair does."""
+def test_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
+    """At most one of 20 pairs of equal releases differs. With 20 ms of added latency, every pair does."""
+    pairs = 4 * properties.SEEDS
     delays_s = {"old": 0, "same": 0, "slow": 0.02}
     options = {"workload": "register", "time_limit": "2s", "nemesis": "partition"}
     with processes(simulated=True) as executor:
         made = [
             executor.submit(make_run, tmp_path / f"{name}{pair}", seed, delay_s, **options)
-            for pair in range(20)
+            for pair in range(pairs)
             for number, (name, delay_s) in enumerate(delays_s.items())
             for seed in range((3 * pair + number) * RUNS, (3 * pair + number + 1) * RUNS)
         ]
@@ -277,7 +280,7 @@ def test_twenty_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
         states = {each["state"] for each in comparison["differences"] + comparison["anomalies"]}
         return code, bool(states & {"worse", "better"})
 
-    same, slow = ([outcome(pair, name) for pair in range(20)] for name in ("same", "slow"))
-    assert sum(differs for _, differs in same) <= 1
+    same, slow = ([outcome(pair, name) for pair in range(pairs)] for name in ("same", "slow"))
+    assert sum(differs for _, differs in same) <= math.ceil(pairs / 20)
     assert all(differs or code != ExitCode.ANOMALY for code, differs in same)
-    assert slow == [(ExitCode.ANOMALY, True)] * 20
+    assert slow == [(ExitCode.ANOMALY, True)] * pairs

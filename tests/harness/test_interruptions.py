@@ -130,4 +130,4 @@ def storm(folder, chance, rounds):
 @pytest.mark.long
 def test_signals_at_random_moments(tmp_path):
     """Raise the number to search longer: a round takes some five seconds."""
-    assert not storm(tmp_path, Random(20), 8)
+    assert not storm(tmp_path, Random(20), 6)

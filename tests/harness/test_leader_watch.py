@@ -41,7 +41,7 @@ def lines(folder: RunFolder) -> list[LeaderChange]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", SEEDS[:1])
 def test_watching_does_not_change_the_history(tmp_path, monkeypatch, seed):
     first, second = (carried_out(tmp_path, planned(seed, nemesis="all")) for _ in range(2))
     assert first.leaders.read_bytes() == second.leaders.read_bytes() != b""

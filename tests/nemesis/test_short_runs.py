@@ -15,6 +15,7 @@ from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.nemesis.registry import FAULTS, NEMESES, select
 from quorumquake.nemesis.schedule import draw_schedule, shortest_limit_ns
 from quorumquake.nemesis.situation import Topology
+from tests import properties
 
 TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 16, (4, 8, 12))
 SIMULATED = plan_run(make_spec("bank", seed=1, nemesis="none")).cluster.capabilities()
@@ -85,7 +86,7 @@ def test_a_kill_of_all_servers_does_not_prevent_other_faults(judged, seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("chunk", range(2))
+@pytest.mark.parametrize("chunk", range(2 * properties.SEEDS))
 @pytest.mark.parametrize("nemesis", ["all", "kill,pause,schedule", "partition,pd"])
 def test_every_kind_takes_effect_in_a_short_run(judged, nemesis, chunk):
     for seed in range(8 * chunk, 8 * chunk + 8):

@@ -92,9 +92,12 @@ def test_a_bank_without_locks_loses_money_and_the_application_gets_the_blame(sql
 
 @pytest.mark.long
 def test_cut_connections_leave_unknown_outcomes_of_both_kinds(sql_server, judged):
-    options = {"nemesis": "connection-cut", "nemesis_interval": 0.5, "time_limit": 8, "rate": 300, "seed": 1}
-    results, history = judged(workload="set", cluster=sql_server.url, **options)
-    assert results.valid is True
+    options = {"nemesis": "connection-cut", "nemesis_interval": 0.5, "rate": 300, "seed": 1}
+    for seconds in (8, 20, 60):  # on a busy machine, a short run may show too little
+        results, history = judged(workload="set", cluster=sql_server.url, time_limit=seconds, **options)
+        if results.valid != "unknown":
+            break
+    assert results.valid is True, results.verdicts
     unknown = {op.value for op in history.ops() if (op.type, op.f) == ("info", "add")}
     stored = {*[op.value for op in history.ops() if (op.type, op.f) == ("ok", "read")][-1]}
     assert unknown & stored

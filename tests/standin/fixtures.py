@@ -73,7 +73,7 @@ def _running(binaries: Path, folder: Path, stores: int) -> Iterator[StandIn]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")  # not longer: also an idle one uses a tenth of a core
 def _shared_standin(standin_binaries: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StandIn]:
     yield from _running(standin_binaries, tmp_path_factory.mktemp("standin"), 1)
 

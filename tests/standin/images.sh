@@ -9,6 +9,7 @@ if command -v go >/dev/null || [ ! -x "$out/tikv-server" ]; then
     "$here/build.sh" "$out"
 fi
 label=quorumquake.standin.binary
+threads=GOMAXPROCS=1 # under a small load, a server then needs a fifth less CPU time
 stale=
 exec 9>"$out/lock"
 flock 9
@@ -16,9 +17,10 @@ flock 9
 # image PROGRAM NAME: from the binary.
 image() {
     binary=$(sha256sum <"$out/$1" | cut -d ' ' -f 1)
-    if needed "$2" "$binary"; then
+    if needed "$2" "$binary $threads"; then
         tar --create --directory "$out" --owner 0 --group 0 "$1" |
-            docker import --change "ENTRYPOINT [\"/$1\"]" --change "LABEL $label=$binary" - "$2" >/dev/null
+            docker import --change "ENTRYPOINT [\"/$1\"]" --change "ENV $threads" \
+                --change "LABEL $label=\"$binary $threads\"" - "$2" >/dev/null
     fi
 }
 

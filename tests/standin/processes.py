@@ -45,6 +45,7 @@ class Server:
             self._process = subprocess.Popen(
                 self._command,
                 cwd=self._folder,
+                env={**os.environ, "GOMAXPROCS": "1"},  # as in images.sh
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=out,

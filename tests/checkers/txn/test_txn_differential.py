@@ -15,6 +15,7 @@ from quorumquake.checkers.models import (
     VISIBLE,
     stronger,
 )
+from tests import properties
 from tests.checkers.txn.brute import (
     counting,
     realtime_order,
@@ -93,8 +94,8 @@ def test_longer_histories_agree_with_the_definitions(seed, family, source):
 
 @pytest.mark.long
 @pytest.mark.parametrize("family", FAMILIES)
-def test_four_thousand_more_histories_agree(family):
-    for seed in range(4_000):
+def test_hundreds_of_further_histories_agree(family):
+    for seed in range(400 * properties.SEEDS):
         ops = draw(seed, family, SOURCES[seed % len(SOURCES)], 7)
         assert judge(ops, family).models == verdicts(ops, family), seed
 

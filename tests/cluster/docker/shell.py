@@ -19,6 +19,7 @@ ROOT = Path(__file__).parents[3]
 LANE = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 SUBNET, OTHER_SUBNET = (f"198.18.{90 + 2 * LANE + more}.0/24" for more in (0, 1))
 SMALL = ("--subnet", SUBNET, "--rate", "40", "--concurrency", "6")
+SMALLEST = ("--pd", "1", *SMALL)  # where PD is not the subject
 # `cluster clean` removes what a dead process has left in any lane. Tests that call it or leave something take turns.
 cleaning = pytest.mark.xdist_group("cluster-clean")
 

@@ -10,7 +10,7 @@ import pytest
 from quorumquake.cluster.docker.cluster import DockerCluster
 from quorumquake.cluster.docker.layout import CLUSTER, NODE, PART, SERVER_PART
 from quorumquake.harness.core.errors import ExitCode
-from tests.cluster.docker.shell import SMALL, SUBNET
+from tests.cluster.docker.shell import SMALL, SMALLEST, SUBNET
 
 pytestmark = pytest.mark.long
 
@@ -42,7 +42,7 @@ def wait_for_operations(folder):
 def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine, signal, code, verdict):
     again = signal == "SIGSEGV"
     options = ("--cluster", "docker", "--nemesis", "none", "--time-limit", "20", "--client-anomalies", "ignore")
-    run = shell.start("run", "set", *options, *SMALL, *shell.images)
+    run = shell.start("run", "set", *options, *SMALLEST, *shell.images)
     wait_for_operations(shell.folder)
     (cluster,) = shell.clusters()
     container = server(docker_engine, cluster, "kv2")
@@ -70,6 +70,7 @@ known = "known.toml"
 [options]
 cluster = "docker"
 client = "client-go"
+pd = 1
 time-limit = "45s"
 subnet = "{SUBNET}"
 rate = 40

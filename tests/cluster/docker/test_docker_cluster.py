@@ -22,16 +22,17 @@ from quorumquake.harness.core.op import HEAL_ALL
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from tests.cluster.docker.shell import OTHER_SUBNET, SMALL, SUBNET, cleaning
+from tests.cluster.docker.shell import OTHER_SUBNET, SMALL, SMALLEST, SUBNET, cleaning
 
 pytestmark = pytest.mark.long
 
 
 def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
+    # Without --time-limit, the run ends as soon as it has shown enough, after a minute at the earliest.
     # tikv-client could drop a part of a commit of unknown outcome. Such commits are not read back.
     done = shell.run(
         "run", "bank", "--cluster", "docker", "--client", "client-go", "--nemesis", "partition,kill,pause,clock",
-        "--time-limit", "60", "--seed", "4", *SMALL, *shell.images,
+        "--seed", "4", *SMALL, *shell.images, limit_s=600,
     )  # fmt: skip
     results = shell.results()
     assert done.returncode == 0, (done.stdout, done.stderr, results["verdicts"])
@@ -57,7 +58,7 @@ def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
 def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
     done = shell.run(
         "run", "bank", "--cluster", "docker", "--nemesis", "membership,client-kill,network,stop,pd",
-        "--time-limit", "80", "--seed", "5", "--client-anomalies", "ignore", *SMALL[:2], *shell.images,
+        "--time-limit", "120", "--seed", "5", "--client-anomalies", "ignore", *SMALL[:2], *shell.images,
     )  # fmt: skip
     results = shell.results()
     assert done.returncode == 0, (done.stdout, done.stderr, results["verdicts"])
@@ -72,7 +73,7 @@ def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
 def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, bug):
     done = shell.run(
         "run", "placement", "--cluster", "docker", "--kv", "4", "--time-limit", "25", "--nemesis", "none",
-        *(() if bug == "none" else ("--bug", bug)), "--client-anomalies", "ignore", *SMALL, *shell.images,
+        *(() if bug == "none" else ("--bug", bug)), "--client-anomalies", "ignore", *SMALLEST, *shell.images,
     )  # fmt: skip
     assert done.returncode == (ExitCode.VALID if bug == "none" else ExitCode.ANOMALY), done.stdout + done.stderr
     assert ("misplaced replica" in done.stdout) is (bug != "none")
@@ -117,7 +118,7 @@ def test_missing_images_and_used_names_and_subnets_are_errors(shell):
 
 @pytest.mark.parametrize("after_s", [0.7, 3.0, 18.0])
 def test_an_interrupted_run_leaves_nothing_behind(shell, after_s):
-    process = shell.start("run", "bank", "--cluster", "docker", "--time-limit", "60", *SMALL, *shell.images)
+    process = shell.start("run", "bank", "--cluster", "docker", "--time-limit", "60", *SMALLEST, *shell.images)
     time.sleep(after_s)
     process.send_signal(signal.SIGINT)
     _, err = process.communicate(timeout=300)
@@ -134,7 +135,7 @@ def wait_for_a_fault(shell, process):
 
 @pytest.mark.parametrize("more", [(), ("--seeds", "1-3")])
 def test_further_signals_do_not_keep_faults_and_servers(shell, more):
-    process = shell.start("run", "bank", "--cluster", "docker", "--time-limit", "60", *more, *SMALL, *shell.images)
+    process = shell.start("run", "bank", "--cluster", "docker", "--time-limit", "60", *more, *SMALLEST, *shell.images)
     wait_for_a_fault(shell, process)
     for number in range(12):
         process.send_signal((signal.SIGINT, signal.SIGTERM)[number % 2])
@@ -146,7 +147,7 @@ def test_further_signals_do_not_keep_faults_and_servers(shell, more):
 
 
 def kills() -> int:
-    return int(os.environ.get("QUORUMQUAKE_KILLS", "3"))
+    return int(os.environ.get("QUORUMQUAKE_KILLS", "2"))
 
 
 @cleaning
@@ -191,7 +192,7 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
 
 @cleaning
 def test_clean_removes_an_incomplete_cluster_only_if_its_creator_has_ended(shell):
-    process = shell.start("cluster", "up", "--name", "half", *SMALL[:2], *shell.images)
+    process = shell.start("cluster", "up", "--name", "half", "--pd", "1", *SMALL[:2], *shell.images)
     while not shell.clusters():
         time.sleep(0.05)
     process.send_signal(signal.SIGSTOP)

@@ -2,11 +2,12 @@
 
 import pytest
 
+from tests import properties
 from tests.cluster.sim import every_mode
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(4 * properties.SEEDS))
 def test_nothing_contradicts_the_versions_that_the_servers_hold(seed):
     history = every_mode.run(seed, faults=1 + seed % 2)
     assert history.reads

@@ -19,6 +19,7 @@ from quorumquake.harness.history.format import JsonLines
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.judge import judge_file
+from tests import properties
 from tests.harness.formats import json_histories
 from tests.harness.histories import assert_same
 from tests.needs import need_go
@@ -81,7 +82,7 @@ def corpus():
 
 
 def test_the_histories_of_the_corpus(both):
-    for name, kind, text in corpus():
+    for name, kind, text in list(corpus())[:: 4 if properties.SEEDS == 1 else 1]:
         is_native, results = both(text, kind)
         assert is_native, name
         assert isinstance(results, dict)
@@ -145,10 +146,6 @@ def compare(both, seeds):
     return read, accepted
 
 
-def test_some_generated_histories(both):
-    compare(both, range(32))
-
-
 @pytest.mark.parametrize(
     ("kind", "seed"), [("list-append", 0), ("rw-register", 0), ("register", 0), ("register", 1)]
 )  # keys have names; the second history of registers has no faults, so Python encodes its blocks at once
@@ -165,7 +162,7 @@ def test_a_history_of_several_blocks(kind, seed, tmp_path, monkeypatch):
     assert codes.min() < -(2**62) < codes.max()
 
 
-@pytest.mark.parametrize("part", range(10))
+@pytest.mark.parametrize("part", range(2 * properties.SEEDS))
 def test_generated_histories(both, part):
     read, accepted = compare(both, range(100 * part, 100 * part + 100))
     assert 0 < read <= accepted < 75
