@@ -69,7 +69,7 @@ long-servers: $(READY)
 	$(LONG) -n 3 -m servers
 
 long-others: $(READY)
-	nice $(LONG) -n auto -m '(long or hypothesis) and not servers'
+	nice -n 5 $(LONG) -n auto -m '(long or hypothesis) and not servers'
 
 bench: $(READY)
 	$(BIN)/python benchmarks/run_all.py

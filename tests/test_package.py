@@ -41,6 +41,7 @@ def installed(wheel, tmp_path):
     return environment / "bin" / "python"
 
 
+@pytest.mark.long
 def test_the_wheel_adds_one_top_level_package(wheel):
     names = {name.split("/")[0] for name in zipfile.ZipFile(wheel).namelist()}
     assert {name for name in names if not name.endswith(".dist-info")} == {"quorumquake"}

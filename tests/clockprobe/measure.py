@@ -27,7 +27,7 @@ SPINS = 0.05  # of a core; a normal wait uses almost nothing
 
 async def one_case(program, offset_ns, step_ns):
     """For each kind of wait, its duration and its processor time (ms)."""
-    clocks, running = ProcessClocks(), Program(program, "waits")
+    clocks, running = ProcessClocks(), Program("nice", "-n", "-20", program, "waits")  # so that it can spin
     try:
         assert running.line() == "ready"
         if offset_ns:

@@ -99,6 +99,7 @@ def test_an_old_go_is_refused_with_a_remedy(only_go):
         build.build_program()
 
 
+@pytest.mark.long
 def test_without_go_a_run_ends_with_one_sentence(tmp_path):
     program = Path(sys.executable).with_name("quorumquake")
     run = ["run", "append", "--cluster", "pd://127.0.0.1:1", "--client", "client-go", "--out", str(tmp_path / "runs")]

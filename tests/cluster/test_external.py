@@ -51,6 +51,7 @@ def run_bank(url: str, folder: Path) -> list[str]:
     return [done.stdout.strip(), *said]
 
 
+@pytest.mark.long
 @pytest.mark.tikv_client
 def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, tmp_path):
     ended, *said = run_bank(f"pd://127.0.0.1:{dead_port}", tmp_path)
@@ -61,6 +62,7 @@ def test_a_wrong_address_is_an_environment_failure_with_one_message(dead_port, t
     assert not list(tmp_path.glob("bank/*/history.jsonl"))
 
 
+@pytest.mark.long
 @pytest.mark.tikv_client
 def test_a_frozen_pd_causes_a_timeout(silent_port, tmp_path):
     ended, *said = run_bank(f"pd://127.0.0.1:{silent_port}", tmp_path)  # the client itself would wait forever

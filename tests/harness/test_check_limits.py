@@ -129,6 +129,7 @@ def ignores_ctrl_c(pid):
 # Time.
 
 
+@pytest.mark.long
 def test_after_the_time_limit_the_verdict_is_unknown(capsys, endless):
     code, result = check(capsys, "--check-timeout", "1s", endless)
     assert (code, result["valid"], result["kind"]) == (ExitCode.UNKNOWN, "unknown", "register")
@@ -249,6 +250,7 @@ def test_an_anomaly_takes_precedence_over_an_interruption(broken_behind, endless
     assert "not linearizable" in out
 
 
+@pytest.mark.long
 def test_ctrl_c_that_reaches_both_processes_is_handled(endless):
     process = subprocess.Popen(
         [sys.executable, "-m", "quorumquake", "check", str(endless)],

@@ -161,6 +161,7 @@ def test_check_repeats_the_verdict_of_the_run(qq, finished_run):
     assert bare.returncode == 0
 
 
+@pytest.mark.long
 def test_a_replay_gives_the_same_history(qq, finished_run, tmp_path):
     done = qq("replay", str(finished_run), "--out", str(tmp_path / "again"))
     assert done.returncode == 0, done.stderr

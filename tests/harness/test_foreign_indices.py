@@ -148,6 +148,7 @@ def test_every_kind_uses_the_indices_of_the_file(tmp_path, kind):
     assert any(re.search(r"(index |T)\d", one.explanation) for one in dense)
 
 
+@pytest.mark.long
 def test_the_bank_uses_the_indices_of_the_file(tmp_path):
     seen = 0
     for seed in range(12):

@@ -296,6 +296,7 @@ def test_a_history_can_come_through_a_pipe(tmp_path):
     assert history.op(3).type == INFO
 
 
+@pytest.mark.long
 def test_every_file_is_closed(tmp_path):
     gc.collect()
     before = len(list(Path("/proc/self/fd").iterdir()))

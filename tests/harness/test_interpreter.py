@@ -277,6 +277,7 @@ def test_a_completion_that_cannot_be_recorded_is_info():
     assert 4 in {op.process for op in bench.history}
 
 
+@pytest.mark.long
 def test_stopping_waits_briefly_and_then_cancels_operations(make):
     async def behave(bench: Bench, op: Op) -> Op:
         await asyncio.sleep(0.3 if op.process == 0 else 3600)

@@ -95,6 +95,7 @@ def test_promises_without_a_result_are_unknown_after_an_interruption(tmp_path):
     ]
 
 
+@pytest.mark.long
 def test_a_search_reports_its_findings_after_an_interruption(tmp_path):
     code, output, _ = stop_after(tmp_path, "exploring", "explore", "append", "--format", "json")
     assert code == ExitCode.INTERRUPTED

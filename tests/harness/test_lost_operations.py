@@ -124,12 +124,14 @@ def test_all_operations_of_a_killed_client_process_are_recorded(tmp_path):
     assert ends["worker-died"] > 20, ends
 
 
+@pytest.mark.long
 def test_a_completion_that_cannot_be_recorded_retires_the_process(tmp_path):
     # With this seed, one of the first operations is too long. These always begin, and have 30 s to end.
     ops = run(tmp_path, {"log": 1, "log_and_far_too_long": 1}, 1, deadline_ns=30 * SECOND)
     assert any(op.error_word == "unrecordable" for op in ops)
 
 
+@pytest.mark.long
 def test_cancelled_operations_are_not_confused_with_the_next_ones(tmp_path):
     ops = run(tmp_path, {"log_and_hold": 1}, 60, deadline_ns=30 * SECOND, stop_after_s=0.5)
     ends = [op for op in ops if op.type != INVOKE and op.value["number"] in begun_numbers(tmp_path)]

@@ -47,6 +47,7 @@ def parse(line: str) -> RunSpec:
     return spec_of(params["workload"], {name: value for name, value in typed.items() if value is not None}, {})
 
 
+@pytest.mark.long
 @settings(deadline=None, max_examples=examples(60))
 @given(GIVEN, st.integers(2, 30))
 def test_the_printed_command_line_gives_the_same_spec(options, accounts):

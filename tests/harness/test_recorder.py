@@ -159,6 +159,7 @@ def test_columns_follow_the_order_of_the_history(tmp_path):
     assert_same(History.load(tmp_path, encoder()), without_columns(tmp_path, encoder()))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["set", "register"])
 def test_names_keep_their_numbers_if_a_part_of_the_columns_is_lost(tmp_path, kind):
     f, encoder = ("add" if kind == "set" else "write"), KINDS[kind].encoder

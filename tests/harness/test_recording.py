@@ -149,6 +149,7 @@ with qq.record(sys.argv[1], join=True) as history:
 """
 
 
+@pytest.mark.long
 def test_killed_processes_leave_operations_of_unknown_outcome(path):
     command = [sys.executable, "-c", KILLED, path]
     with ExitStack() as stack:

@@ -114,6 +114,7 @@ while True:
 """
 
 
+@pytest.mark.long
 def test_files_are_written_atomically(tmp_path):
     import json
 

@@ -73,6 +73,7 @@ def test_runs_that_reach_new_states_are_changed_and_tried_again():
     assert again.generation() == blind.generation()
 
 
+@pytest.mark.long
 def test_a_trial_has_the_verdict_and_the_states():
     trial = try_run(make_spec("append", seed=1, bug="skip-write-conflict", time_limit="10s", rate=40, nemesis="none"))
     assert trial.code == ExitCode.ANOMALY

@@ -109,6 +109,7 @@ def test_lists_of_older_versions_are_read(folder):
     assert read_exits(folder.exits) == [ServerExit(1, "kv2", 1, "crash")]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("exits", "valid"),
     [
@@ -144,6 +145,7 @@ class Unwatchable(SimCluster):
         return []
 
 
+@pytest.mark.long
 def test_a_run_whose_servers_could_not_be_watched_is_unknown(tmp_path):
     plan = plan_run(make_spec("set", seed=1, nemesis="none", time_limit="3s", out=str(tmp_path)))
     plan.cluster = Unwatchable(Streams(1))

@@ -11,6 +11,7 @@ from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.run import run
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [{"workload": "append", "bug": "read-skips-lock"}, {"workload": "bank"}])
 def test_a_run_in_memory_equals_one_with_a_folder(tmp_path, options):
     spec = make_spec(**options, seed=5, time_limit="10s", rate=30, commit="mixed", out=str(tmp_path))

@@ -177,12 +177,14 @@ def test_a_dead_client_process_ends_only_its_own_operations(tmp_path):
     assert sum(op.type == OK for op in ops) == 6 - len(lost)
 
 
+@pytest.mark.long
 def test_a_stopped_run_keeps_partial_results(tmp_path):
     started = time.monotonic()
     _, ops = run(tmp_path, gen.repeat("hold", 7), should_stop=lambda: time.monotonic() > started + 0.5)
     assert any(op.value == {"seen": 7} for op in ops if op.type == INFO)
 
 
+@pytest.mark.long
 def test_a_client_process_is_killed_in_the_middle_of_a_commit(tmp_path):
     evidence = []
 

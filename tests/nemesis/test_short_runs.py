@@ -79,6 +79,7 @@ def every_kind_took_effect(judged, seed, **options):
     assert verified == set(plan_run(make_spec("bank", seed=seed, **options)).selection.kinds), seed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [3, 9, 27])
 def test_a_kill_of_all_servers_does_not_prevent_other_faults(judged, seed):
     """In these runs, the regions have no leaders from the first seconds to the end."""

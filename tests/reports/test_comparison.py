@@ -74,6 +74,7 @@ def states(comparison):
     return {each.measure: each.state for each in comparison.differences}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seeds", [7, 12])
 def test_runs_with_the_same_seed_count_once(seeds):
     """They have the same faults. Counted on their own, they would show differences where there are none."""

@@ -39,6 +39,7 @@ def text_of(page: str) -> str:
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", body))
 
 
+@pytest.mark.long
 def test_a_valid_verdict_describes_the_run(bank_history: History) -> None:
     page = text_of(made.page(made.results(), bank_history, cluster="sim"))
     assert "4 verified faults (1 partition, 1 leader-transfer, 1 kill, 1 clock-skew) and 1 unverified one" in page
@@ -63,6 +64,7 @@ def test_the_cycle_comes_first_and_explains_every_edge(bank_history: History, si
     assert "would have to come before itself, which no order of the transactions allows." in text_of(verdict)
 
 
+@pytest.mark.long
 def test_the_report_lists_as_many_anomalies_as_the_terminal_promises(bank_history: History) -> None:
     """Each line names its operations, so no two are the same."""
     lost = [made.cycle_of(bank_history, 2, start) for start in range(100, 900, 10)]
@@ -78,6 +80,7 @@ def test_the_report_lists_as_many_anomalies_as_the_terminal_promises(bank_histor
     assert int(promised[1]) == len(lines) + 1
 
 
+@pytest.mark.long
 def test_notes_stand_in_the_verdict(bank_history: History) -> None:
     anomaly = made.cycle_of(bank_history, 2)
     judged = made.results(False, verdicts=made.verdicts(anomaly), interrupted=True, exceeds_assumptions=True)
@@ -90,6 +93,7 @@ def test_notes_stand_in_the_verdict(bank_history: History) -> None:
     assert "It was not found. Expected: lost-update." in text_of(made.page(other, bank_history, bug="unsynced-log"))
 
 
+@pytest.mark.long
 def test_unfit_verdict_does_not_break_the_page(bank_history: History) -> None:
     """Results may come from another history, or from a checker that is wrong: the page still says so."""
     n = bank_history.n
@@ -158,6 +162,7 @@ def test_damaged_files_are_one_clear_error(tmp_path: Path, bank_history: History
         write_report(folder, bank_history)
 
 
+@pytest.mark.long
 def test_a_folder_without_spec_and_results_has_a_report(tmp_path: Path, bank_history: History) -> None:
     page = write_report(RunFolder.create(tmp_path, "bank", "bare"), bank_history).read_text()
     assert "Not checked." in page
@@ -186,6 +191,7 @@ def test_ids_are_unique_and_no_file_is_loaded(bank_history: History) -> None:
     assert not re.search(r"url\((?!#)", page)
 
 
+@pytest.mark.long
 def test_the_report_of_a_real_cluster_shows_measurements_leaders_and_logs(tmp_path: Path) -> None:
     folder = made.real_folder(tmp_path)
     history = History.load(folder.path, BANK_ENCODER)
@@ -232,6 +238,7 @@ def test_many_unknown_outcomes_are_marked() -> None:
     assert re.search(r'<dt>info</dt><dd class="maybe">\d+ \(\d\d %\)</dd>', page)
 
 
+@pytest.mark.long
 def test_log_lines_are_shortened(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_windows, "_CHARACTERS", 20_000)
     folder = made.real_folder(tmp_path)

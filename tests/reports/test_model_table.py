@@ -65,6 +65,7 @@ def test_models_of_registers_are_a_list(history):
     assert "in real time" not in text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("models", [{}, {"a-model-of-tomorrow": True}])
 def test_without_models_there_is_no_section(history, models):
     assert 'class="models' not in page(history, models=models)

@@ -55,6 +55,7 @@ def test_a_renamed_folder_has_the_date_of_its_logs(tmp_path):
     }
 
 
+@pytest.mark.long
 def test_the_header_of_a_report_has_the_facts(tmp_path):
     folder = made.real_folder(tmp_path)
     folder.write_json(folder.spec, made.spec(cluster="docker", description=DOCKER))

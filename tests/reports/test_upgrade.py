@@ -121,6 +121,7 @@ def test_an_anomaly_is_placed_between_the_steps(begin: int, end: int, words: str
     assert (found["after_step"], found["before_step"]) == (after, before)
 
 
+@pytest.mark.long
 def test_the_steps_are_no_faults_and_are_in_all_formats(monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
     history = upgraded_bank()
@@ -137,6 +138,7 @@ def test_the_steps_are_no_faults_and_are_in_all_formats(monkeypatch):
     assert verdict["details"]["steps"][0]["from"] == "v8.5.3"
 
 
+@pytest.mark.long
 def test_a_failed_step_says_why():
     history = upgraded_bank("the new server does not serve: it gives up <b>")
     results = judged(history)

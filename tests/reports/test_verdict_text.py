@@ -64,6 +64,7 @@ def test_an_anomaly_is_named_with_each_edge_once(short_history: History, seen: O
     assert max(map(len, text.splitlines())) <= 100
 
 
+@pytest.mark.long
 def test_the_verdict_names_the_faults_in_force(short_history: History, seen: Overview) -> None:
     """They come from the history, for the time of the anomaly: in text, in JSON and in the report."""
     kill = next(fault for fault in seen.faults if fault.kind == "kill")

@@ -92,6 +92,7 @@ def test_the_password_comes_from_where_the_usual_client_has_it(sql_server, sourc
     ("kind", "verify"),
     [("postgresql", "sslmode=verify-full&sslrootcert"), ("mariadb", "ssl-mode=VERIFY_IDENTITY&ssl-ca")],
 )
+@pytest.mark.servers
 def test_the_name_in_the_certificate_is_verified_also_through_the_proxy(kind, verify):
     with running(SERVERS[kind](tls=True)) as server:
         url = f"{server.url}?{verify}={server.certificate}"

@@ -162,6 +162,7 @@ def run_bank(seed: int, names: list[str], limit_s: int = 30) -> tuple[SimCluster
     return cluster, history
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_a_run_with_all_faults(seed):
     cluster, history = run_bank(seed, ["all"])

@@ -138,6 +138,7 @@ def test_a_service_that_never_settles_a_transfer(simulated):
     assert "still pending (GET /moves/quorumquake-sim-" in verdict.note
 
 
+@pytest.mark.long
 def test_a_service_that_only_reports_errors_leaves_its_log(tmp_path):
     done = run("asgi:tests.workloads.wallet:broken", tmp_path)
     assert done.returncode == 4

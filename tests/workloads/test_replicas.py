@@ -26,6 +26,7 @@ from tests.checkers.collections.writing import Writer
 REPLICAS = 3
 
 
+@pytest.mark.long
 def test_a_replica_that_skipped_writes_is_found(judged, monkeypatch):
     applied: Counter[tuple[int, int]] = Counter()
     apply = RegionMachine.apply

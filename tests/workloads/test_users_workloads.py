@@ -251,6 +251,7 @@ def test_a_file_may_have_options_of_other_workloads():
 PAGE = (Path(__file__).parents[2] / "docs" / "workloads.md").read_text()
 
 
+@pytest.mark.long
 def test_the_short_workload_in_the_docs_works(write, tmp_path):
     text = PAGE.partition("```python\n")[2].partition("```")[0]
     (tmp_path / "party.py").write_text(text)

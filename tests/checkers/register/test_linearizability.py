@@ -239,6 +239,7 @@ def test_a_search_gives_up_at_its_deadline():
     assert "the search ran out of time for the register" in verdict.note
 
 
+@pytest.mark.long
 def test_a_search_with_limited_memory_stays_correct():
     answers = set()
 

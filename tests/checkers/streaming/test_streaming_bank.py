@@ -39,6 +39,7 @@ def agrees(ops, block):
     assert verdict.valid is afterwards(ops) or (verdict.valid == "unknown" and verdict.details["undecided"])
 
 
+@pytest.mark.long
 @settings(max_examples=examples(350), deadline=None, derandomize=True)
 @given(SEEDS, st.sampled_from([0, 5, 15, 30]), BLOCKS)
 def test_small_histories_get_the_same_verdict_as_after_the_run(seed, wild, block):

@@ -74,6 +74,7 @@ def test_stale_snapshots_break_only_the_order_in_real_time(seed):
     assert models["strict-serializable"] is False
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_a_transaction_that_read_the_future_may_be_the_last(seed):
     """No read saw its write to the first key, so that may be the last write there: only real-time order is broken."""

@@ -34,6 +34,7 @@ def draw(seed, family, source, size=5):
     return [op.replace(value=[[f, key, fewer(what)] for f, key, what in op.value]) for op in ops]
 
 
+@pytest.mark.long
 @settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(st.integers(0, 2**32), st.sampled_from(FAMILIES), st.sampled_from([*NAMES, "guesses"]))
 def test_a_model_holds_exactly_where_some_choice_of_the_writers_satisfies_it(seed, family, source):
@@ -49,6 +50,7 @@ def stale_read(family):
     return Txns(family).txn(1, "w x 7").txn(2, "w x 7").txn(3, "r x 7; w x 8").txn(4, "r x 7")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("family", FAMILIES)
 def test_an_anomaly_of_every_choice_is_reported_once(family):
     verdict = stale_read(family).judge()

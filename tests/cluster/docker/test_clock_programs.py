@@ -49,10 +49,10 @@ def change(pid, update):
         return thread.submit(change_clocks, pid, update).result()
 
 
-LANGUAGES = ["c", pytest.param("go", marks=pytest.mark.long)]
+LANGUAGES = ["c", pytest.param("go", marks=pytest.mark.servers)]
 
 
-@pytest.mark.long
+@pytest.mark.servers
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_changes_cause_no_wrong_reading(start, language):
     hammer = start(language, "hammer", *OFFSETS_MS)
@@ -71,7 +71,7 @@ def test_changes_cause_no_wrong_reading(start, language):
     assert int(output.split()[0]) > 10 * CHANGES
 
 
-@pytest.mark.long
+@pytest.mark.servers
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_monotonic_clocks_never_go_back_while_rates_change(start, language):
     hammer = start(language, "hammer")
@@ -142,7 +142,7 @@ def test_the_wait_for_a_handler_is_limited_and_necessary(start, alternative, mon
     assert program.line() == "left"
 
 
-@pytest.mark.long
+@pytest.mark.servers
 @pytest.mark.parametrize("language", measure.LANGUAGES)
 def test_waits_last_as_long_as_the_readme_says(programs, language):
     program = programs(measure.LANGUAGES[language])

@@ -129,7 +129,7 @@ def test_a_drift_is_verified_although_the_first_reading_was_interrupted(child, m
     assert evidence.measured["wall_ppm"] == pytest.approx(500, abs=125)
 
 
-@pytest.mark.long
+@pytest.mark.servers
 @pytest.mark.parametrize("ppm", [20_000, -20_000])
 def test_a_drift_is_verified_and_ends_without_a_step(child, ppm):
     async def main():

@@ -87,7 +87,7 @@ def test_a_link_has_the_loss_of_its_worse_end(lab, networks):
         assert_lost(lab, *link, share)
 
 
-@pytest.mark.long
+@pytest.mark.servers
 def test_a_cut_is_verified_and_healed_despite_loss(lab, networks):
     asyncio.run(networks.degrade(["n1", "n2"], Degradation(loss_ppm=400_000)))
     cut = Cut.one_way(["n1"], ["n2", "n3"])

@@ -28,5 +28,6 @@ def test_a_run_depends_only_on_its_seed():
     assert {run_script(5, "0"), run_script(5, "4711")} == {here.hash()}
 
 
+@pytest.mark.long
 def test_another_seed_gives_another_run():
     assert chaos.chaos(5, seconds=5).hash() != chaos.chaos(6, seconds=5).hash()

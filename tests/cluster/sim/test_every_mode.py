@@ -14,6 +14,7 @@ def test_nothing_contradicts_the_versions_that_the_servers_hold(seed):
     assert not history.mistakes()
 
 
+@pytest.mark.long
 def test_every_mode_happens():
     history = every_mode.run(1, seconds=5, faults=0)
     assert not history.mistakes()

@@ -41,6 +41,7 @@ def test_no_violation_when_clock_rates_differ_by_the_maximum():
     assert elections > 80
 
 
+@pytest.mark.long
 def test_five_members():
     names = ("n1", "n2", "n3", "n4", "n5")
     for seed in range(5):
@@ -125,6 +126,7 @@ print(hashlib.sha256(repr((group.applied, group.counts, group.leaders, group.loo
 """
 
 
+@pytest.mark.long
 def test_a_run_depends_only_on_its_seed():
     hashes = set()
     for hash_seed in ("0", "1", "4711"):

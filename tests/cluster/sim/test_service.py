@@ -54,6 +54,7 @@ def test_time_and_randomness_follow_from_the_seed():
     assert random.getstate() == state
 
 
+@pytest.mark.long
 def test_the_harness_keeps_the_real_clock():
     async def compare(ask, _):
         began = time.monotonic()

@@ -57,6 +57,7 @@ def served():
         loop.run_until_complete(serving)
 
 
+@pytest.mark.long
 def test_the_scope_of_a_request_is_that_of_uvicorn(served):
     runner, app, connection = served
 

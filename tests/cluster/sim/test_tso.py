@@ -195,6 +195,7 @@ def test_timestamps_increase_under_faults_and_pd_recovers() -> None:
     assert leaders > 20 * 1.5
 
 
+@pytest.mark.long
 @planted([TSO_FALLBACK])
 def test_tso_fallback_makes_timestamps_go_back() -> None:
     pd = Pd(1)

@@ -140,6 +140,7 @@ async def test_a_transaction_that_another_client_rolled_back_cannot_commit(clust
     assert await read_now(other, KEYS) == {b"a": b"2"}
 
 
+@pytest.mark.long
 def test_without_faults_totals_are_constant_and_only_conflicts_abort():
     seen = chaos.chaos(3, seconds=10, faults=0)
     assert set(seen.totals) == {chaos.ACCOUNTS * chaos.INITIAL}
