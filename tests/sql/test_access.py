@@ -120,6 +120,7 @@ def test_a_unix_socket_works(postgresql, mariadb):
         ("mariadb", "(k varbinary(767) PRIMARY KEY, v longblob) ENGINE = MyISAM"),
     ],
 )
+@pytest.mark.servers
 def test_another_table_of_that_name_is_refused_and_left_alone(kind, table, request, command_line):
     url = request.getfixturevalue(kind).new_database()
     query(url, f"CREATE TABLE quorumquake_kv {table}", "INSERT INTO quorumquake_kv (k, v) VALUES ('a', 'b')")
