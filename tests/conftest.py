@@ -21,7 +21,7 @@ pytest_plugins = ["tests.needs", "tests.properties", "tests.standin.fixtures", "
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-SERVERS = {"docker_engine", "standin_binaries", "fake_cluster", "sql_server", "postgresql", "mariadb"}
+SERVERS = {"docker_engine", "standin_binaries", "fake_cluster", "shared_lab", "sql_server", "postgresql", "mariadb"}
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -78,6 +78,7 @@ def test_a_converted_history_has_the_same_operations(tmp_path, name):
     assert list(History.load(tmp_path / "a.jsonl").ops()) == list(History.load(CORPUS / name).ops())
 
 
+@pytest.mark.long
 def test_the_register_of_etcd(check):
     expected = etcd_verdicts()
     code, results = check(*expected)

@@ -31,7 +31,9 @@ def names_of(results):
 
 
 @pytest.mark.usefixtures("at_home")
-@pytest.mark.parametrize("run", [pytest.param(run, marks=() if "/bank/" in run else pytest.mark.long) for run in RUNS])
+@pytest.mark.parametrize(
+    "run", [pytest.param(run, marks=() if run.endswith("-seed1") else pytest.mark.long) for run in RUNS]
+)
 def test_a_run_folder_opens_whole(run, files):
     folder = files / run
     before = json.loads((folder / "results.json").read_text())

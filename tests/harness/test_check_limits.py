@@ -206,6 +206,7 @@ def test_above_the_memory_limit_the_verdict_is_unknown(large):
     assert "Traceback" not in err
 
 
+@pytest.mark.long
 def test_without_free_memory_the_verdict_is_unknown(capfd, large):
     def work(send):
         resource.setrlimit(resource.RLIMIT_AS, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))

@@ -25,6 +25,9 @@ from tests import properties
 BUG = "https://github.com/tikv/tikv/issues/1"
 RUNS = 7  # on each side
 
+# Most tests share 21 runs.
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("compare")]
+
 
 def make_run(out, seed, delay_s=0.0, workload="bank", **options):
     """Carry out a short run whose clients wait before each operation. Leave out the report, which takes longest."""
@@ -73,7 +76,6 @@ def compare(capsys):
     return call
 
 
-@pytest.mark.long
 def test_equal_releases_do_not_differ(compare, sets):
     code, text, _ = compare(sets / "old", sets / "same")
     assert code == ExitCode.VALID, text
@@ -99,7 +101,6 @@ def test_a_slower_release_is_worse_and_a_faster_one_is_not(compare, sets, tmp_pa
     assert states["p50"] == "better"
 
 
-@pytest.mark.long
 def test_one_run_on_each_side_has_no_interval(compare, sets):
     old, slow = (min((sets / name / "bank").glob("2*")) for name in ("old", "slow"))
     code, text, _ = compare(old, slow / "history.jsonl")
@@ -258,7 +259,6 @@ def test_a_pattern_selects_runs(compare, sets):
     assert [len(json.loads(text)[side]["runs"]) for side in "ab"] == [4, 3]
 
 
-@pytest.mark.long
 def test_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
     """At most one of 20 pairs of equal releases differs. With 20 ms of added latency, every pair does."""
     pairs = 4 * properties.SEEDS

@@ -31,6 +31,7 @@ def ops_of(line):
     return [msgspec.convert(op, Op) for op in line["history"]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", LINES, ids=[line["id"] for line in LINES])
 def test_agrees_with_the_exact_verdict(line):
     verdict = judge(ops_of(line), line["family"])
