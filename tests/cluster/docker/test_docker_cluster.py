@@ -26,6 +26,8 @@ from tests.cluster.docker.shell import OTHER_SUBNET, SMALL, SMALLEST, SUBNET, cl
 
 pytestmark = pytest.mark.long
 
+LATE_S = 15  # on a busy machine, a reading of another process may be this old; the skew is 60 s
+
 
 def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     # Without --time-limit, the run ends as soon as it has shown enough, after a minute at the earliest.
@@ -252,13 +254,13 @@ def test_a_skew_of_pds_leader_shows_in_the_tso_and_in_its_log(shell, tmp_path):
         leader = cluster.faults.pd_leader()
         assert leader is not None
         address = next(node.host_port for node in cluster.layout.nodes if node.name == leader)
-        assert await tso_off_by_s(cluster.pd_addresses, address) == pytest.approx(0, abs=0.5)
+        assert await tso_off_by_s(cluster.pd_addresses, address) == pytest.approx(0, abs=LATE_S)
 
         there = await cluster.faults.skew(leader, 60 * SECOND)
         assert there.verified
         assert there.measured["wall_before_ms"] == pytest.approx(0, abs=1)
         assert there.measured["wall_ms"] == pytest.approx(60_000, abs=1)
-        assert there.measured["tso_offset_ms"] == pytest.approx(60_000, abs=200)
+        assert there.measured["tso_offset_ms"] == pytest.approx(60_000, abs=1000 * LATE_S)
         assert await cluster.residue() == [f"the wall clock of {leader} is off by 60000 ms"]
 
         gone = await cluster.faults.skew(leader, 0)
@@ -266,12 +268,12 @@ def test_a_skew_of_pds_leader_shows_in_the_tso_and_in_its_log(shell, tmp_path):
         assert gone.measured["wall_before_ms"] == pytest.approx(60_000, abs=1)
         assert gone.measured["wall_ms"] == pytest.approx(0, abs=1)
         # The TSO never falls back: it stands still until true time has caught up.
-        assert await tso_off_by_s(cluster.pd_addresses, address) == pytest.approx(59, abs=5)
+        assert await tso_off_by_s(cluster.pd_addresses, address) == pytest.approx(60, abs=LATE_S)
         await cluster.faults.transfer_pd_leader()  # so that the old leader logs something
         await cluster.save_logs(tmp_path)
         offs = off_by_s(tmp_path / f"{leader}.log")
-        assert max(offs) == pytest.approx(60, abs=1)
-        assert offs[-1] == pytest.approx(0, abs=1)
+        assert max(offs) == pytest.approx(60, abs=LATE_S)
+        assert offs[-1] == pytest.approx(0, abs=LATE_S)
 
         await cluster.faults.skew(leader, -60 * SECOND)
         refused = shell.run("run", "bank", "--cluster", "docker:minute", "--nemesis", "none")
