@@ -56,6 +56,7 @@ class RunOutcome(msgspec.Struct):
         took_s: how long the run took, in real seconds.
         broken_limits: the limits of a gate that a valid run has broken, each in a sentence.
         known: the entries of ``--known``, with the anomalies of this run that they describe.
+        assumed: what a valid verdict assumes or leaves unchecked. The headline names it, too.
     """
 
     code: ExitCode
@@ -68,6 +69,7 @@ class RunOutcome(msgspec.Struct):
     took_s: float = 0.0
     broken_limits: list[str] = []
     known: list[AcceptedAnomaly] = []
+    assumed: list[str] = []
 
     @property
     def verdict(self) -> str:
@@ -123,6 +125,8 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
     counts = Counter(name for outcome in outcomes.values() for name in outcome.anomalies)
     if found := [f"{name} in {count(runs, 'run')}" for name, runs in counts.most_common()]:
         page.add(f"found: {listed(found)}")
+    for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
+        page.add(f"in {count(runs, 'valid run')}: {printable(phrase, _TEXT)}")
     interrupted = [outcome for outcome in outcomes.values() if outcome.code == ExitCode.INTERRUPTED]
     if interrupted:
         page.add(f"{len(outcomes) - len(interrupted)} of {count(len(outcomes), 'run')} ended before the interruption")
@@ -168,6 +172,8 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
             tag = "failure" if outcome.code == ExitCode.ANOMALY else "error"
             problem = ET.SubElement(case, tag, type=outcome.verdict, message=printable(outcome.headline))
             problem.text = f"{printable(outcome.summary, _TEXT)}\n{printable(outcome.report, _TEXT)}"
+        elif outcome.assumed:
+            ET.SubElement(case, "system-out").text = printable(outcome.headline, _TEXT)
     skipped = [(entry, entry.problem() or entry.words(len(outcomes))) for entry in known_in(outcomes.values())]
     for entry, message in skipped:
         case = ET.SubElement(suite, "testcase", classname="quorumquake.known", name=f"known: {entry.name}", time="0")
@@ -203,7 +209,8 @@ def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
         ]
         for name, outcome in outcomes.items():
             known = known_labels(outcome.known)
-            why = (f"known: {known}" if known else "") if outcome.code == ExitCode.VALID else outcome.summary
+            limits = [f"known: {known}"] * bool(known) + outcome.assumed
+            why = "; ".join(limits) if outcome.code == ExitCode.VALID else outcome.summary
             lines.append(_row(name, outcome.verdict, why))
         if entries:
             lines += ["", "| known | |", "|---|---|"]

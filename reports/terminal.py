@@ -26,6 +26,7 @@ from quorumquake.reports.text import as_json, count, duration, either, escaped, 
 from quorumquake.reports.upgrade import anomaly_words, placed, upgrade_lines
 from quorumquake.reports.wording import (
     anomaly_counts,
+    assumption_words,
     describe_anomaly,
     fault_counts,
     headline,
@@ -193,7 +194,8 @@ def _file_headline(results: Results) -> str:
     asked = listed(results.asked)
     if results.valid is True:
         beyond = weakest_broken(results.models)
-        return f"{what}, {asked or 'no anomaly found'}{f', but not {either(beyond)}' if beyond else ''}"
+        but = f", but not {either(beyond)}" if beyond else ""
+        return f"{what}, {asked or 'no anomaly found'}{but}{assumption_words(results)}"
     if results.valid == "unknown":
         return f"{what}, {f'{asked}: ' if asked else ''}unknown"
     broken = [model for model in results.asked if results.models.get(model) is False]

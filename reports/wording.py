@@ -19,6 +19,7 @@ from quorumquake.reports.statistics import Overview
 from quorumquake.reports.text import count, lower_first, printable, upper_first
 
 _NAME: Final = 60  # characters of a name from outside
+_PHRASE: Final = 300  # characters of an assumption
 
 _LEVELS: Final = {
     "read-uncommitted": "Transactions never overwrite each other's writes in a cycle",
@@ -78,7 +79,16 @@ def describe_anomaly(name: str) -> tuple[str, str]:
 
 
 def headline(results: Results) -> str:
-    """Return the verdict in one line, with the cluster that was tested."""
+    """Return the verdict in one line, with the cluster that was tested and what a valid verdict assumes."""
+    return _verdict_words(results) + assumption_words(results)
+
+
+def assumption_words(results: Results) -> str:
+    """Return the end of the headline of a valid verdict: ``; initial value 0 assumed``. Empty if it assumes nothing."""
+    return "".join(f"; {printable(phrase, _PHRASE)}" for phrase in results.assumptions())
+
+
+def _verdict_words(results: Results) -> str:
     where = tested_cluster(results.cluster)
     found = results.anomalies()
     if results.valid is False:

@@ -56,6 +56,7 @@ def run_one(spec: RunSpec) -> RunOutcome:
         measures=measure(finished.history, seen),
         took_s=time.monotonic() - begun,
         known=finished.results.known,
+        assumed=finished.results.assumptions(),
     )
 
 

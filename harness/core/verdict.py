@@ -78,7 +78,8 @@ class Verdict(msgspec.Struct):
         took_s: CPU seconds.
         rest: the verdict if the anomalies in ``counts`` did not exist. Unknown unless the checker counts each anomaly
             by itself: one that ends its search at an anomaly, or shows an example of many, may have missed others.
-        assumed: what the history does not say and the checker assumed, see ``Reading``.
+        assumed: what the checker assumed or could not check, as short phrases: ``initial value 0 assumed``. They stand
+            in the headline of a valid verdict.
     """
 
     checker: str
@@ -100,11 +101,13 @@ class Reading(msgspec.Struct, frozen=True):
         format: the format of the file: ``Jepsen's EDN``.
         operations: the number of operations of clients.
         assumed: what the file does not say and was assumed, as phrases: ``initial value 0 assumed``.
+        needed: those of the reader's assumptions on which a valid verdict depends. They stand in its headline.
     """
 
     format: str
     operations: int
     assumed: list[str] = []
+    needed: list[str] = []
 
 
 class AcceptedAnomaly(KnownAnomaly, frozen=True):
@@ -197,6 +200,12 @@ class Results(msgspec.Struct):
     def accepted(self) -> list[Anomaly]:
         """Return the anomalies that do not count, because they are known."""
         return [anomaly for entry in self.known for anomaly in entry.anomalies]
+
+    def assumptions(self) -> list[str]:
+        """Return what a valid verdict rests on, or leaves unchecked, as phrases. Other verdicts have none."""
+        of_reader = self.reading.needed if self.reading else []
+        of_checkers = [phrase for verdict in self.verdicts for phrase in verdict.assumed]
+        return list(dict.fromkeys([*of_reader, *of_checkers])) if self.valid is True else []
 
     def details_of(self, checker: str) -> dict[str, Any]:
         """Return what a checker has measured; empty if it did not run."""

@@ -90,7 +90,7 @@ class History:
             were = "operation was" if count == 1 else "operations were"
             self.warnings.append(f"{count} {were} still open at the end; the outcome is unknown")
         operations = int(np.count_nonzero((self.type == INVOKE_CODE) & (self.process != NEMESIS_CODE)))
-        self.reading = Reading(form.title, operations, list(source.assumed))
+        self.reading = Reading(form.title, operations, list(source.assumed), list(source.needed))
 
     def _pair_up(self) -> Longs:
         """Return ``pair``. Unless this harness recorded the history, a process may go on after an ``info``."""

@@ -40,6 +40,7 @@ class Source:
         self._skipped = len(head) if head == codecs.BOM_UTF8 else 0  # bytes before the text, which positions ignore
         self.warnings = warnings
         self.assumed: list[str] = []  # what the file does not say, see ``harness.core.verdict.Reading``
+        self.needed: list[str] = []  # those of them on which a valid verdict depends
         self.size = os.fstat(fd).st_size - self._skipped
 
     @staticmethod
@@ -108,10 +109,15 @@ class Source:
         if rest:
             yield rest
 
-    def assume(self, phrase: str) -> None:
-        """Add what the file does not say and its reader assumes: ``initial value 0 assumed``."""
+    def assume(self, phrase: str, *, needed: bool = False) -> None:
+        """Add what the file does not say and its reader assumes: ``times in seconds``.
+
+        If a valid verdict depends on it, it is ``needed`` and stands in the headline.
+        """
         if phrase not in self.assumed:
             self.assumed.append(phrase)
+        if needed and phrase not in self.needed:
+            self.needed.append(phrase)
 
     def warn_of_incomplete_line(self) -> None:
         """Add the warning that the last line is incomplete and was ignored."""

@@ -6,8 +6,11 @@ import pytest
 
 from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.models import CAUSAL, EVENTUAL, LINEARIZABLE, OF_REGISTERS, SEQUENTIAL
-from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.verdict import Anomaly, Reading, Results, Verdict
+from quorumquake.reports.many_runs import RunOutcome, junit, runs_text
 from quorumquake.reports.terminal import file_text
+from quorumquake.reports.wording import headline
 
 
 def judged(kind, *names, **changes):
@@ -31,6 +34,18 @@ def test_the_first_line_is_the_verdict():
     assert first(judged("register", valid="unknown", asked=[LINEARIZABLE])) == (
         "a.edn: register history, linearizable: unknown (exit code 3)"
     )
+
+
+def test_what_a_valid_verdict_assumes_stands_in_its_headlines():
+    results = judged("set", reading=Reading("JSON", 2, ["gaps in the indices", "ok assumed"], ["ok assumed"]))
+    results.verdicts[0].assumed = ["no final read"]
+    assert first(results) == "a.edn: set history, no anomaly found; ok assumed; no final read (exit code 0)"
+    assert headline(results) == "Valid: no anomaly found; ok assumed; no final read"
+    outcomes = {"a": RunOutcome(ExitCode.VALID, "", headline(results), "", assumed=results.assumptions())}
+    assert b"<system-out>Valid: no anomaly found; ok assumed; no final read<" in junit(outcomes)
+    assert "in 1 valid run: no final read" in runs_text(outcomes, ExitCode.VALID)
+    results.valid = "unknown"
+    assert "assumed" not in first(results) + headline(results)
 
 
 def test_each_anomaly_is_named_once():

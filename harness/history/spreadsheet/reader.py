@@ -56,7 +56,7 @@ class Spreadsheet(Source):
             file.write(content)
             file.flush()
             super().__init__(os.dup(file.fileno()), original.name, original.warnings)
-        self.assumed = original.assumed
+        self.assumed, self.needed = original.assumed, original.needed
         self._original = original
         self._rows = rows
         self._positions: dict[int, int] = {}
