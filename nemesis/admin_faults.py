@@ -19,12 +19,14 @@ REPLICAS: Final = 3  # of a region, by default
 ATTEMPTS: Final = 3
 ATTEMPT_S: Final = 1.0
 MOVE_S: Final = 2.5  # for an attempt that copies data
+_MOVE: Final = ("move of data or leaders", "moves of data or leaders")
 
 
 class PdTransfer(InstantFault):
     """PD elects another leader, and the TSO moves with it."""
 
     kind = "pd-transfer"
+    wording = _MOVE
     needs = ("transfer_pd_leader",)
     real_ms = 10_000
     calm_ms = 100
@@ -78,6 +80,7 @@ class LeaderTransfer(_RegionFault):
     """The leadership of a region moves to another of its stores."""
 
     kind = "leader-transfer"
+    wording = _MOVE
     needs = ("transfer_region_leader",)
     calm_ms = 100
 
@@ -90,6 +93,7 @@ class RegionTransfer(_RegionFault):
     """A replica of a region moves to a store that has none."""
 
     kind = "region-transfer"
+    wording = _MOVE
     needs = ("transfer_region",)
     attempt_s = MOVE_S
 
@@ -106,6 +110,7 @@ class Merge(_RegionFault):
     """Two neighbouring regions merge."""
 
     kind = "merge"
+    wording = _MOVE
     needs = ("merge_region",)
     calm_ms = 200
     attempt_s = MOVE_S  # PD first moves the replicas of both regions to the same stores
@@ -119,6 +124,7 @@ class Split(InstantFault):
     """A region splits at a key at which no region starts yet."""
 
     kind = "split"
+    wording = _MOVE
     needs = ("split_region",)
     needs_majority = True
     real_ms = 10_000
@@ -191,6 +197,7 @@ class Shuffle(LastingFault):
     """PD keeps moving leaders, replicas or busy regions."""
 
     kind = "shuffle"
+    wording = _MOVE
     needs = ("shuffle",)
     needs_majority = True
     parameters = (Parameter("what", choice(*SHUFFLED), default=SHUFFLED[0]),)

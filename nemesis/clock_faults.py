@@ -32,6 +32,7 @@ class ClockSkew(LastingFault):
     """Wall clocks jump once, or back and forth until the fault ends (a strobe)."""
 
     kind = "clock-skew"
+    wording = ("wrong clock", "wrong clocks")
     needs = ("skew",)
     # Often all PD members at once, each by another amount: the TSO window that PD saves protects against this.
     aims_at = (("one", 2), ("some", 2), ("all", 2), ("pds", 4), ("pd-leader", 2), ("region-leader", 2), ("isolated", 4))
@@ -85,6 +86,7 @@ class ClockDrift(LastingFault):
     """Wall clocks and monotonic clocks run fast or slow by up to 2 %."""
 
     kind = "clock-drift"
+    wording = ClockSkew.wording
     needs = ("drift",)
     aims_at = (("one", 2), ("some", 3), ("all", 1), ("pd-leader", 1), ("region-leader", 2))
     parameters = (Parameter("ppm", whole_number(-RATES_PPM[-1], RATES_PPM[-1]), default=RATES_PPM[-1], each_node=True),)
@@ -117,6 +119,7 @@ class ClockStep(LastingFault):
     """
 
     kind = "clock-step"
+    wording = ClockSkew.wording
     needs = ("step_monotonic", "partition")
     aims_at = (("region-leader", 1),)
     beyond_assumptions = True

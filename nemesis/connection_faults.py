@@ -24,6 +24,7 @@ STALL_S: Final = 1.5
 
 
 class _ConnectionFault(InstantFault):
+    wording = ("broken connection", "broken connections")
     needs = (CUT_CONNECTIONS,)
     real_ms = 1_000
 
@@ -95,6 +96,7 @@ class Stall(_ConnectionFault):
     """Nothing flows for a while, and the committing transaction keeps its locks."""
 
     kind = "stall"
+    wording = ("stalled connection", "stalled connections")
 
     async def disturb(self, proxy: Proxy) -> dict[str, int]:
         """Hold both directions."""

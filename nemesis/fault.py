@@ -29,6 +29,8 @@ LONG_MS = (18_000, 21_000, 25_000)  # regions elect new leaders
 
 INSTANT_FAULT_S: Final = 4.0
 
+Wording = tuple[str, str]  # a noun in the singular and in the plural
+
 
 class Injection(msgspec.Struct):
     """What a lasting fault does.
@@ -96,6 +98,7 @@ class Fault(ABC):
 
     Attributes:
         kind: its name in histories.
+        wording: what one and several of them are called, for readers who do not know TiKV. None: after the kind.
         needs: the entries of ``Cluster.capabilities()`` that it requires.
         needs_one_of: further entries, of which it requires one and uses all that are available.
         aims_at: how ``draw`` chooses the targets, each way with its weight; empty if the fault has no targets to draw.
@@ -110,6 +113,7 @@ class Fault(ABC):
     """
 
     kind: ClassVar[str]
+    wording: ClassVar[Wording | None] = None
     needs: ClassVar[tuple[str, ...]]
     needs_one_of: ClassVar[tuple[str, ...]] = ()
     aims_at: ClassVar[Aims] = ()

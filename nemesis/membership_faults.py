@@ -28,6 +28,7 @@ class RollingRestart(InstantFault):
     """Nodes restart one after another, all if there is time. Each must serve again before the next one stops."""
 
     kind = "rolling-restart"
+    wording = ("rolling restart", "rolling restarts")
     needs = ("stop",)
     needs_majority = True
     exclusive = True
@@ -102,6 +103,7 @@ class StoreReplacement(LastingFault):
     """A store joins and receives regions. At the end PD drains it, and it leaves."""
 
     kind = "store-replacement"
+    wording = ("replaced server", "replaced servers")
     needs = ("add_store",)
     needs_majority = True
     real_ms = 60_000

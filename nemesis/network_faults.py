@@ -48,6 +48,7 @@ class Partition(LastingFault):
     """Links between servers are cut."""
 
     kind = "partition"
+    wording = ("network failure", "network failures")
     needs = ("partition",)
     recovery_ms = (1_000, 2_000, 4_000, 8_000)
     parameters = (Parameter("again", whole_number(1)),)  # counts the repetitions of an unstable link
@@ -150,6 +151,7 @@ class Degrade(LastingFault):
     """The messages of some nodes are lost, delayed, repeated, reordered or throttled, if the machine supports it."""
 
     kind = "network"
+    wording = Partition.wording
     needs = ("degrade",)
     needs_one_of = ASPECTS
     aims_at = (("one", 2), ("some", 3), ("all", 1), ("pd-leader", 1), ("region-leader", 2))

@@ -44,6 +44,7 @@ class Kill(_ProcessFault):
     """Processes are killed (SIGKILL), and started again at the end."""
 
     kind = "kill"
+    wording = ("crash", "crashes")
     needs = ("kill",)
     aims_at = (("one", 3), ("minority", 2), ("majority", 3), ("all", 2), ("pd-leader", 2), ("region-leader", 4))
     recovery_ms = (4_000, 8_000, 12_000, 16_000)  # an election follows
@@ -59,6 +60,7 @@ class Stop(_ProcessFault):
     """Processes are stopped (SIGTERM), as for an upgrade, and started again at the end."""
 
     kind = "stop"
+    wording = ("stopped server", "stopped servers")
     needs = ("stop",)
     aims_at = Kill.aims_at
     recovery_ms = Kill.recovery_ms
@@ -74,6 +76,7 @@ class Pause(_ProcessFault):
     """Processes are frozen, while their clocks and connections go on."""
 
     kind = "pause"
+    wording = ("frozen server", "frozen servers")
     needs = ("pause",)
     aims_at = (("one", 3), ("minority", 2), ("stores", 1), ("pd-leader", 2), ("region-leader", 4))
     recovery_ms = (1_000, 2_000, 4_000, 8_000)
@@ -88,6 +91,7 @@ class ClientKill(InstantFault):
     """A client process is killed in the middle of a commit and replaced; others must resolve its locks."""
 
     kind = "client-kill"
+    wording = ("killed client", "killed clients")
     needs = (KILL_CLIENT,)
 
     async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002

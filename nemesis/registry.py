@@ -14,10 +14,11 @@ from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, RegionTransfer, Shuffle, Split
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
 from quorumquake.nemesis.connection_faults import LateCommit, LostCommit, LostReply, Stall
-from quorumquake.nemesis.fault import Fault
+from quorumquake.nemesis.fault import Fault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Partition
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
+from quorumquake.nemesis.upgrade import UPGRADE, UPGRADE_WORDING
 
 ALL: Final = "all"
 CONNECTION_CUT: Final = "connection-cut"
@@ -181,6 +182,13 @@ def _why_missing(need: str, capabilities: Capabilities) -> str:
     """The reason why the cluster lacks a capability; empty if it has it."""
     capability = capabilities.get(need, Capability(available=False, reason=f"the cluster offers no {need}"))
     return "" if capability.available else capability.reason or f"{need} does not work here"
+
+
+def wording_of(kind: str) -> Wording:
+    """Return what one and several faults of any kind are called; the steps of an upgrade count as a kind."""
+    if kind == UPGRADE:
+        return UPGRADE_WORDING
+    return (FAULTS[kind].wording if kind in FAULTS else None) or (f"{kind} fault", f"{kind} faults")
 
 
 def beyond_assumptions(kind: str) -> bool:

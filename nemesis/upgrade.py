@@ -13,6 +13,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.situation import NotApplicable, Topology
 
 UPGRADE: Final = "upgrade"  # the name of the operation
+UPGRADE_WORDING: Final = ("upgraded server", "upgraded servers")
 STEP_NS: Final = 10 * SECOND  # what a step usually takes; the main phase goes on if it takes longer
 BETWEEN_NS: Final = 10 * SECOND  # from the end of a step to the next one: both releases work, and faults are possible
 QUIET_NS: Final = 5 * SECOND  # no fault begins so shortly before a step, because the step would end it

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -17,30 +16,15 @@ from quorumquake.reports.text import count, printable
 WAITING: Final = "testing"
 _REASON: Final = 300  # characters of a reason in a table
 NOT_APPLICABLE: Final = "not applicable"
-_STYLES: Final = {"holds": "green", "broken": "bold red", "unknown": "yellow", NOT_APPLICABLE: "dim", WAITING: "dim"}
-_CRASH, _NETWORK, _CLOCK = (
-    ("crash", "crashes"),
-    ("network failure", "network failures"),
-    ("wrong clock", "wrong clocks"),
-)
-_MOVE: Final = ("move of data or leaders", "moves of data or leaders")
-_FAULT_WORDS: Final = {  # by kind, for readers who do not know TiKV
-    "kill": _CRASH,
-    "stop": _CRASH,
-    "rolling-restart": _CRASH,
-    "store-replacement": ("replaced server", "replaced servers"),
-    "pause": ("frozen server", "frozen servers"),
-    "partition": _NETWORK,
-    "network": _NETWORK,
-    "clock-skew": _CLOCK,
-    "clock-drift": _CLOCK,
-    "client-kill": ("killed client", "killed clients"),
-    "pd-transfer": _MOVE,
-    "leader-transfer": _MOVE,
-    "region-transfer": _MOVE,
-    "merge": _MOVE,
-    "split": _MOVE,
-    "shuffle": _MOVE,
+NOT_TESTED: Final = "not tested"  # the fault of which the promise speaks did not happen
+_WITHOUT_FAULTS: Final = ", without faults"
+_STYLES: Final = {
+    "holds": "green",
+    "broken": "bold red",
+    "unknown": "yellow",
+    NOT_TESTED: "yellow",
+    NOT_APPLICABLE: "dim",
+    WAITING: "dim",
 }
 
 
@@ -52,11 +36,12 @@ class Row(msgspec.Struct):
         promise: the promise.
         attempt: what clients did, besides the faults.
         broken: what would break the promise.
-        verdict: ``holds``, ``broken``, ``unknown``, ``not applicable`` or ``testing``.
+        verdict: ``holds``, ``broken``, ``unknown``, ``not tested``, ``not applicable`` or ``testing``.
         reason: the reason for the verdict, in a sentence or two.
         faults: how many faults of each kind were verified.
         runs: the run folders, relative to the folder of the page.
         known: the bug reports that explain accepted anomalies.
+        fault_words: the faults in words, with those that the workload caused itself; empty if there were none.
     """
 
     name: str
@@ -68,22 +53,26 @@ class Row(msgspec.Struct):
     faults: dict[str, int] = {}
     runs: list[str] = []
     known: str = ""
+    fault_words: str = ""
+
+    @property
+    def shown_verdict(self) -> str:
+        """The verdict; that a promise holds says less if nothing tried to break it."""
+        return self.verdict + (_WITHOUT_FAULTS if self.verdict == "holds" and not self.fault_words else "")
 
     @property
     def shown_reason(self) -> str:
-        """The reason, unless the promise holds or is still tested; then what is known."""
+        """The reason, unless the promise holds or is still tested; then what limits the verdict."""
+        if self.verdict not in ("holds", WAITING):
+            return printable(self.reason, _REASON)
+        calm = "The cluster itself had no faults." if self.fault_words and not self.faults else ""
         known = f"Apart from what is known: {self.known}." if self.known else ""
-        return known if self.verdict in ("holds", WAITING) else printable(self.reason, _REASON)
+        return f"{calm} {known}".strip()
 
     @property
-    def fault_words(self) -> str:
-        """The faults in words."""
-        if self.verdict == NOT_APPLICABLE:
-            return "not tested"
-        numbers: Counter[tuple[str, str]] = Counter()
-        for kind, number in self.faults.items():
-            numbers[_FAULT_WORDS[kind]] += number
-        return ", ".join(f"{number} {words[number > 1]}" for words, number in numbers.most_common()) or "no faults"
+    def shown_faults(self) -> str:
+        """The faults in words, or that there were none."""
+        return self.fault_words or ("nothing" if self.verdict == NOT_APPLICABLE else "no faults")
 
 
 class LiveTable(LiveDisplay):
@@ -98,7 +87,11 @@ class LiveTable(LiveDisplay):
         """Show the row, which has changed."""
         is_said = row.verdict == self._said.get(row.name, WAITING)
         self._said[row.name] = row.verdict
-        self._show("" if is_said else f"{row.verdict:<{len(NOT_APPLICABLE)}} {row.promise} {row.shown_reason}".rstrip())
+        verdict = (
+            row.verdict.ljust(len(NOT_APPLICABLE)) if row.shown_verdict == row.verdict else f"{row.shown_verdict}:"
+        )
+        line = f"{verdict} {row.promise} {row.shown_reason}"
+        self._show("" if is_said else line.rstrip())
 
     def _table(self) -> Table:
         table = Table("", "promise, and what tried to break it", box=None, padding=(0, 2, 0, 0))
@@ -107,8 +100,8 @@ class LiveTable(LiveDisplay):
             if row.shown_reason:
                 lines.append(Text(row.shown_reason))
             if row.verdict not in (WAITING, NOT_APPLICABLE):
-                lines.append(Text(row.fault_words, "dim"))
-            table.add_row(Text(row.verdict, _STYLES[row.verdict]), Text("\n").join([*lines, Text()]))
+                lines.append(Text(row.shown_faults, "dim"))
+            table.add_row(Text(row.shown_verdict, _STYLES[row.verdict]), Text("\n").join([*lines, Text()]))
         return table
 
 
@@ -121,14 +114,29 @@ def render_guarantees(rows: Sequence[Row], seed: int, options: Mapping[str, Any]
         options: what the user has chosen, by option.
         facts: what the header says about the runs, see ``reports.run_facts``.
     """
+    page = {"rows": rows, "seed": seed, "options": options, "facts": facts, "tone": _tone(rows)}
+    return environment().get_template("guarantees.html.j2").render(page, title=headline(rows))
+
+
+def _tone(rows: Sequence[Row]) -> str:
+    verdicts = {row.verdict for row in rows} - {NOT_APPLICABLE}
+    return "invalid" if "broken" in verdicts else "valid" if verdicts == {"holds"} else "unknown"
+
+
+def headline(rows: Sequence[Row]) -> str:
+    """Return the first broken promise, or else how many hold."""
+    if broken := [row for row in rows if row.verdict == "broken"]:
+        more = f" (and {count(len(broken) - 1, 'more promise')})" if broken[1:] else ""
+        return f"Broken: {broken[0].promise.removesuffix('.')}{more}"
     verdicts = [row.verdict for row in rows if row.verdict != NOT_APPLICABLE]
-    held = verdicts.count("holds")
-    tone = "invalid" if "broken" in verdicts else "valid" if held == len(verdicts) > 0 else "unknown"
-    all_hold = "All promises hold" if len(verdicts) > 1 else "The promise holds"
-    title = (
-        all_hold
-        if tone == "valid"
-        else f"{held} of {count(len(verdicts), 'promise')} {'holds' if held == 1 else 'hold'}"
-    )
-    page = {"rows": rows, "seed": seed, "options": options, "facts": facts, "tone": tone, "title": title}
-    return environment().get_template("guarantees.html.j2").render(page)
+    if not verdicts:
+        return "No promise is applicable"
+    held = [row for row in rows if row.verdict == "holds"]
+    if len(held) == len(verdicts):
+        text = "All promises hold" if held[1:] else "The promise holds"
+    else:
+        text = f"{len(held)} of {count(len(verdicts), 'promise')} {'holds' if len(held) == 1 else 'hold'}"
+    if calm := sum(not row.faults for row in held):
+        text += f", {calm} without faults" if calm < len(held) else _WITHOUT_FAULTS
+    untested = verdicts.count(NOT_TESTED)
+    return f"{text}; {untested} {NOT_TESTED}" if untested else text

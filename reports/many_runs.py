@@ -57,6 +57,7 @@ class RunOutcome(msgspec.Struct):
         broken_limits: the limits of a gate that a valid run has broken, each in a sentence.
         known: the entries of ``--known``, with the anomalies of this run that they describe.
         assumed: what a valid verdict assumes or leaves unchecked. The headline names it, too.
+        info_errors: how many operations of unknown outcome ended with each error.
     """
 
     code: ExitCode
@@ -70,6 +71,7 @@ class RunOutcome(msgspec.Struct):
     broken_limits: list[str] = []
     known: list[AcceptedAnomaly] = []
     assumed: list[str] = []
+    info_errors: dict[str, int] = {}
 
     @property
     def verdict(self) -> str:

@@ -16,6 +16,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.options import RunSpec
+from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.plan import plan_run
 from quorumquake.harness.run import run
@@ -43,6 +44,7 @@ def run_one(spec: RunSpec) -> RunOutcome:
     if finished.code == ExitCode.INTERRUPTED:
         return msgspec.structs.replace(_INTERRUPTED, folder=str(finished.folder.path), took_s=time.monotonic() - begun)
     seen = overview(finished.history, spec.concurrency)
+    unknown = finished.history.ops(INFO_CODE)
     text = finished.failure
     if not text and finished.results.anomalies():
         text = first_finding(finished.results)
@@ -57,6 +59,7 @@ def run_one(spec: RunSpec) -> RunOutcome:
         took_s=time.monotonic() - begun,
         known=finished.results.known,
         assumed=finished.results.assumptions(),
+        info_errors=dict(Counter(str(op.error_word) for op in unknown if op.is_regular and op.error)),
     )
 
 

@@ -13,26 +13,30 @@ import msgspec
 
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.promises import GUARANTEES, Guarantee
+from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.core.errors import ExitCode, unknown_name, worst_code
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.plan import is_own, make_cluster, obstacle, plan_run, spec_of, used_client
 from quorumquake.harness.registry import APPLICATION, mistakes, workload_class
-from quorumquake.nemesis.registry import ALL
-from quorumquake.reports.guarantees import NOT_APPLICABLE, LiveTable, Row, render_guarantees
+from quorumquake.nemesis.fault import Wording
+from quorumquake.nemesis.registry import ALL, wording_of
+from quorumquake.reports.guarantees import NOT_APPLICABLE, NOT_TESTED, LiveTable, Row, headline, render_guarantees
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import RunOutcome, known_in
 from quorumquake.reports.run_facts import merged_facts, run_facts
-from quorumquake.reports.text import as_json, say, show, upper_first
+from quorumquake.reports.text import as_json, count, either, say, show, upper_first
 
 REAL_FAULTS: Final = ("partition", "kill", "pause", "clock")  # others take minutes on a real cluster
 OWN: Final = frozenset({"only", "max-recovery", "format"})  # options that runs do not have
 
 
 def guarantees(typed: Mapping[str, Any]) -> ExitCode:
-    """Test the promises, print a table of them, and write it as a page. Return the exit code of the worst run.
+    """Test the promises, print a table of them, and write it as a page.
+
+    Returns:
+        The exit code of the worst run; at best ``UNKNOWN`` if a promise was not tested.
 
     Raises:
         UsageError: there is no promise of that name, or an option is wrong.
@@ -44,16 +48,16 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     seed = typed.get("seed", secrets.randbits(32))
     folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "guarantees", f"seed{seed}").path
     common = {name: value for name, value in typed.items() if name not in OWN} | {"seed": seed, "out": str(folder)}
-    rows = {each.name: Row(each.name, each.promise, each.attempt, each.broken) for each in chosen}
+    rows = {each.name: Row(each.name, each.promise, each.attempt, each.broken) for each in chosen.values()}
     specs: dict[str, list[RunSpec]] = {}
-    for each in chosen:
+    for each in chosen.values():
         specs[each.name] = list(_specs(each, common, typed.get("max-recovery")))
         if reason := _obstacle(specs[each.name]):
             specs[each.name], rows[each.name].verdict, rows[each.name].reason = [], NOT_APPLICABLE, reason
         for spec in specs[each.name] if "upgrade-to" in common else ():
             plan_run(spec)  # refuses a time limit that is too short
     client = next((used_client(found[0]) for found in specs.values() if found), "")
-    say(f"testing {len(chosen)} promises{client}, seed {seed}")
+    say(f"testing {count(len(chosen), 'promise')}{client}, seed {seed}")
     outcomes: dict[str, list[RunOutcome]] = {name: [] for name in rows}
     with LiveTable(rows.values()) as table, processes(simulated=common.get("cluster", "sim") == "sim") as executor:
         for row in rows.values():
@@ -63,7 +67,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
         def note(run: str, outcome: RunOutcome) -> None:
             name = run.partition(" ")[0]
             outcomes[name].append(outcome)
-            _update(rows[name], outcomes[name], len(specs[name]), folder)
+            _update(rows[name], chosen[name], outcomes[name], len(specs[name]), folder)
             table.update(rows[name])
 
         try:
@@ -77,16 +81,26 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     done = [outcome for each in outcomes.values() for outcome in each]
     for entry in known_in(done):
         say(f"warning: {warning}" if (warning := entry.warning()) else f"known: {entry.name}: {entry.words(len(done))}")
-    show(as_json(list(rows.values())) if typed.get("format") == "json" else f"\nreport: {page}")
-    return worst_code([outcome.code for outcome in done])
+    show(as_json(list(rows.values())) if typed.get("format") == "json" else _summary(list(rows.values()), page))
+    untested = [ExitCode.UNKNOWN for row in rows.values() if row.verdict == NOT_TESTED]
+    return worst_code([*(outcome.code for outcome in done), *untested])
 
 
-def _choose(names: Sequence[str]) -> list[Guarantee]:
+def _summary(rows: Sequence[Row], page: Path) -> str:
+    """Return the headline, the option that leaves out what was not tested, and where the page is."""
+    lines = ["", headline(rows)]
+    others = [row.name for row in rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
+    if others and any(row.verdict == NOT_TESTED for row in rows):
+        lines.append(f"to test the others alone: --only {','.join(others)}")
+    return "\n".join([*lines, f"report: {page}"])
+
+
+def _choose(names: Sequence[str]) -> dict[str, Guarantee]:
     known = {each.name: each for each in GUARANTEES}
     for name in names:
         if name not in known:
             raise unknown_name("promise", name, known)
-    return [known[name] for name in names] or list(GUARANTEES)
+    return {name: known[name] for name in names} or known
 
 
 def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: float | None) -> Iterator[RunSpec]:
@@ -112,12 +126,34 @@ def _obstacle(specs: Sequence[RunSpec]) -> str:
     return next((f"{upper_first(reason)}." for reason in reasons if reason), "")
 
 
-def _update(row: Row, outcomes: Sequence[RunOutcome], runs: int, folder: Path) -> None:
+def _update(row: Row, guarantee: Guarantee, outcomes: Sequence[RunOutcome], runs: int, folder: Path) -> None:
     """Merge the outcomes of the runs so far."""
     row.runs = [str(Path(each.folder).relative_to(folder)) for each in outcomes if each.folder]
     row.faults = dict(sum((Counter(each.faults) for each in outcomes), Counter()))
+    own = Counter({kind: sum(each.info_errors.get(kind, 0) for each in outcomes) for kind in WORKLOAD_FAULTS})
+    verified = Counter(row.faults) + own
+    row.fault_words = _in_words(verified)
     row.known = known_labels([known for each in outcomes for known in each.known])
     worst = worst_code([each.code for each in outcomes])
     row.reason = next(each for each in outcomes if each.code == worst).summary
     if worst != ExitCode.VALID or len(outcomes) == runs:
         row.verdict = {ExitCode.VALID: "holds", ExitCode.ANOMALY: "broken"}.get(worst, "unknown")
+    if row.verdict == "holds" and guarantee.faults and not any(verified[kind] for kind in guarantee.faults):
+        missing = either([_wording(kind)[0] for kind in guarantee.faults])
+        row.verdict = NOT_TESTED
+        row.reason = (
+            f"No {missing} was verified, and the promise needs one: "
+            "use --cluster docker, or choose the other promises with --only."
+        )
+
+
+def _wording(kind: str) -> Wording:
+    return WORKLOAD_FAULTS.get(kind) or wording_of(kind)
+
+
+def _in_words(faults: Mapping[str, int]) -> str:
+    """Say how many faults there were, the most frequent first: ``3 crashes, 1 network failure``."""
+    numbers: Counter[Wording] = Counter()
+    for kind, number in faults.items():
+        numbers[_wording(kind)] += number
+    return ", ".join(count(number, *wording) for wording, number in numbers.most_common())

@@ -6,6 +6,12 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.nemesis.fault import Wording
+from quorumquake.workloads.escrow import CoordinatorCrashed
+
+# Faults that a workload causes itself, on any cluster, by the error with which its history records them.
+WORKLOAD_FAULTS: Final[dict[str, Wording]] = {CoordinatorCrashed.word: ("crashed coordinator", "crashed coordinators")}
+
 
 class Guarantee(msgspec.Struct, frozen=True):
     """A promise.
@@ -13,11 +19,12 @@ class Guarantee(msgspec.Struct, frozen=True):
     Attributes:
         name: for ``--only``.
         promise: in the words of a payments team.
-        attempt: what clients do meanwhile, while faults are injected.
+        attempt: what clients do, with or without faults.
         broken: what would break the promise.
         workloads: the workloads that test it, each with its options.
         nemesis: the faults; None: all that the cluster can have.
         stores: how many TiKV stores it needs at least.
+        faults: if it speaks of a fault, the kinds of which one must be verified; also those of ``WORKLOAD_FAULTS``.
     """
 
     name: str
@@ -27,6 +34,7 @@ class Guarantee(msgspec.Struct, frozen=True):
     workloads: tuple[tuple[str, dict[str, Any]], ...]
     nemesis: tuple[str, ...] | None = None
     stores: int = 1
+    faults: tuple[str, ...] = ()
 
 
 GUARANTEES: Final = (
@@ -50,6 +58,7 @@ GUARANTEES: Final = (
         "Coordinators crash or pause between the two phases, and other processes cancel what they left behind.",
         "Money stays frozen for ever, or a payment is both confirmed and cancelled.",
         (("escrow", {}),),
+        faults=(CoordinatorCrashed.word,),
     ),
     Guarantee(
         "one-execution",
@@ -75,7 +84,7 @@ GUARANTEES: Final = (
     Guarantee(
         "timestamps",
         "Timestamps grow.",
-        "Clients take timestamps while PD changes its leader and clocks jump.",
+        "Several clients take timestamps at the same time.",
         "A timestamp is not above one that was returned before.",
         (("tso", {}),),
         ("pd", "clock", "pause", "partition"),
@@ -83,9 +92,10 @@ GUARANTEES: Final = (
     Guarantee(
         "acknowledged-writes",
         "An acknowledged write survives the loss of a minority.",
-        "Clients write registers, lists and a set, and read them, while leaders and minorities are killed.",
+        "Clients write registers, lists and a set, and read them.",
         "A write is lost, or a read is stale.",
         (("register", {}), ("append", {}), ("set", {})),
+        faults=("kill",),
     ),
     Guarantee(
         "bulk-writes",
@@ -111,7 +121,7 @@ GUARANTEES: Final = (
     Guarantee(
         "replicas",
         "All replicas hold the same data.",
-        "Clients change many keys. After the faults, all keys are read from each replica in turn.",
+        "Clients change many keys. At the end, all keys are read from each replica in turn.",
         "A key has another value on another replica.",
         (("replicas", {}),),
     ),
@@ -121,6 +131,7 @@ GUARANTEES: Final = (
         "Clients go on working after the last fault, until the cluster is as fast as before and has all replicas.",
         "It takes longer than --max-recovery (60 s by default).",
         (("recovery", {}),),
+        faults=("kill", "pause", "partition"),
     ),
     Guarantee(
         "placement",

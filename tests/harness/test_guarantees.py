@@ -12,9 +12,11 @@ import pytest
 from quorumquake.cluster.docker import cluster as docker_cluster
 from quorumquake.cluster.docker.layout import Layout
 from quorumquake.harness.campaigns import guarantees as command
-from quorumquake.harness.campaigns.promises import GUARANTEES
+from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.options import DockerOptions
+from quorumquake.nemesis.process_faults import Kill
+from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.many_runs import RunOutcome
 from tests.forked import quorumquake
 
@@ -38,7 +40,7 @@ def test_a_mistake_turns_its_own_row_red(tmp_path):
     }
     assert "placement rules" in rows["placement"]["reason"]
     text = page.read_text()
-    assert "1 of 2 promises holds" in text
+    assert "<h1>Broken: A deduction never overdraws an account</h1>" in text
     assert "cluster: simulated, 5 stores" in text
     for row in rows.values():
         assert row["promise"] in text
@@ -117,6 +119,63 @@ def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkey
     reason = "Placement needs more than 3 stores; use `quorumquake cluster up` with --kv 4."
     assert (rows["placement"]["verdict"], rows["placement"]["reason"], specs) == ("not applicable", reason, {})
     assert reason in messages
+
+
+@pytest.fixture
+def ended(tmp_path, monkeypatch, capsys):
+    """Let all runs end in one way; return the exit code, the rows by name, what was printed, and the page."""
+
+    def call(only, code=ExitCode.VALID, **seen):
+        outcome = RunOutcome(code, "", "", "As the run says.", **seen)
+        monkeypatch.setattr(command, "run_all", lambda runs, _, on_end: [on_end(name, outcome) for name in runs])
+        result = command.guarantees({"out": tmp_path, "only": only.split(",")})
+        [table] = tmp_path.glob("guarantees/*seed*/guarantees.json")
+        rows = {row["name"]: row for row in json.loads(table.read_text())}
+        return result, rows, "".join(capsys.readouterr()), table.with_name("report.html").read_text()
+
+    return call
+
+
+def test_a_promise_about_a_fault_is_not_tested_without_faults(ended):
+    code, rows, printed, page = ended("transfers,acknowledged-writes,placement,timestamps")
+    assert code == ExitCode.UNKNOWN
+    assert [row["verdict"] for row in rows.values()] == ["holds", "not tested", "not applicable", "holds"]
+    assert "--only" in rows["acknowledged-writes"]["reason"]
+    assert "--only transfers,timestamps\n" in printed
+    assert "holds, without faults: Timestamps grow." in printed
+    assert "holds, without faults</span>" in page
+    assert "faults were injected" not in page
+
+
+@pytest.mark.parametrize(
+    ("name", "seen", "verdict", "code"),
+    [
+        ("acknowledged-writes", {"faults": {"kill": 1}}, "holds", ExitCode.VALID),
+        ("acknowledged-writes", {"faults": {"clock-skew": 3, "upgrade": 6}}, "not tested", ExitCode.UNKNOWN),
+        ("acknowledged-writes", {"code": ExitCode.ANOMALY}, "broken", ExitCode.ANOMALY),
+        ("acknowledged-writes", {"code": ExitCode.ENVIRONMENT}, "unknown", ExitCode.ENVIRONMENT),
+        ("recovery", {"faults": {"split": 2}}, "not tested", ExitCode.UNKNOWN),
+        ("two-phase-payments", {"faults": {"kill": 1}, "info_errors": {"timeout": 4}}, "not tested", ExitCode.UNKNOWN),
+        ("two-phase-payments", {"info_errors": {"coordinator-crashed": 4}}, "holds", ExitCode.VALID),
+        ("transfers,placement", {}, "holds", ExitCode.VALID),
+    ],
+)
+def test_only_its_own_faults_test_a_promise(ended, name, seen, verdict, code):
+    result, rows, _, _ = ended(name, **seen)
+    assert (rows[name.partition(",")[0]]["verdict"], result) == (verdict, code)
+
+
+def test_all_faults_have_a_wording_and_promises_name_existing_ones():
+    assert [kind for kind, fault in FAULTS.items() if not fault.wording] == []
+    assert {kind for each in GUARANTEES for kind in each.faults} <= {*FAULTS, *WORKLOAD_FAULTS}
+
+
+def test_upgrades_and_faults_of_users_are_counted_in_words(ended, monkeypatch):
+    monkeypatch.setitem(FAULTS, "bounce", type("Bounce", (Kill,), {"kind": "bounce", "wording": None})())
+    faults = {"upgrade": 6, "lost-commit": 2, "lost-reply": 3, "bounce": 2, "kill": 1}
+    code, _, _, page = ended("transfers", faults=faults)
+    assert code == ExitCode.VALID
+    assert "6 upgraded servers, 5 broken connections, 2 bounce faults, 1 crash<" in page
 
 
 @pytest.mark.long

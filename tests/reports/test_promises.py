@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from quorumquake.reports.guarantees import LiveTable, Row, render_guarantees
+from quorumquake.reports.guarantees import LiveTable, Row, headline, render_guarantees
 
 FEW = "48 successful operations in the main phase, at least 81 required. 48 of 212 operations succeeded."
 CLIENT = "The client tikv-client can only read from leaders; add --client client-go."
@@ -14,8 +14,8 @@ CLIENT = "The client tikv-client can only read from leaders; add --client client
 def rows():
     promise = "A payment order is executed once, however often and by whomever it is sent."
     return [
-        Row("one-execution", promise, "", "", "holds", "Every check passed.", {"kill": 3, "partition": 5}, ["a"]),
-        Row("audit-log", promise, "", "", "unknown", FEW, {"kill": 12, "partition": 10, "clock-skew": 4}, ["b"]),
+        Row("one-execution", promise, "", "", "holds", "Every check passed.", {"kill": 3}, ["a"], "", "3 crashes"),
+        Row("audit-log", promise, "", "", "unknown", FEW, {"kill": 12}, ["b"], "", "12 crashes"),
         Row("consistency-levels", promise, "", "", "not applicable", CLIENT),
     ]
 
@@ -28,7 +28,7 @@ def test_the_terminal_shows_the_reasons_in_80_columns(rows, monkeypatch, capsys)
     last = re.sub(r"\x1b\[[\d;?]*[a-zA-Z]", "", capsys.readouterr().err.replace("\r", "")).rpartition("promise,")[2]
     assert max(map(len, last.splitlines())) <= 80
     text = " ".join(last.split())
-    assert f"{FEW} 12 crashes, 10 network failures, 4 wrong clocks" in text
+    assert f"{FEW} 12 crashes" in text
     assert text.endswith(CLIENT)
     assert "Every check passed" not in text
 
@@ -37,3 +37,25 @@ def test_the_page_shows_the_reasons_in_the_table(rows):
     table = render_guarantees(rows, 1, {}, {}).partition("<tbody>")[2].partition("</tbody>")[0]
     assert table.count(FEW) == table.count(CLIENT) == 1
     assert "Every check passed" not in table
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "expected"),
+    [
+        (["holds", "holds", "not applicable"], "All promises hold"),
+        (["holds", "unknown", "broken", "holds"], "Broken: Promise 2"),
+        (["broken", "not tested", "broken"], "Broken: Promise 0 (and 1 more promise)"),
+        (["holds", "unknown"], "1 of 2 promises holds"),
+        (["calm"], "The promise holds, without faults"),
+        (["calm", "holds"], "All promises hold, 1 without faults"),
+        (["calm", "calm", "not tested"], "2 of 3 promises hold, without faults; 1 not tested"),
+        (["not applicable"], "No promise is applicable"),
+    ],
+)
+def test_the_headline_names_a_broken_promise_and_claims_no_more_than_was_tested(verdicts, expected):
+    rows = [
+        Row("", f"Promise {at}.", "", "", each.replace("calm", "holds"), faults={"kill": 1} if each == "holds" else {})
+        for at, each in enumerate(verdicts)
+    ]
+    assert headline(rows) == expected
+    assert f"<h1>{expected}</h1>" in render_guarantees(rows, 1, {}, {})
