@@ -16,8 +16,9 @@ from typing import Final
 import numpy as np
 
 from quorumquake.checkers.stats import clients_work, outcomes
+from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.op import NEMESIS, WORKLOAD_ERROR
+from quorumquake.harness.core.op import NEMESIS, READ, WORKLOAD_ERROR
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.user_errors import MISTAKES
 from quorumquake.harness.core.verdict import Verdict
@@ -77,6 +78,8 @@ class Coverage:
             for phase, count, least in (("main", main, least_main), ("final", final, self._final))
             if count < least
         ]
+        if final >= self._final > 0:
+            reasons += [f"no {f} succeeded in the final phase" for f in _unfinished(history, begin, ok)]
         reasons += [
             f"no verified fault of {name} ({counts['tried']} tried)"
             for name, counts in seen.items()
@@ -144,6 +147,14 @@ def _least_for(history: HistoryLike, begin_of_final: int, limit_ns: float) -> in
     """Return how many operations must succeed in a main phase of this length, or in one of ``limit_ns``."""
     times = history.time[:begin_of_final][clients_work(history)[:begin_of_final]]
     return int(min(times[-1] - times[0], limit_ns)) * LEAST_PER_S // SECOND if len(times) else 0
+
+
+def _unfinished(history: HistoryLike, begin_of_final: int, ok: Mask) -> list[str]:
+    """Return which of these never succeeded in the final phase: its reads, and the operation at which it gave up."""
+    names = history.f[begin_of_final:]
+    tried = names[(clients_work(history) & (history.type == INVOKE_CODE))[begin_of_final:]].tolist()
+    never = sorted(set(tried).difference(names[ok[begin_of_final:]].tolist()))
+    return [history.f_names[f] for f in never if f == tried[-1] or history.f_names[f] == READ]
 
 
 def _begin_of_final_phase(history: HistoryLike) -> int:

@@ -9,6 +9,9 @@ from quorumquake.checkers.evidence import merge, run_checks
 from quorumquake.checkers.stats import Stats
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from tests.checkers.collections.writing import Writer
 
 MS = 1_000_000
 
@@ -135,6 +138,26 @@ def test_a_requested_mode_that_never_happened_makes_the_run_unknown(bank):
     verdict = check(Coverage(0, modes=("one-phase", "async", "stale")), bank)
     assert verdict.valid == "unknown"
     assert verdict.note == "requested, but never happened: one-phase commit, stale reads"
+
+
+@pytest.mark.parametrize(
+    ("final", "never"),
+    [
+        ("flush:ok read:fail read:fail", "read"),
+        ("write:ok read:fail write:ok", "read"),
+        ("flush:ok audit:fail", "audit"),
+        ("read:fail read:ok read:fail", ""),
+        ("collect:fail read:ok", ""),  # the phase went on without it
+    ],
+)
+def test_other_successes_do_not_make_up_for_final_reads_that_failed(final, never):
+    writer = Writer().do(0, "read")
+    for process, (f, outcome) in enumerate(each.split(":") for each in final.split()):
+        writer.do(process, f, {"final": True}, kind=outcome)
+    verdict = Coverage(1, 1).check(History.from_ops(writer.ops, PlainEncoder()), CheckContext())
+    assert (verdict.valid, verdict.note) == (
+        ("unknown", f"no {never} succeeded in the final phase") if never else (True, "")
+    )
 
 
 def test_readbacks_do_not_count_as_operations(bank):
