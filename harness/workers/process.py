@@ -145,7 +145,10 @@ class ClientProcess(asyncio.Protocol):
         return process
 
     async def _open_client(self, process: int) -> Client:
-        return self._workload.client(self._open_store(partial(self._before_commit, process)))
+        client = self._workload.client(self._open_store(partial(self._before_commit, process)))
+        if hasattr(client, "writer_suffix"):  # if this process is killed, its idle logical processes go on in the next
+            cast("Any", client).writer_suffix = f"@{os.getpid()}"
+        return client
 
     def _before_commit(self, process: int) -> None:
         if self._announces_commits:

@@ -26,6 +26,7 @@ class Client:
     def __init__(self, store) -> None:
         self.store = store
         self.seen = None
+        self.writer_suffix = ""
 
     async def invoke(self, op):
         self.seen = None
@@ -42,6 +43,9 @@ class Client:
 
     async def pid(self, _value):
         return os.getpid()
+
+    async def suffix(self, _value):
+        return self.writer_suffix
 
     async def nap(self, value):
         began = time.monotonic_ns()

@@ -23,7 +23,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.interpreter import Outcome, interpret
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.workers import pool as worker_pool
@@ -203,6 +203,16 @@ def test_a_client_process_is_killed_in_the_middle_of_a_commit(tmp_path):
     assert shown.measured["gone"]
     assert shown.measured["pid"] not in processes
     assert {op.type for op in ops if op not in killed} <= {INVOKE, OK}
+
+
+@pytest.mark.long
+def test_a_logical_process_that_outlives_its_client_process_writes_under_new_names(tmp_path):
+    steps = [gen.limit(gen.repeat(f, None), count) for f, count in (("suffix", 20), ("leave", 1), ("suffix", 20))]
+    _, ops = run(tmp_path, gen.phases(*steps), concurrency=2, deadline_ns=10 * SECOND)
+    left = next(op for op in ops if op.f == "leave")
+    before, after = ({op.value for op in part if op.type == OK} for part in (ops[: left.index], ops[left.index :]))
+    assert len(before) == len(after) == 1
+    assert before != after
 
 
 def test_without_a_commit_no_process_is_killed(monkeypatch):

@@ -265,6 +265,7 @@ class TxnClient:
 
     Attributes:
         writer: the name of the current transaction for what it writes, unique in the run.
+        writer_suffix: ends these names. It keeps them unique if a logical process goes on with a new client.
         modes: how the transactions of the current operation lock, commit and read (``workloads.parts.modes``): what the
             invocation says, unless the operation changes it.
         notes: further keys for the completion of the current operation: the modes, what describes its last transaction,
@@ -279,6 +280,7 @@ class TxnClient:
         self._may_have_committed = False
         self._numbers = itertools.count(1)
         self.writer = ""
+        self.writer_suffix = ""
         self.modes: dict[str, Any] = {}
         self.notes: dict[str, Any] = {}
 
@@ -311,7 +313,7 @@ class TxnClient:
     def _start_notes(self) -> None:
         """Begin the notes of a transaction, and keep those of the one before."""
         assert self._op is not None
-        self.writer = f"{self._op.process}.{next(self._numbers)}"
+        self.writer = f"{self._op.process}.{next(self._numbers)}{self.writer_suffix}"
         last = {name: note for name, note in self.notes.items() if name not in self.modes}
         earlier = last.pop("earlier", [])
         if "reads" in last:
