@@ -7,7 +7,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
-from quorumquake import Store, StoreError, Txn
+from quorumquake import Store, Txn
 
 T = TypeVar("T")
 
@@ -107,7 +107,7 @@ class Ledger:
         txn = await self._store.begin("pessimistic")
         try:
             result = await work(txn)
-        except StoreError:
+        except Exception:  # otherwise its locks would stay for as long as this process lives
             await txn.rollback()
             raise
         await txn.commit()
