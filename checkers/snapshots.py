@@ -3,6 +3,7 @@
 Most workloads note in ``ext`` which version of each key a transaction read, at which timestamp, and when it committed
 (``workloads.parts.client``). So no order of versions has to be inferred. The anomalies:
 
+- ``G1a``: a read returned a version of an operation that failed.
 - ``stale-read``: a read missed a version that was committed at or before its timestamp.
 - ``future-read``: a read returned a version that was committed after its timestamp.
 - ``commit-before-start``: a transaction committed at a timestamp that is not above the one at which it read.
@@ -33,7 +34,7 @@ from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.history.columns import INFO_CODE, OK_CODE
+from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 
 Key = int | str
@@ -120,6 +121,10 @@ class Timelines:
                 if writer and writer not in self._of_writer:
                     self._seen_at[key, writer] = min(self._seen_at.get((key, writer), _NEVER), txn.read_ts)
 
+    def has_commit(self, writer: str | None) -> bool:
+        """Return whether an operation that succeeded has the commit of this writer."""
+        return writer in self._of_writer
+
     def committed(self, key: Key, writer: str | None) -> int | None:
         """Return the commit_ts of a version, or else the latest that it can have; None if nothing is known of it."""
         if not writer:
@@ -197,6 +202,7 @@ class Snapshots:
             "commit-order": _misordered(timelines, txns, deletions),
         }.items():
             evidence.add_all(name, list(found), getattr(narrator, name.replace("-", "_")))
+        evidence.add_all("G1a", list(_aborted_reads(history, timelines, txns)), narrator.aborted_read)
         misreads = list(_misreads(timelines, txns, deletions))
         for name in ("stale-read", "future-read"):
             evidence.add_all(name, [each for each in misreads if each.name == name], narrator.misread)
@@ -212,6 +218,22 @@ class Snapshots:
             note="" if dated or not named else "the client library reveals no timestamps of reads",
             rest=True,
         )
+
+
+def _aborted_reads(history: History, timelines: Timelines, txns: list[SeenTxn]) -> Iterator[tuple[SeenTxn, Key, int]]:
+    """Find reads of what a failed operation wrote; yield the key and the position of the failure, too."""
+    failed = {
+        (key, notes.get("writer")): op.index
+        for op in history.ops(FAIL_CODE)
+        for notes in _transactions(op)
+        for key in notes.get("written", ())
+    }
+    # In older histories, a client that was restarted used its names again.
+    reused = {notes.get("writer") for op in history.ops(INFO_CODE) for notes in _transactions(op)}
+    for txn in txns if failed else ():
+        for key, writer in txn.reads:
+            if (key, writer) in failed and not timelines.has_commit(writer) and writer not in reused:
+                yield txn, key, failed[key, writer]
 
 
 def _early_commits(txns: list[SeenTxn]) -> Iterator[SeenTxn]:
@@ -286,6 +308,12 @@ class _Narrator:
     def _name(self, position: int) -> str:
         op = self._history.op(position)
         return f"the {op.f} by process {op.process} (index {self._history.number(position)})"
+
+    def aborted_read(self, found: tuple[SeenTxn, Key, int]) -> Explained:
+        """Explain a read of what a failed operation wrote."""
+        txn, key, failure = found
+        text = f"{self._name(txn.position)} read the version of key {key!r} that {self._name(failure)} wrote"
+        return [txn.position, failure], f"{text}, although that operation failed"
 
     def commit_before_start(self, txn: SeenTxn) -> Explained:
         """Explain a transaction that committed before it read."""

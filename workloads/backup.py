@@ -17,6 +17,7 @@ from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import planted, read_share
 from quorumquake.workloads.parts.client import Keyspace, Reads, TxnClient
+from quorumquake.workloads.parts.lost_keys import find_lost_keys
 from quorumquake.workloads.parts.transfers import Transfers
 
 PAGE: Final = 16  # keys that a backup reads, or a restore writes, at once
@@ -107,6 +108,7 @@ def _describe(pairs: Pairs) -> dict[str, Any]:
 
 def find_wrong_backups(total: int, history: History) -> Iterator[Finding]:
     """Find backups that do not show one moment, and copies that differ from their backup."""
+    yield from find_lost_keys(history)
     for op in history.ops(OK_CODE):
         if op.f == "read" and op.value != total:
             yield "wrong-total", [op.index], f"the accounts had {op.value} together, not {total}"

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import Store
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
+from quorumquake.harness.core.op import FAIL, INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
+from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
 DELIVERED: Final = 20  # pieces in a delivery
 
@@ -57,7 +59,7 @@ class Cache(TxnWorkload):
     async def sell(self, txn: Transaction, order: list[Any]) -> list[Any]:
         """Sell the next piece of an item; return its number and the stock, too."""
         item, known = order
-        stock = await txn.get(item)
+        stock = await get_existing(txn, item)
         sold, delivered = known or stock
         if sold == delivered:
             raise Refused("sold-out")
@@ -66,7 +68,7 @@ class Cache(TxnWorkload):
 
     async def deliver(self, txn: Transaction, item: int) -> None:
         """Add a delivery to the stock of an item."""
-        sold, delivered = await txn.get(item)
+        sold, delivered = await get_existing(txn, item)
         await txn.put(item, [sold, delivered + DELIVERED])
 
     async def read(self, txn: Reads, _: None) -> list[Stock]:
@@ -84,17 +86,35 @@ class Cache(TxnWorkload):
 
 
 def find_oversold(history: History) -> Iterator[Finding]:
-    """Find pieces that were sold twice, and reads that show less than was sold."""
+    """Find pieces that were sold twice, and final stocks that the sales and deliveries do not explain."""
+    yield from find_lost_keys(history)
     sales: dict[tuple[int, int], int] = {}  # the index of the completion, by item and piece
-    for op in history.ops(OK_CODE):
-        if op.f == "sell":
+    entries = Counter[tuple[str, str, int]]()  # by the name of the operation, the type of the entry, and the item
+    for op in history.ops():
+        if op.f == "sell" and op.type == OK:
             item, (piece, _) = op.value
             first = sales.setdefault((item, piece), op.index)
             if first != op.index:
                 yield "sold-twice", [first, op.index], f"piece {piece} of item {item} was sold twice"
-        elif op.f == "read" and op.is_final:
-            for item, (sold, delivered) in enumerate(op.value):
-                count = sum(each == item for each, _ in sales)
-                if count > sold or sold > delivered:
-                    text = f"{count} pieces of item {item} were sold, but the stock says {sold} of {delivered}"
-                    yield "oversold", [op.index], text
+        elif op.f in ("sell", "deliver"):
+            entries[op.f, op.type, op.value] += 1
+        elif op.f == "read" and op.type == OK:
+            yield from find_absent(op, op.value) or (_wrong_stocks(op, sales, entries) if op.is_final else ())
+
+
+def _wrong_stocks(
+    read: Op, sales: Iterable[tuple[int, int]], entries: Counter[tuple[str, str, int]]
+) -> Iterator[Finding]:
+    """Compare a final read with what was sold and delivered at least and at most."""
+    for item, (sold, delivered) in enumerate(read.value):
+        count = sum(each == item for each, _ in sales)
+        most_sales, most_deliveries = (entries[f, INVOKE, item] - entries[f, FAIL, item] for f in ("sell", "deliver"))
+        low, high = (DELIVERED * (1 + deliveries) for deliveries in (entries["deliver", OK, item], most_deliveries))
+        stock = f"but the stock says {sold} of {delivered}"
+        if count > sold or sold > delivered:
+            yield "oversold", [read.index], f"{count} pieces of item {item} were sold, {stock}"
+        elif sold > most_sales:
+            yield "wrong-stock", [read.index], f"at most {most_sales} pieces of item {item} were sold, {stock}"
+        elif not low <= delivered <= high:
+            pieces = f"{low} to {high}" if low < high else low
+            yield "wrong-stock", [read.index], f"{pieces} pieces of item {item} were delivered, {stock}"

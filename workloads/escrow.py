@@ -11,11 +11,13 @@ from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.errors import Aborted
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
+from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
+from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
 BALANCE: Final = 1000  # of each account at the beginning
 MOST: Final = 50  # the largest amount of a payment
@@ -79,7 +81,7 @@ class Escrow(TxnWorkload):
 
     async def freeze(self, txn: Transaction, payment: dict[str, Any]) -> None:
         """Freeze the amount in the account of the payer."""
-        free, frozen = await txn.get(payment["from"])
+        free, frozen = await get_existing(txn, payment["from"])
         if free < payment["amount"]:
             raise Refused("insufficient-funds")
         await txn.put(payment["from"], [free - payment["amount"], frozen + payment["amount"]])
@@ -87,14 +89,14 @@ class Escrow(TxnWorkload):
 
     async def end(self, txn: Transaction, payment: dict[str, Any]) -> dict[str, Any]:
         """Confirm or cancel a frozen payment; return it in its final state."""
-        stored = await txn.get(_key(payment))
+        stored = await get_existing(txn, _key(payment))
         if stored["state"] != FROZEN and not (self.mistake == "confirm-blindly" and payment["then"] == CONFIRMED):
             return stored
-        free, frozen = await txn.get(payment["from"])
+        free, frozen = await get_existing(txn, payment["from"])
         amount = payment["amount"]
         await txn.put(payment["from"], [free + (amount if payment["then"] == CANCELLED else 0), frozen - amount])
         if payment["then"] == CONFIRMED:
-            free, frozen = await txn.get(payment["to"])
+            free, frozen = await get_existing(txn, payment["to"])
             await txn.put(payment["to"], [free + amount, frozen])
         await txn.put(_key(payment), ended := {**payment, "state": payment["then"]})
         return ended
@@ -113,7 +115,7 @@ class Escrow(TxnWorkload):
     async def read(self, txn: Reads, _: None) -> dict[str, Any]:
         """Read all accounts and payments in one snapshot."""
         found = await txn.scan()
-        accounts = [found.pop(account) for account in range(self.options["accounts"])]
+        accounts = [found.pop(account, None) for account in range(self.options["accounts"])]
         return {"accounts": accounts, "payments": list(found.values())}
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, Any] | None]:
@@ -146,7 +148,9 @@ def _key(payment: Mapping[str, Any]) -> str:
 
 
 def find_wrong_outcomes(history: History) -> Iterator[Finding]:
-    """Find payments with two outcomes, money that is frozen for ever, and wrong totals."""
+    """Find payments with two outcomes, lost and failed ones, money that is frozen for ever, and wrong totals."""
+    yield from find_lost_keys(history)
+    failed = {op.value["id"]: op.index for op in history.ops(FAIL_CODE) if op.f == "pay"}
     outcomes: dict[int, tuple[int, str]] = {}  # the index of the completion that first reported it, and the state
     for op in history.ops(OK_CODE):
         if not op.is_regular:
@@ -163,7 +167,24 @@ def find_wrong_outcomes(history: History) -> Iterator[Finding]:
                 text = f"payment {payment['id']} was {state}, and later {payment['state']}"
                 yield "two-outcomes", [first, op.index], text
         if op.f == "read":
-            yield from _wrong_sums(op.index, **op.value)
+            yield from find_absent(op, op.value["accounts"]) or _wrong_sums(op.index, **op.value)
+            yield from _wrong_payments(op, int(history.pair[op.index]), outcomes, failed)
+
+
+def _wrong_payments(
+    read: Op, began: int, outcomes: Mapping[int, tuple[int, str]], failed: Mapping[int, int]
+) -> Iterator[Finding]:
+    """Find payments that had ended before a read but are missing in it, and failed ones that it has."""
+    found = {payment["id"] for payment in read.value["payments"]}
+    for number, (index, state) in outcomes.items():
+        if index < began and number not in found:
+            yield (
+                "lost-payment",
+                [index, read.index],
+                f"payment {number} was {state}, but a later read does not have it",
+            )
+    for number in sorted(found & failed.keys()):
+        yield "refused-but-executed", [failed[number], read.index], f"payment {number} failed, but a read has it"
 
 
 def _wrong_sums(read: int, accounts: list[list[int]], payments: list[dict[str, Any]]) -> Iterator[Finding]:

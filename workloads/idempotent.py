@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
-from quorumquake.harness.core.op import INFO, Op
+from quorumquake.harness.core.op import FAIL, INFO, INVOKE, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
+from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
 RECENT: Final = 16  # orders that may be sent again
 LOCKED_MS: Final = 200  # how long the lock of an order lasts
@@ -83,7 +84,7 @@ class Idempotent(TxnWorkload):
         number, account, amount = order
         if self.mistake == "none" and (earlier := await self.look(txn, order)):
             return earlier
-        balance, payments = await txn.get(account)
+        balance, payments = await get_existing(txn, account)
         answer = [number, account, amount, payments + 1]
         await txn.put(account, [balance + amount, payments + 1])
         await txn.put(f"order {number}", answer)
@@ -92,7 +93,7 @@ class Idempotent(TxnWorkload):
     async def read(self, txn: Reads, _: None) -> dict[str, Any]:
         """Read all accounts and orders in one snapshot."""
         found = await txn.scan()
-        accounts = [found.pop(account) for account in range(self.options["accounts"])]
+        accounts = [found.pop(account, None) for account in range(self.options["accounts"])]
         return {"accounts": accounts, "orders": [found[key] for key in found if str(key).startswith("order")]}
 
     def next_write(self, draw: Stream) -> tuple[str, list[int]]:
@@ -116,7 +117,9 @@ class Idempotent(TxnWorkload):
 
 
 def find_wrong_payments(history: History) -> Iterator[Finding]:
-    """Find orders with several answers, and accounts whose payments are not those of the orders."""
+    """Find orders with several answers, failed orders that were paid, and accounts that do not fit the orders."""
+    yield from find_lost_keys(history)
+    failed = _failed_orders(history)
     answers: dict[int, tuple[int, list[int]]] = {}  # the first answer to each order, and the index of its completion
     for op in history.ops(OK_CODE):
         if op.f == "pay":
@@ -125,8 +128,11 @@ def find_wrong_payments(history: History) -> Iterator[Finding]:
                 text = f"order {op.value[0]} was payment {answer[3]} of its account, and later payment {op.value[3]}"
                 yield "other-answer", [first, op.index], text
         elif op.f == "read":
-            yield from _wrong_sums(op)
+            yield from find_absent(op, op.value["accounts"]) or _wrong_sums(op)
             orders = {order[0] for order in op.value["orders"]}
+            for number in sorted(orders & failed):
+                text = f"each attempt to pay order {number} failed, but a read has its payment"
+                yield "refused-but-executed", [op.index], text
             began = int(history.pair[op.index])
             for number, (index, _) in answers.items():
                 if index < began and number not in orders:
@@ -135,6 +141,15 @@ def find_wrong_payments(history: History) -> Iterator[Finding]:
                         [index, op.index],
                         f"order {number} was paid, but a later read does not have it",
                     )
+
+
+def _failed_orders(history: History) -> set[int]:
+    """Return the orders that failed each time they were sent."""
+    attempts = Counter[int]()  # that may have paid
+    for op in history.ops():
+        if op.f == "pay":
+            attempts[op.value[0]] += (op.type == INVOKE) - (op.type == FAIL)
+    return {number for number, count in attempts.items() if not count}
 
 
 def _wrong_sums(read: Op) -> Iterator[Finding]:

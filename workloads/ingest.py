@@ -16,7 +16,7 @@ from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction, TxnClient
@@ -102,7 +102,8 @@ def _transactions(op: Op) -> list[dict[str, Any]]:
 
 
 def find_wrong_rows(history: History) -> Iterator[Finding]:
-    """Find acknowledged rows that a later read misses, and rows that a read returns twice."""
+    """Find acknowledged rows that a later read misses, rows that it returns twice, and rows of failed writes."""
+    failed = {row: op.index for op in history.ops(FAIL_CODE) if op.f in WAYS for row in op.value["rows"]}
     acknowledged: dict[int, int] = {}  # the index of the completion, by row
     for op in history.ops():
         if op.type == INVOKE or not op.is_regular:
@@ -122,6 +123,8 @@ def find_wrong_rows(history: History) -> Iterator[Finding]:
             for row, count in found.items():
                 if count > 1:
                     yield "doubled-row", [op.index], f"row {row} is there {count} times"
+                if row in failed:
+                    yield "unexpected", [failed[row], op.index], f"the write of row {row} failed, but a read has it"
 
 
 def measure_speed(history: History) -> str:

@@ -13,6 +13,7 @@ from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction
+from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
 MOST: Final = 50  # the largest amount of an order
 
@@ -50,7 +51,7 @@ class Ledger(TxnWorkload):
         """Move an amount between two accounts, and write a record for each."""
         order["records"] = []
         for account, amount in ((order["from"], -order["amount"]), (order["to"], order["amount"])):
-            balance, records = await txn.get(account)
+            balance, records = await get_existing(txn, account)
             await txn.put(account, [balance + amount, records + 1])
             order["records"].append([account, records + 1, order["id"], amount, balance + amount])
         if self.mistake != "log-after-commit":
@@ -65,7 +66,7 @@ class Ledger(TxnWorkload):
     async def read(self, txn: Reads, _: None) -> dict[str, Any]:
         """Read all balances and the whole log in one snapshot."""
         found = await txn.scan()
-        accounts = [found.pop(account) for account in range(self.options["accounts"])]
+        accounts = [found.pop(account, None) for account in range(self.options["accounts"])]
         log = [[*map(int, str(key).split()), *record] for key, record in found.items()]
         return {"accounts": accounts, "log": sorted(log)}
 
@@ -81,6 +82,7 @@ class Ledger(TxnWorkload):
 
 def find_differences(history: History) -> Iterator[Finding]:
     """Find logs that differ from the balances of the same snapshot, or from the outcomes of the orders."""
+    yield from find_lost_keys(history)
     acknowledged: dict[int, int] = {}  # the index of the completion, by order
     failed: set[int] = set()
     for op in history.ops():
@@ -98,7 +100,8 @@ def find_differences(history: History) -> Iterator[Finding]:
                 if index < began and order not in orders:
                     text = f"order {order} was acknowledged, but a later read has no record of it"
                     yield "missing-record", [index, op.index], text
-            yield from _differences(op.index, op.value["accounts"], op.value["log"])
+            accounts = op.value["accounts"]
+            yield from find_absent(op, accounts) or _differences(op.index, accounts, op.value["log"])
 
 
 def _differences(read: int, accounts: list[list[int]], log: list[list[int]]) -> Iterator[Finding]:

@@ -69,8 +69,8 @@ class Placement(SingleKeys):
         return super().next_write(draw)
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Look a last time, then return to PD's default rule."""
-        return [(LOCATE, None), ("remove-rules", None)]
+        """Look a last time, return to PD's default rule, and read every key."""
+        return [(LOCATE, None), ("remove-rules", None), *(("read", key) for key in range(self.options["keys"]))]
 
     def checkers(self) -> list[Checker]:
         """Return what judges the history."""

@@ -22,7 +22,7 @@ from quorumquake.harness.core.generators import (
     until_ok,
 )
 from quorumquake.harness.core.interfaces import Checker, Generator, WorkloadOption
-from quorumquake.harness.core.op import AWAIT_REPLICAS, LEAD_FROM, OK, Op
+from quorumquake.harness.core.op import AWAIT_REPLICAS, FAIL, INVOKE, LEAD_FROM, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.columns import OK_CODE
@@ -124,7 +124,47 @@ class Replicas(TxnWorkload):
 
     def checkers(self) -> list[Checker]:
         """Return what judges the history."""
-        return [Invariant("replicas", find_differing_replicas, finds_all=False), *super().checkers()]
+        return [
+            Invariant("replicas", find_differing_replicas, finds_all=False),
+            Invariant("changes", find_wrong_data, finds_all=False),
+            *super().checkers(),
+        ]
+
+
+def find_wrong_data(history: History) -> Iterator[Finding]:
+    """Find replicas whose data the changes do not explain: all replicas may agree on wrong data."""
+    changes: dict[int, Op] = {}  # the last entry of each, by the index of its invocation
+    comparisons: dict[int, Op] = {}  # the last one of each replica
+    for op in history.ops():
+        if op.f == "change":
+            changes[op.index if op.type == INVOKE else int(history.pair[op.index])] = op
+        elif op.f == "compare" and op.type == OK:
+            comparisons[op.value["replica"]] = op
+    for op in comparisons.values():
+        ts, data = op.value["ts"], dict(op.value["data"])
+        last, unknown = _left_by(changes.values(), ts)
+        wrong = [key for key in sorted(data | last) if data.get(key) not in (last.get(key), *unknown.get(key, ()))]
+        if wrong:
+            key = wrong[0]
+            found, left = (each.get(key) or "nothing" for each in (data, last))
+            text = f"{len(wrong)} keys are wrong: at timestamp {ts}, key {key} has {found} on a replica"
+            yield "wrong-replica", [op.index], f"{text}, but the acknowledged changes leave {left}"
+
+
+def _left_by(changes: Iterable[Op], ts: int) -> tuple[dict[int, Any], dict[int, list[Any]]]:
+    """Return the value of each key at ``ts``, and those that changes of unknown outcome may have left instead."""
+    dated: list[tuple[int, dict[int, Any]]] = []
+    unknown: dict[int, list[Any]] = {}
+    for op in changes:
+        written, deleted, value = op.value
+        values = dict.fromkeys(written, value) | dict.fromkeys(deleted)
+        if op.type == OK and (commit_ts := (op.ext or {}).get("commit_ts")):
+            dated.append((commit_ts, values))
+        elif op.type != FAIL:
+            for key, each in values.items():
+                unknown.setdefault(key, []).append(each)
+    dated.sort(key=lambda change: change[0])
+    return {key: each for commit_ts, values in dated if commit_ts <= ts for key, each in values.items()}, unknown
 
 
 def find_differing_replicas(history: History) -> Iterator[Finding]:

@@ -20,7 +20,8 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import Observed, planted, read_share
 from quorumquake.workloads.parts.client import Reads, TxnClient
-from quorumquake.workloads.parts.transfers import Transfers
+from quorumquake.workloads.parts.lost_keys import find_lost_keys
+from quorumquake.workloads.parts.transfers import PossibleBalances, Transfers
 
 REMEMBERED: Final = 512  # timestamps that are read again
 AHEAD_MS: Final = 50  # the clock of the application, with the planted mistake
@@ -195,8 +196,9 @@ def _safe_points(history: History) -> dict[int, int]:
 
 
 def find_changed_snapshots(total: int, history: History) -> Iterator[Finding]:
-    """Find snapshots that changed or have a wrong total, among those that garbage collection had not reached."""
-    safe_points = _safe_points(history)
+    """Find snapshots that changed or do not fit the transfers, among those that garbage collection had not reached."""
+    yield from find_lost_keys(history)
+    safe_points, possible = _safe_points(history), PossibleBalances(history)
     collected = 0  # the highest safe point that may be in force
     seen: dict[int, tuple[int, list[int]]] = {}  # the first answer at each timestamp, and its index
     for op in history.ops():
@@ -209,8 +211,20 @@ def find_changed_snapshots(total: int, history: History) -> Iterator[Finding]:
             yield "changed-snapshot", [first, op.index], f"at timestamp {ts} the accounts had {known}, later {balances}"
         elif None in balances or sum(balances) != total:
             yield "wrong-total", [op.index], f"at timestamp {ts} the accounts had {balances}, which is not {total}"
+        elif first == op.index:
+            yield from _wrong_balances(op, possible)
     if reason := why_nothing_was_collected(history):
         raise Undecided(reason)
+
+
+def _wrong_balances(read: Op, possible: PossibleBalances) -> Iterator[Finding]:
+    """Find balances that the transfers up to the timestamp of the read do not explain."""
+    ts = read.value["ts"]
+    for account, balance in enumerate(read.value["balances"]):
+        low, high = possible.limits(account, ts, read)
+        if not low <= balance <= high:
+            text = f"at timestamp {ts} account {account} had {balance}, but the transfers until then leave "
+            yield "wrong-balance", [read.index], text + (f"{low} to {high}" if low < high else str(low))
 
 
 def why_nothing_was_collected(history: History) -> str:

@@ -14,6 +14,7 @@ from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction
+from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
 BALANCE: Final = 100  # of each account at the beginning
 MOST: Final = 60  # the largest amount of a withdrawal or deposit
@@ -46,13 +47,13 @@ class Withdraw(TxnWorkload):
     async def check(self, txn: Transaction, order: list[int]) -> None:
         """Refuse an amount that the account does not have."""
         account, amount = order
-        if await txn.get(account) < amount:
+        if await get_existing(txn, account) < amount:
             raise Refused("insufficient-funds")
 
     async def withdraw(self, txn: Transaction, order: list[int]) -> list[int]:
         """Check the balance, deduct the amount, and return the new balance, too."""
         account, amount = order
-        balance = await txn.get(account)
+        balance = await get_existing(txn, account)
         if balance < amount and self.mistake != "check-then-deduct":
             raise Refused("insufficient-funds")
         await txn.put(account, balance - amount)
@@ -61,7 +62,7 @@ class Withdraw(TxnWorkload):
     async def deposit(self, txn: Transaction, order: list[int]) -> None:
         """Add an amount to an account."""
         account, amount = order
-        await txn.put(account, await txn.get(account) + amount)
+        await txn.put(account, await get_existing(txn, account) + amount)
 
     async def read(self, txn: Reads, _: None) -> list[int]:
         """Read all balances in one snapshot."""
@@ -78,7 +79,8 @@ class Withdraw(TxnWorkload):
 
 
 def find_wrong_balances(history: History) -> Iterator[Finding]:
-    """Find negative balances, and final balances that the deposits and withdrawals do not explain."""
+    """Find lost accounts, negative balances, and final balances that the deposits and withdrawals do not explain."""
+    yield from find_lost_keys(history)
     least, most = Counter[int](), Counter[int]()  # how the operations have changed each account, within these limits
     for op in history.ops():
         if op.type == OK and op.f == "withdraw" and op.value[2] < 0:
@@ -89,7 +91,11 @@ def find_wrong_balances(history: History) -> Iterator[Finding]:
             least[account] += change if op.type == OK else min(change, 0)
             most[account] += change if op.type == OK else max(change, 0)
     for op in history.ops(OK_CODE):
-        if op.f == "read" and op.is_final:
+        if op.f != "read":
+            continue
+        if absent := find_absent(op, op.value):
+            yield from absent
+        elif op.is_final:
             for account, balance in enumerate(op.value):
                 low, high = BALANCE + least[account], BALANCE + most[account]
                 if not low <= balance <= high:

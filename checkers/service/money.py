@@ -79,8 +79,12 @@ def find_wrong_balances(
         Undecided: the history proves nothing, or transfers are still pending.
     """
     reads = [op for op in history.ops() if op.f == READ and op.type == OK]
-    if not reads:
-        raise Undecided("no read of the balances succeeded")
+    for read in reads:
+        if absent := [account for account, balance in read.value.items() if balance is None]:
+            yield "missing-account", [read.index], f"a read returned no balance of {', '.join(absent)}"
+    if not reads or None in reads[0].value.values():
+        raise Undecided("the first read lacks a balance" if reads else "no read of the balances succeeded")
+    reads = [read for read in reads if None not in read.value.values()]
     settled = [read for read, later in pairwise(reads) if read.is_final and read.value == later.value]
     yield from _wrong_totals(history, reads[0], reads if snapshot else settled)
     for read in reads if not overdraft else ():

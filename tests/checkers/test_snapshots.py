@@ -50,6 +50,8 @@ def written():
         (written().read(50, (1, None)), "stale-read", [4, 2]),
         (written().read(50, (1, "b"), scanned=True), "stale-read", [4, 0]),  # the scan misses key 2
         (written().read(39, (1, "b")), "future-read", [4]),
+        (written().write("c", 50, None, 1, outcome=FAIL).read(70, (1, "c")), "G1a", [6, 4]),
+        (written().write("c", 50, None, 1, outcome=FAIL).read(None, (1, "c")), "G1a", [6, 4]),
         (written().write("c", 50, 50, 3), "commit-before-start", [4]),
         (written().write("c", 30, 40, 1), "duplicate-commit-ts", [2, 4]),
         (written().write("c", 30, 60, 1, reads=[(1, "a")]), "commit-order", [4, 2]),  # a lost update
@@ -83,6 +85,9 @@ def test_a_weaker_model_allows_a_stale_read():
         written().write("c", 50, 60, 1, for_update_ts=55, reads=[(1, "b")]),
         # It had lost its lock of key 1 when it got the lock of key 2, so it gave up.
         written().add("write", earlier=[{"reads": [[1, "a"], [2, "a"]], "start_ts": 25, "for_update_ts": 45}]),
+        # A restarted client has used the name of a failed transaction again.
+        written().write("c", 45, None, 1, outcome=FAIL).write("c", 50, 60, 1).read(70, (1, "c")),
+        written().write("c", 45, None, 1, outcome=FAIL).write("c", 50, None, 1, outcome=INFO).read(70, (1, "c")),
         written().add("read", FAIL, start_ts=50, reads=[[1, "a"]]),
         written().write("c", 50, 60, 1, reads=[(1, "b")], deleted=[1]).read(70, (1, None)),
         written().write("c", 50, 60, 1, reads=[(1, "b")], deleted=[1]).write("d", 70, 80, 1, reads=[(1, None)]),

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections import defaultdict
+from itertools import accumulate
 from typing import Any, Final
 
+from quorumquake.harness.core.op import FAIL, INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.client import Transaction
+from quorumquake.workloads.parts.lost_keys import get_existing
 
 BALANCE: Final = 100  # of each account at the beginning
 MOST: Final = 20  # the largest amount of a transfer
@@ -27,9 +33,37 @@ class Transfers(TxnWorkload):
     async def transfer(self, txn: Transaction, order: list[int]) -> None:
         """Move an amount between two accounts."""
         source, target, amount = order
-        await txn.put(source, await txn.get(source) - amount)
-        await txn.put(target, await txn.get(target) + amount)
+        await txn.put(source, await get_existing(txn, source) - amount)
+        await txn.put(target, await get_existing(txn, target) + amount)
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
         """Transfer money."""
         return "transfer", [*draw.sample(range(self.options["accounts"]), 2), draw.between(1, MOST)]
+
+
+class PossibleBalances:
+    """What the transfers of a history leave in each account, at any timestamp."""
+
+    def __init__(self, history: History) -> None:
+        dated: dict[int, list[tuple[int, int]]] = defaultdict(list)  # by account: the commit_ts and the change
+        self._open: dict[int, list[tuple[int, int]]] = defaultdict(list)  # the index of the invocation and the change
+        for op in history.ops():
+            is_running = op.type == INVOKE and history.pair[op.index] < 0
+            if op.f != "transfer" or op.type == FAIL or (op.type == INVOKE and not is_running):
+                continue
+            source, target, amount = op.value
+            commit_ts = (op.ext or {}).get("commit_ts") if op.type == OK else None
+            began = op.index if is_running else int(history.pair[op.index])
+            for account, change in ((source, -amount), (target, amount)):
+                (dated if commit_ts else self._open)[account].append((commit_ts or began, change))
+        self._times = {account: sorted(ts for ts, _ in changes) for account, changes in dated.items()}
+        self._balances = {
+            account: list(accumulate((change for _, change in sorted(changes)), initial=BALANCE))
+            for account, changes in dated.items()
+        }
+
+    def limits(self, account: int, ts: int, read: Op) -> tuple[int, int]:
+        """Return the lowest and the highest balance that a read at ``ts`` may find, given its completion."""
+        known = self._balances.get(account, [BALANCE])[bisect_right(self._times.get(account, ()), ts)]
+        changes = [change for began, change in self._open[account] if began < read.index]
+        return known + sum(min(change, 0) for change in changes), known + sum(max(change, 0) for change in changes)
