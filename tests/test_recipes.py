@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -95,6 +96,13 @@ def test_the_recipe_for_a_workload_works(tree):
     assert "duplicated" in {anomaly["name"] for anomaly in results(broken)["anomalies"]}
     assert (tree / "runs" / "queue" / "latest" / "report.html").is_file()
     _lint(tree, "workloads/queue.py")
+    for name in ("tests/workloads/saboteurs.py", "tests/workloads/test_saboteurs.py", "docs/workloads.md"):
+        (tree / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, tree / name)
+    [command] = [shlex.split(line)[1:] for line in section.splitlines() if line.startswith("    .venv/bin/pytest ")]
+    test = python(tree, "-m", "pytest", "-p", "no:cacheprovider", *command)
+    assert "1 passed" in test.stdout, test.stdout + test.stderr
+    assert f"| `queue` |{' invalid |' * 6} unknown |" in test.stdout.replace("¹", "")
 
 
 def test_the_recipe_for_a_fault_works(tree):

@@ -1,0 +1,118 @@
+"""Every workload against every saboteur. The table in docs/workloads.md has the verdict of each cell.
+
+A new workload is tested before it has a row there: it must notice every saboteur that finds something to strike.
+"""
+
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.cluster.placement import Placed
+from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.history import History
+from quorumquake.harness.judge_run import judge
+from quorumquake.harness.phases import LiveRun
+from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.harness.registry import WORKLOADS
+from quorumquake.workloads import placement, replicas
+from quorumquake.workloads.parts import base
+from tests.workloads import saboteurs
+
+SABOTEURS = {
+    "drops": saboteurs.DropsWrites,
+    "loses": saboteurs.LosesLastSecond,
+    "part": saboteurs.AppliesAPart,
+    "denies": saboteurs.DeniesCommits,
+    "old": saboteurs.AnswersFromThePast,
+    "absent": saboteurs.AnswersAbsent,
+    "no reads": saboteurs.FailsFinalReads,
+}
+SHORT = {"seed": 1, "nemesis": "none", "time_limit": 2, "rate": 50, "nodes": 3}
+FINAL_NS = 5 * SECOND  # then the final phase gives up
+NOTHING_TO_STRIKE = {"one key": {"part"}, "no keys": {"drops", "part", "denies", "absent"}}  # and in which columns
+HARMLESS = {("http", "denies"): "retries"}  # the only cells that are valid although the saboteur has struck
+OPTIONS = {
+    "http": {
+        "time_limit": 5,
+        "rate": 20,
+        "target": "asgi:examples.payments.app:app",
+        "mapping": "examples/payments/payments.toml",
+    },
+    "levels": {"staleness": "200ms"},
+    "ingest": {"workload_options": {"rows": 4}},
+    "recovery": {"nemesis": "pd", "time_limit": 6, "rate": 20, "workload_options": {"max_recovery": 10}},
+}
+
+
+def documented():
+    """Return the cells of the table, by workload and saboteur."""
+    page = (Path(__file__).parents[2] / "docs" / "workloads.md").read_text()
+    table = page[page.index("| workload | drops |") :].partition("\n\n")[0]
+    (_, *columns), _, *rows = ([cell.strip(" `") for cell in line.split("|")[1:-1]] for line in table.splitlines())
+    return {workload: dict(zip(columns, cells, strict=True)) for workload, *cells in rows}
+
+
+async def _spread(_):
+    return [Placed(1, "", (1, 1), ["zone-0", "zone-1", "zone-2"])]
+
+
+def run(workload, saboteur, **options):
+    """Return the results and the history of a short run whose stores the saboteur wraps."""
+    connect = SimCluster.store
+    orders = dict.fromkeys(placement.ORDERS, mock.AsyncMock(return_value=None))
+    rules = {"PdApi": lambda _: mock.AsyncMock(), "spread_over_zones": mock.AsyncMock(), "find_replicas": _spread}
+    with (
+        mock.patch.object(SimCluster, "store", lambda *args: saboteurs.SabotagedStore(connect(*args), saboteur)),
+        mock.patch.object(base, "FINAL_NS", FINAL_NS),
+        mock.patch.object(replicas, "FINAL_NS", FINAL_NS),
+        mock.patch.object(placement.Placement, "needs", ()),  # the simulated PD has no placement rules
+        mock.patch.multiple(placement, ORDERS=orders, **rules),
+    ):
+        plan = plan_run(make_spec(workload, **SHORT | OPTIONS.get(workload, {}) | options))
+        live = LiveRun(plan, None, saboteur)
+        plan.cluster.run(live.phases())
+    live.recorder.close()
+    history = History.recorded(live.recorder)
+    return judge(history, plan.spec), history
+
+
+def cell_of(workload, column):
+    """Run a cell, and return what the table must say of it."""
+    saboteur = SABOTEURS[column]()
+    results, history = run(workload, saboteur)
+    notes = [verdict.note for verdict in results.verdicts if verdict.note]
+    assert not [note for note in notes if "crashed:" in note or "could not carry out" in note]
+    assert not [op for op in history.ops() if str(op.error_word).endswith("Error")]
+    if not saboteur.strikes:
+        assert results.valid is True, notes
+        reason = "one key" if saboteur.written else "no keys"
+        assert column in NOTHING_TO_STRIKE[reason], "the saboteur has not struck"
+        return reason
+    if (workload, column) in HARMLESS:
+        assert results.valid is True, notes
+        return HARMLESS[workload, column]
+    if column == "no reads":
+        assert results.valid == "unknown"
+        return "unknown"
+    assert results.valid is False, notes
+    found = {(name, verdict.checker) for verdict in results.verdicts for name in verdict.counts}
+    if workload != "levels":  # its checkers have the names of its reads
+        assert all(name not in ANOMALIES or checker in ANOMALIES[name].checkers.split(", ") for name, checker in found)
+    return "invalid¹" if {checker for _, checker in found} == {"snapshots"} else "invalid"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_a_workload_notices_every_saboteur(workload):
+    results, _ = run(workload, saboteurs.Saboteur())
+    assert results.valid is True, results.verdicts
+    row = {column: cell_of(workload, column) for column in SABOTEURS}
+    print(f"| `{workload}` | {' | '.join(row.values())} |")  # noqa: T201 (for the table)
+    assert row == documented().get(workload, row)
+
+
+def test_the_table_has_every_workload():
+    assert sorted(documented()) == sorted(WORKLOADS), "the test above prints each row if you give -s"
