@@ -11,7 +11,7 @@ from rich.text import Text
 
 from quorumquake.reports.html import environment
 from quorumquake.reports.live import LiveDisplay
-from quorumquake.reports.text import count, printable
+from quorumquake.reports.text import count, printable, upper_first
 
 WAITING: Final = "testing"
 _REASON: Final = 300  # characters of a reason in a table
@@ -42,6 +42,7 @@ class Row(msgspec.Struct):
         runs: the run folders, relative to the folder of the page.
         known: the bug reports that explain accepted anomalies.
         fault_words: the faults in words, with those that the workload caused itself; empty if there were none.
+        assumed: what the valid runs assume or leave unchecked.
     """
 
     name: str
@@ -54,6 +55,7 @@ class Row(msgspec.Struct):
     runs: list[str] = []
     known: str = ""
     fault_words: str = ""
+    assumed: list[str] = []
 
     @property
     def shown_verdict(self) -> str:
@@ -67,7 +69,8 @@ class Row(msgspec.Struct):
             return printable(self.reason, _REASON)
         calm = "The cluster itself had no faults." if self.fault_words and not self.faults else ""
         known = f"Apart from what is known: {self.known}." if self.known else ""
-        return f"{calm} {known}".strip()
+        assumed = (f"{upper_first(printable(phrase, _REASON))}." for phrase in self.assumed)
+        return " ".join(filter(None, (calm, *assumed, known)))
 
     @property
     def shown_faults(self) -> str:

@@ -133,6 +133,7 @@ def _update(row: Row, guarantee: Guarantee, outcomes: Sequence[RunOutcome], runs
     own = Counter({kind: sum(each.info_errors.get(kind, 0) for each in outcomes) for kind in WORKLOAD_FAULTS})
     verified = Counter(row.faults) + own
     row.fault_words = _in_words(verified)
+    row.assumed = list(dict.fromkeys(phrase for each in outcomes for phrase in each.assumed))
     row.known = known_labels([known for each in outcomes for known in each.known])
     worst = worst_code([each.code for each in outcomes])
     row.reason = next(each for each in outcomes if each.code == worst).summary

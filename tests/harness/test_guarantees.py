@@ -165,6 +165,11 @@ def test_only_its_own_faults_test_a_promise(ended, name, seen, verdict, code):
     assert (rows[name.partition(",")[0]]["verdict"], result) == (verdict, code)
 
 
+def test_a_promise_says_what_its_runs_left_unchecked(ended):
+    _, _, printed, _ = ended("transfers", faults={"kill": 1}, assumed=["no final read"])
+    assert "A transfer is atomic across regions. No final read.\n" in printed
+
+
 def test_all_faults_have_a_wording_and_promises_name_existing_ones():
     assert [kind for kind, fault in FAULTS.items() if not fault.wording] == []
     assert {kind for each in GUARANTEES for kind in each.faults} <= {*FAULTS, *WORKLOAD_FAULTS}
