@@ -16,6 +16,7 @@ from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.database import claim_of
 from quorumquake.harness.execution import record_run
+from quorumquake.harness.history.garbage import no_garbage_collection
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.judge_run import judge_run
@@ -60,7 +61,8 @@ def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
         folder.write_json(folder.results, results)
         if spec.faults is not None:
             write_scenario(folder.scenario, scenario_of(plan, results))
-        write_report(folder, history)
+        with no_garbage_collection():  # it would spend 0.3 s on the objects of pandas and matplotlib
+            write_report(folder, history)
     except Exception as error:  # noqa: BLE001 (the verdict is still reported)
         failure = failure or error
         _note_failure(results, failure)

@@ -90,6 +90,7 @@ from quorumquake.harness.core.verdict import Edge as Edge
 from quorumquake.harness.core.verdict import Results as Results
 from quorumquake.harness.core.verdict import Validity as Validity
 from quorumquake.harness.core.verdict import Verdict as Verdict
+from quorumquake.harness.dependency_graph import dependency_graph as dependency_graph
 from quorumquake.harness.history.columns import PlainEncoder as PlainEncoder
 from quorumquake.harness.history.history import History as History
 from quorumquake.harness.history.recorder import Recorder as Recorder

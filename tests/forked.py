@@ -20,6 +20,7 @@ _SERVER.set_forkserver_preload(
         "pandas",
         "matplotlib.figure",
         "matplotlib.backends.backend_svg",
+        "networkx",
         "scipy.sparse.csgraph",
         "quorumquake.harness.cli.parser",
         "quorumquake.harness.cli.commands",

@@ -27,7 +27,7 @@ from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.decide import judge_graph
 from quorumquake.checkers.graph.dsg import NEVER, Case, Intervals, dependencies
 from quorumquake.checkers.graph.explain import rw_cycle
-from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.arrays import Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Edge, Verdict
 from quorumquake.harness.history.columns import INFO_CODE, NEMESIS_CODE
@@ -53,15 +53,7 @@ class StrictSerializability:
         _report_contradictions(facts, narrator, evidence)
         report_timestamps(history, facts, narrator, evidence)
 
-        graph = dependencies(facts.versions, facts.read_txn, facts.read_version)
-        case = Case(
-            intervals_of(history, facts),
-            _processes(history, facts),
-            facts.versions,
-            facts.read_txn,
-            facts.read_version,
-            graph=drop_guards(graph, facts.half),
-        )
+        case = _case(history, facts)
         entries = (facts.txns.invocation, facts.txns.completion)
         verdict = judge_graph(self.name, history, case, entries, evidence, narrator, context)
         verdict.details |= {
@@ -69,6 +61,24 @@ class StrictSerializability:
             "versions": int((facts.versions.writer >= 0).sum()),
         }
         return verdict
+
+    def case_of(self, history: HistoryLike, context: CheckContext) -> tuple[Case, Integers]:
+        """Return the transactions, and the position of the invocation of each."""
+        del context
+        facts = separate_reads(bank_facts(history))
+        return _case(history, facts), facts.txns.invocation
+
+
+def _case(history: HistoryLike, facts: BankFacts) -> Case:
+    graph = dependencies(facts.versions, facts.read_txn, facts.read_version)
+    return Case(
+        intervals_of(history, facts),
+        _processes(history, facts),
+        facts.versions,
+        facts.read_txn,
+        facts.read_version,
+        graph=drop_guards(graph, facts.half),
+    )
 
 
 def intervals_of(history: HistoryLike, facts: BankFacts) -> Intervals:

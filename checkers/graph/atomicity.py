@@ -10,7 +10,8 @@ import numpy as np
 
 from quorumquake.checkers.evidence import Explained
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
-from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Case, Dependencies, Edges, matrix, shortest_path
+from quorumquake.checkers.graph.digraph import Digraph
+from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Case, Dependencies, Edges
 from quorumquake.checkers.graph.explain import Narrator, order_of
 from quorumquake.checkers.graph.visibility import Constraints, Visibility
 from quorumquake.checkers.models import (
@@ -167,14 +168,14 @@ class _Explanation:
         instead = scope.writer[missed.version]
         inside = np.flatnonzero(component[missed.writer] == component[instead])
         inside = inside[np.argsort(missed.writer[inside], kind="stable")]
-        graph = matrix(size, [*given, scope.forced(missed)])
+        graph = Digraph.of(size, [*given, scope.forced(missed)])
         best: tuple[int, list[int]] = (-1, [])
         for tried, at in enumerate(inside.tolist()):
             if best[1] and (tried > _TRIED or len(best[1]) == _FEWEST):
                 break
             is_end = np.zeros(size, bool)
             is_end[missed.writer[at]] = True
-            path = [each for each in shortest_path(graph, int(instead[at]), is_end) if each < scope.n]
+            path = [each for each in graph.shortest_path(int(instead[at]), is_end) if each < scope.n]
             if path and (not best[1] or len(path) < len(best[1])):
                 best = at, path
         return best

@@ -29,6 +29,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each, ranges
+from quorumquake.checkers.graph.digraph import Digraph, components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
     NONE,
@@ -37,9 +38,6 @@ from quorumquake.checkers.graph.dsg import (
     WW,
     Dependencies,
     Intervals,
-    components,
-    matrix,
-    shortest_path,
     split,
 )
 from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, NOTHING, Ordered, edges_of, ordered, within
@@ -147,7 +145,7 @@ class _Walks:
         if self._timed:
             self._component = np.delete(self._component, np.s_[n : n + graph.nodes])
             size, parts = edges_of(Ordered(n, 0, edges, NOTHING), level)
-        self._steps = matrix(size, parts)
+        self._steps = Digraph.of(size, parts)
         self._edges = edges
         # What may have begun in the past counts as earlier than all others.
         self._begun = np.where(intervals.invoked == NEVER, np.arange(n) - n, intervals.invoked)
@@ -229,15 +227,14 @@ class _Walks:
         _, last = np.unique(self._component[left], return_index=True)
         for start in left[last].tolist():
             states = np.arange(len(self._component))
-            is_end = self._closes(start, states) if self._timed else self._steps[:, [start]].toarray().ravel() > 0
-            path = shortest_path(self._steps, start, is_end)
+            is_end = self._closes(start, states) if self._timed else self._steps.leads_to(start)
+            path = self._steps.shortest_path(start, is_end)
             bound[self._component[start]] = len(path)
             yield _Found(start, 0, np.array(path))
 
     def cycle(self, found: _Found) -> list[Step]:
         """The steps of a cycle, the last one leading back to the first."""
-        # Imported here: its import costs a sixth of a second, and a valid history never needs it.
-        import networkx as nx  # noqa: PLC0415
+        import networkx as nx  # noqa: PLC0415 (slow, and a large valid history never needs it)
 
         n, start = self._n, found.start
         near = np.array([start]) if found.near is None else found.near

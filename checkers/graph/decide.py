@@ -16,16 +16,20 @@ from quorumquake.checkers.graph.atomicity import Broken, decide_visibility, expl
 from quorumquake.checkers.graph.cycles import find_cycles
 from quorumquake.checkers.graph.dsg import RW, Case, Dependencies, with_orders
 from quorumquake.checkers.graph.explain import Narrator, explain_cycle, explain_refutation
-from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, REALTIME, broken
+from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, REALTIME, broken, groups_at, ordered
 from quorumquake.checkers.graph.order_search import Orders, Refutation
-from quorumquake.checkers.graph.serial_order import groups_in_time, moments_of
-from quorumquake.checkers.graph.version_orders import chains_of, prefix_pairs
+from quorumquake.checkers.graph.serial_order import Moments, groups_in_time, moments_of
+from quorumquake.checkers.graph.version_orders import Chains, chains_of, prefix_pairs
 from quorumquake.checkers.models import GRID, ORDERS, TRANSACTIONAL, VISIBLE, answer, closed, is_below
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
 
 UNASKED_S: Final = 20.0  # of search for models that the user did not ask for
+
+# The largest dependency graph whose cycles networkx detects; docs/performance.md says what that costs.
+USUAL_TRANSACTIONS: Final = 25_000
+USUAL_DEPENDENCIES: Final = 1_000_000
 
 Cell = tuple[int, int]  # the level and the order of a model in ``checkers.models.GRID``
 
@@ -70,18 +74,10 @@ def decide(
         report: receives the verdicts whenever there are new ones.
         ruled_out: models that are broken for other reasons and need no search.
     """
-    known = isolated = case.dependencies()
     chains = chains_of(case)
-    if chains is not None:
-        pairs = prefix_pairs(case, chains)
-        isolated = with_orders(known, case, *pairs)
-        known = isolated if case.prefix else with_orders(known, case, *pairs, label=RW)
-    # Both graphs have the same edges; only some labels differ.
+    known, isolated = certain_dependencies(case, chains)
     moments = moments_of(isolated, case.intervals)
-    groups = groups_in_time(case, isolated, moments, REALTIME, HIGHEST)
-    lowest = broken(known, case.intervals, case.process, groups)
-    from_isolation = lowest if known is isolated else broken(isolated, case.intervals, case.process, groups)
-    cells = _cells(lowest, from_isolation)
+    groups, cells = _detect_cycles(case, known, isolated, moments)
     if chains is None or not chains.are_open:
         return Decision(known, isolated, groups, _named(cells), [])
     cells |= {cell: False for cell in cells if _name(cell) in ruled_out}
@@ -90,6 +86,36 @@ def decide(
         cell: valid for cell, valid in cells.items() if valid != "unknown" or _is_wanted(cell, asked)
     }
     return Decision(known, isolated, groups, _named(decided), refuted, _note(decided))
+
+
+def certain_dependencies(case: Case, chains: Chains | None) -> tuple[Dependencies, Dependencies]:
+    """Return the dependencies that are certain under every model, and those from snapshot isolation on."""
+    known = case.dependencies()
+    if chains is None:
+        return known, known
+    pairs = prefix_pairs(case, chains)
+    isolated = with_orders(known, case, *pairs)
+    return isolated if case.prefix else with_orders(known, case, *pairs, label=RW), isolated
+
+
+def _detect_cycles(
+    case: Case, known: Dependencies, isolated: Dependencies, moments: Moments
+) -> tuple[list[Longs], dict[Cell, Validity]]:
+    """Return the components of the graph of the strictest model, and the verdicts that the cycles in them give.
+
+    The cycles that other models forbid lie within these components. Both graphs have the same edges; only some labels
+    differ.
+    """
+    intervals, process = case.intervals, case.process
+    edges = sum(len(each.source) for each in isolated.values())
+    is_usual = not case.is_trial and len(process) <= USUAL_TRANSACTIONS and edges <= USUAL_DEPENDENCIES
+    if is_usual:
+        groups = groups_at(ordered(isolated, intervals, process, REALTIME, by_networkx=True), HIGHEST)
+    else:
+        groups = groups_in_time(case, isolated, moments, REALTIME, HIGHEST)
+    lowest = broken(known, intervals, process, groups, by_networkx=is_usual)
+    from_isolation = lowest if known is isolated else broken(isolated, intervals, process, groups, by_networkx=is_usual)
+    return groups, _cells(lowest, from_isolation)
 
 
 def _search(

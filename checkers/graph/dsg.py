@@ -22,15 +22,12 @@ into the chain, and a read at an old timestamp has none out of it.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from quorumquake.checkers.arrays import ranges
 from quorumquake.harness.core.arrays import Integers, Ints, Longs, Mask
-
-if TYPE_CHECKING:
-    from scipy.sparse import csr_array
 
 NONE: Final = -1  # no version, or no transaction
 WW: Final = "ww"
@@ -231,6 +228,7 @@ class Case(NamedTuple):
             because only there no other write may come between a read and the write that follows it.
         before: pairs of versions of a key with a known order: the earlier ones, and the later ones.
         graph: the dependencies, if they do not follow from the versions and reads.
+        is_trial: whether it is one of many readings of a history that a search tries.
     """
 
     intervals: Intervals
@@ -242,6 +240,7 @@ class Case(NamedTuple):
     prefix: bool = False
     before: tuple[Ints, Ints] | None = None
     graph: Dependencies | None = None
+    is_trial: bool = False
 
     def dependencies(self) -> Dependencies:
         """Return the certain dependencies."""
@@ -251,6 +250,15 @@ class Case(NamedTuple):
         if self.before is None:
             return graph
         return with_orders(graph, self, *self.before)
+
+
+def lost_updates(case: Case) -> Edges:
+    """Return the ``rw`` edges that ``dependencies`` omits: between readers that replaced the same version."""
+    versions, children = case.versions, children_of(case.versions)
+    own = _replaced_by_reader(versions, children, case.read_txn, case.read_version)
+    txn, version = case.read_txn[own], case.read_version[own]
+    first = _proper(txn, versions.writer[children.first[version]])
+    return _with(first, *_extra_overwrites(versions, children, txn, version))
 
 
 def with_orders(graph: Dependencies, case: Case, earlier: Ints, later: Ints, label: str = WW) -> Dependencies:
@@ -284,79 +292,11 @@ def _with(edges: Edges, source: Ints, target: Ints) -> Edges:
     )
 
 
-# Cycles lie within strongly connected components. scipy finds these in linear time (Pearce, *An improved algorithm for
-# finding the strongly connected components of a directed graph*, 2005). Its import takes as long as a small check, and
-# few valid histories need it.
-
-
-def matrix(size: int, parts: Sequence[Edges]) -> csr_array:
-    """Build the sparse adjacency matrix of these edges. Its values have no meaning."""
-    from scipy.sparse import coo_array  # noqa: PLC0415 (see above)
-
-    source = np.concatenate([part.source for part in parts]) if parts else np.zeros(0, np.int32)
-    target = np.concatenate([part.target for part in parts]) if parts else np.zeros(0, np.int32)
-    # csgraph computes in float64 and would convert other types.
-    coo = coo_array((np.ones(len(source)), (source, target)), shape=(size, size))
-    # This merges parallel edges. With parallel edges scipy's search for components does not end.
-    return coo.tocsr()
-
-
-_FEW: Final = 2_000  # edges and vertices, for which the import of scipy would take longer than the search
-
-
-def components(size: int, parts: Sequence[Edges], *, numbered: bool = True) -> Ints:
-    """Return the number of the component of each vertex.
-
-    Args:
-        size: the number of vertices.
-        parts: the edges.
-        numbered: whether the numbers must be those of scipy, which decide the order of explanations.
-    """
-    if not numbered and size + sum(len(part.source) for part in parts) <= _FEW:
-        return _components_of_few(size, parts)
-    from scipy.sparse.csgraph import connected_components  # noqa: PLC0415 (see above)
-
-    _, labels = connected_components(matrix(size, parts), directed=True, connection="strong")
-    return labels
-
-
-def _components_of_few(size: int, parts: Sequence[Edges]) -> Ints:
-    """Find the components by two searches, the second one against the edges (Kosaraju)."""
-    ahead: list[list[int]] = [[] for _ in range(size)]
-    behind: list[list[int]] = [[] for _ in range(size)]
-    for part in parts:
-        for source, target in zip(part.source.tolist(), part.target.tolist(), strict=True):
-            ahead[source].append(target)
-            behind[target].append(source)
-    done: list[int] = []  # in the order in which the first search leaves them
-    seen = [False] * size
-    for start in range(size):
-        path = [] if seen[start] else [start]
-        seen[start] = True
-        while path:
-            if not ahead[path[-1]]:
-                done.append(path.pop())
-            elif not seen[following := ahead[path[-1]].pop()]:
-                seen[following] = True
-                path.append(following)
-    labels = [-1] * size
-    number = 0
-    for start in reversed(done):
-        if labels[start] < 0:
-            found = [start]
-            while found:
-                each = found.pop()
-                labels[each] = number
-                found += [before for before in behind[each] if labels[before] < 0]
-            number += 1
-    return np.array(labels, np.int32)
-
-
 def cyclic(labels: Ints, vertices: int | None = None) -> list[Longs]:
     """Return the members of each component with at least two vertices, sorted, the earliest component first.
 
     Args:
-        labels: the result of ``components``.
+        labels: the result of ``checkers.graph.digraph.components``.
         vertices: the number of vertices to consider, from the first one; transactions come before time nodes.
     """
     labels = labels[:vertices]
@@ -392,17 +332,3 @@ def split(edges: Edges, groups: Sequence[Integers], size: int) -> list[Edges]:
     bounds = np.searchsorted(of_source[kept], np.arange(1, len(groups)))
     parts = np.split(kept, bounds)
     return [Edges(place[edges.source[part]], place[edges.target[part]]) for part in parts]
-
-
-def shortest_path(graph: csr_array, start: int, is_end: Mask) -> list[int]:
-    """Return the path from ``start`` to the nearest end; empty if there is none."""
-    from scipy.sparse.csgraph import breadth_first_order  # noqa: PLC0415 (see above)
-
-    reached, before = breadth_first_order(graph, start)
-    ends = reached[is_end[reached]]
-    if not len(ends):
-        return []
-    path = [int(ends[0])]
-    while path[-1] != start:
-        path.append(int(before[path[-1]]))
-    return path[::-1]

@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import last_where, next_where
+from quorumquake.checkers.graph.digraph import components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
     RW,
@@ -29,7 +30,6 @@ from quorumquake.checkers.graph.dsg import (
     WW,
     Edges,
     Intervals,
-    components,
     cyclic,
     realtime_edges,
     split,
@@ -52,20 +52,24 @@ class Ordered(NamedTuple):
         nodes: the number of time nodes, which follow them.
         dependencies: the ``ww``, ``wr`` and ``rw`` edges.
         order: the edges of the order.
+        by_networkx: whether networkx finds its cycles even if it is not small, see ``checkers.graph.digraph``.
     """
 
     n: int
     nodes: int
     dependencies: Mapping[str, Edges]
     order: Edges
+    by_networkx: bool = False
 
 
-def ordered(dependencies: Mapping[str, Edges], intervals: Intervals, process: Integers, order: int) -> Ordered:
+def ordered(
+    dependencies: Mapping[str, Edges], intervals: Intervals, process: Integers, order: int, *, by_networkx: bool = False
+) -> Ordered:
     """Add the edges of an order, given by its position in ``checkers.models.ORDERS``."""
     if order == REALTIME:
         edges, nodes = realtime_edges(intervals)
-        return Ordered(len(process), nodes, dependencies, edges)
-    return Ordered(len(process), 0, dependencies, process_edges(intervals, process) if order else NOTHING)
+        return Ordered(len(process), nodes, dependencies, edges, by_networkx)
+    return Ordered(len(process), 0, dependencies, process_edges(intervals, process) if order else NOTHING, by_networkx)
 
 
 def process_edges(intervals: Intervals, process: Integers) -> Edges:
@@ -116,7 +120,7 @@ def groups_at(graph: Ordered, level: int) -> list[Longs]:
 
 def groups_of(graph: Ordered, size: int, edges: Sequence[Edges]) -> list[Longs]:
     """Do the same with some of the edges of ``edges_of``."""
-    labels = components(size, edges, numbered=False)
+    labels = components(size, edges, by_networkx=graph.by_networkx)
     if size == graph.n + graph.nodes:
         return cyclic(labels, graph.n)
     # A component may contain both copies of a transaction.
@@ -137,7 +141,7 @@ def transactions(graph: Ordered, vertices: Integers) -> Longs:
 def is_cyclic(graph: Ordered, level: int) -> bool:
     """Whether the graph has a cycle that ``level`` forbids."""
     size, edges = edges_of(graph, level)
-    labels = components(size, edges, numbered=False)
+    labels = components(size, edges, by_networkx=graph.by_networkx)
     return len(labels) > 0 and int(labels.max()) + 1 < size
 
 
@@ -150,7 +154,12 @@ def lowest_level(graph: Ordered, below: int = HIGHEST + 1) -> int:
 
 
 def broken(
-    dependencies: Mapping[str, Edges], intervals: Intervals, process: Integers, groups: Sequence[Longs]
+    dependencies: Mapping[str, Edges],
+    intervals: Intervals,
+    process: Integers,
+    groups: Sequence[Longs],
+    *,
+    by_networkx: bool = False,
 ) -> list[int]:
     """Return the lowest broken level for each order; ``HIGHEST + 1`` for none.
 
@@ -159,6 +168,7 @@ def broken(
         intervals: the times of the transactions.
         process: the process of each transaction.
         groups: the components at the highest level with real time, from ``groups_at``.
+        by_networkx: see ``Ordered``.
     """
     if not groups:
         return [HIGHEST + 1] * len(ORDERS)
@@ -168,7 +178,7 @@ def broken(
     found: list[int] = []
     for order in range(len(ORDERS)):
         below = found[-1] if found else HIGHEST + 1
-        found.append(lowest_level(ordered(inner, own, process[members], order), below))
+        found.append(lowest_level(ordered(inner, own, process[members], order, by_networkx=by_networkx), below))
     return found
 
 

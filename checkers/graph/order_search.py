@@ -23,6 +23,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each
 from quorumquake.checkers.graph.acyclicity_solver import Choice, Fan, OutOfTime, Pair, solve
+from quorumquake.checkers.graph.digraph import Digraph, components
 from quorumquake.checkers.graph.dsg import (
     RW,
     WW,
@@ -30,9 +31,6 @@ from quorumquake.checkers.graph.dsg import (
     Dependencies,
     Edges,
     Intervals,
-    components,
-    matrix,
-    shortest_path,
     split,
 )
 from quorumquake.checkers.graph.levels import (
@@ -102,9 +100,9 @@ def _cycle(graph: Ordered, size: int, edges: Edges, back: Integers, spans: tuple
     labels = components(size, [within])
     closing = np.flatnonzero((back[kept] > nearer) & (labels[within.source] == labels[within.target]))
     closing = closing[np.argsort(back[kept][closing], kind="stable")][:_CANDIDATES]
-    closed = matrix(size, [within])
+    closed = Digraph.of(size, [within])
     cycles = [
-        shortest_path(closed, target, np.arange(size) == source)
+        closed.shortest_path(target, np.arange(size) == source)
         for source, target in zip(within.source[closing].tolist(), within.target[closing].tolist(), strict=True)
     ]
     own = np.unique(transactions(graph, np.array(min(cycles, key=len))))

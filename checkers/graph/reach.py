@@ -8,7 +8,8 @@ from typing import Final
 import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each, last_of_chains, last_of_each
-from quorumquake.checkers.graph.dsg import Edges, matrix
+from quorumquake.checkers.graph.digraph import Digraph
+from quorumquake.checkers.graph.dsg import Edges
 from quorumquake.harness.core.arrays import Integers, Longs
 
 _WORTH: Final = 2  # lines that a search must join; later searches take time for each chain
@@ -21,7 +22,7 @@ class Reach:
     def __init__(self, size: int, parts: Sequence[Edges]) -> None:
         """Build the graph with vertices from 0 to ``size``."""
         self._size = size
-        graph = matrix(size, parts)
+        graph = Digraph.of(size, parts)
         degree, target = np.diff(graph.indptr), graph.indices
         # A vertex with many edges passes them on: it has an edge to a helper, which has the next ones, and so on.
         helpers = np.maximum(degree - 1, 0) // _WIDEST
@@ -35,15 +36,12 @@ class Reach:
             begins = np.flatnonzero((block > 0) & (place % _WIDEST == 0))
             before = np.where(block[begins] > 1, moved[begins] - 1, source[begins])
             links = Edges(before.astype(np.int32), moved[begins].astype(np.int32))
-            graph = matrix(self._vertices, [Edges(moved.astype(np.int32), target.astype(np.int32)), links])
+            graph = Digraph.of(self._vertices, [Edges(moved.astype(np.int32), target.astype(np.int32)), links])
         self._begin, self._target = graph.indptr, graph.indices
 
     def first(self, sources: Integers) -> Longs:
         """Return for each vertex the place of the first of these sources that is or reaches it; -1 if none does."""
         count = len(sources)
-        from scipy.sparse import csr_array  # noqa: PLC0415 (slow, and small histories need no graph)
-        from scipy.sparse.csgraph import depth_first_order  # noqa: PLC0415 (see above)
-
         found = np.full(self._vertices + count, -1, np.int64)
         if not count:
             return found[: self._size]
@@ -52,8 +50,7 @@ class Reach:
         ways = np.stack((sources, entry + 1), axis=1).ravel()[:-1]
         target = np.concatenate((self._target, ways)).astype(np.int32)
         begin = np.concatenate((self._begin[:-1], self._begin[-1] + 2 * np.arange(count), [len(target)]))
-        graph = csr_array((np.ones(len(target)), target, begin.astype(np.int32)), shape=(self._vertices + count,) * 2)
-        visited = depth_first_order(graph, self._vertices, return_predecessors=False)
+        visited = Digraph(begin.astype(np.int32), target).depth_first(self._vertices)
         found[visited] = np.cumsum(visited >= self._vertices) - 1
         return found[: self._size]
 

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each, last_of_chains, ranges
+from quorumquake.checkers.graph.digraph import Digraph
 from quorumquake.checkers.graph.dsg import (
     NEVER,
     RW,
@@ -15,9 +16,7 @@ from quorumquake.checkers.graph.dsg import (
     Dependencies,
     Edges,
     Intervals,
-    matrix,
     realtime_edges,
-    shortest_path,
     split,
 )
 from quorumquake.checkers.graph.levels import NOTHING, REALTIME, process_edges
@@ -134,8 +133,8 @@ class Scope:
         else:
             shown, helpers = self.shown, self._helpers
         moved = (np.where(part >= self.n, part + helpers, part) for part in edges)
-        graph = matrix(self.n + helpers + nodes, [shown, Edges(*moved)])
-        path = shortest_path(graph, writer, np.append(is_reader, np.zeros(helpers + nodes, bool)))
+        graph = Digraph.of(self.n + helpers + nodes, [shown, Edges(*moved)])
+        path = graph.shortest_path(writer, np.append(is_reader, np.zeros(helpers + nodes, bool)))
         path = [vertex for vertex in path if vertex < self.n]
         return path if causal else [path[0], path[-1]]
 

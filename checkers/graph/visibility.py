@@ -24,11 +24,10 @@ import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each, last_where, next_where, ranges
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
+from quorumquake.checkers.graph.digraph import Digraph, components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
     Edges,
-    components,
-    matrix,
     realtime_edges,
 )
 from quorumquake.checkers.graph.levels import REALTIME, process_edges
@@ -194,7 +193,7 @@ class Visibility(Scope):
     def _overlapping(self, begun: Longs, ended: Longs) -> tuple[Longs, Longs]:
         """Return the writers that each reader saw through others, unless real time already orders the two."""
         size = self.n + self._helpers
-        back = matrix(size, [Edges(self.shown.target, self.shown.source)])
+        back = Digraph.of(size, [Edges(self.shown.target, self.shown.source)])
         reader = at = np.unique(self.reader)
         passed = np.zeros(0, np.int64)
         while len(at):

@@ -13,6 +13,7 @@ from quorumquake.checkers.txn.columns import MicroOps, Transactions, micro_ops_o
 from quorumquake.checkers.txn.explain import TxnNarrator
 from quorumquake.checkers.txn.initial import Beginning, begin_with, beginning_of
 from quorumquake.checkers.txn.repeated_values import RepeatedValues, decide_repeated
+from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.interning import NIL
@@ -26,16 +27,13 @@ class _TxnChecker(ABC):
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Judge a ``History``."""
         txns = transactions_of(history)
-        ops = micro_ops_of(history, txns)
-        case, evidence, narrator = self._read(history, txns, ops)
-        begin = Beginning() if case.prefix else beginning_of(context.initial, narrator)
-        if begin.code != NIL:
-            case, evidence, narrator = self._read(history, txns, begin_with(begin.code, narrator.facts))
+        begin, case, evidence, narrator = self._read_from_beginning(history, txns, context)
         context = say_assumed(context, begin.assumed)
         repeated = RepeatedValues(narrator.facts, of_lists=case.prefix, initial=begin.code)
 
         def judged(ops: MicroOps, context: CheckContext) -> Verdict:
-            return self._judge(history, *self._read(history, txns, ops), context)
+            case, evidence, narrator = self._read(history, txns, ops)
+            return self._judge(history, case._replace(is_trial=True), evidence, narrator, context)
 
         if repeated.reads:
             verdict = decide_repeated(repeated, judged, context)
@@ -43,6 +41,25 @@ class _TxnChecker(ABC):
             verdict = self._judge(history, case, evidence, narrator, context)
         verdict.assumed = [*begin.assumed]
         return verdict
+
+    def case_of(self, history: HistoryLike, context: CheckContext) -> tuple[Case, Integers]:
+        """Return the transactions without the reads whose writer is ambiguous, and the position of each invocation."""
+        txns = transactions_of(history)
+        begin, case, _, narrator = self._read_from_beginning(history, txns, context)
+        repeated = RepeatedValues(narrator.facts, of_lists=case.prefix, initial=begin.code)
+        if repeated.reads:
+            case = self._read(history, txns, repeated.supposing({}, others=False))[0]
+        return case, txns.invocation
+
+    def _read_from_beginning(
+        self, history: HistoryLike, txns: Transactions, context: CheckContext
+    ) -> tuple[Beginning, Case, FoundAnomalies, TxnNarrator]:
+        """The initial value, and what ``_read`` returns if the keys begin with it."""
+        case, evidence, narrator = self._read(history, txns, micro_ops_of(history, txns))
+        begin = Beginning() if case.prefix else beginning_of(context.initial, narrator)
+        if begin.code != NIL:
+            case, evidence, narrator = self._read(history, txns, begin_with(begin.code, narrator.facts))
+        return begin, case, evidence, narrator
 
     @abstractmethod
     def _read(

@@ -145,6 +145,11 @@ class History:
         source = Source.of(b"".join(recorder.lines), "the history")
         return History(source, JsonLines(), recorder.chunks, recorder.encoder)
 
+    @property
+    def source(self) -> Source:
+        """The open file; ``load`` can read it again with another encoder."""
+        return self._source
+
     def __len__(self) -> int:
         return self.n
 

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Case, Edges, Intervals, Versions, components, cyclic
+from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Case, Edges, Intervals, Versions
 from quorumquake.checkers.graph.levels import HIGHEST, REALTIME, groups_at, ordered
 from quorumquake.checkers.graph.serial_order import groups_in_time, moments_of
 
@@ -36,18 +36,8 @@ def test_the_groups_are_those_of_the_whole_graph(level):
         graph, case = random_graph(rng, count, int(rng.integers(1, count)), int(rng.integers(1, 6)))
         moments = moments_of(graph, case.intervals)
         found = groups_in_time(case, graph, moments, REALTIME, level)
-        expected = groups_at(ordered(graph, case.intervals, case.process, REALTIME), level)
+        expected = groups_at(ordered(graph, case.intervals, case.process, REALTIME, by_networkx=True), level)
         assert [group.tolist() for group in found] == [group.tolist() for group in expected]
         sizes.append(len(expected))
     assert 0 in sizes
     assert max(sizes) > 1
-
-
-def test_small_graphs_have_the_components_that_scipy_finds():
-    rng = np.random.default_rng(1)
-    for _ in range(200):
-        size = int(rng.integers(1, 40))
-        part = Edges(*rng.integers(0, size, (2, int(rng.integers(0, 2 * size)))).astype(np.int32))
-        own, theirs = components(size, [part], numbered=False), components(size, [part])
-        assert [group.tolist() for group in cyclic(own)] == [group.tolist() for group in cyclic(theirs)]
-        assert own.max() == theirs.max()

@@ -15,10 +15,11 @@ HISTORIES = {
 }
 
 
-def imported_by(*arguments):
+def imported_by(*arguments, code=0):
     """Also by the child process in which a check runs."""
     command = [sys.executable, "-X", "importtime", "-m", "quorumquake", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == code
     return set(re.findall(r"^import time:.*\| +(\w+)", done.stderr, re.MULTILINE))
 
 
@@ -39,4 +40,17 @@ def test_a_small_check_imports_nothing_heavy(tmp_path, kind):
     file.write_text("\n".join(lines) + "\n")
     found = imported_by("check", str(file), "--kind", kind)
     assert "numpy" in found
-    assert not found & HEAVY
+    assert found & HEAVY == (set() if kind == "register" else {"networkx"})
+
+
+@pytest.mark.long
+def test_a_small_check_explains_its_anomalies_without_scipy(tmp_path):
+    txns = [[["w", "x", 1], ["w", "y", 1]], [["r", "x", 1], ["w", "z", 1]], [["r", "z", 1], ["r", "y", None]]]
+    entries = [
+        {"type": each, "process": process, "f": "txn", "value": value}
+        for process, value in enumerate(txns)
+        for each in ("invoke", "ok")
+    ]
+    file = tmp_path / "history.jsonl"
+    file.write_text("".join(json.dumps({"index": at, "time": at, **each}) + "\n" for at, each in enumerate(entries)))
+    assert imported_by("check", str(file), "--model", "transactional-causal", code=1) & HEAVY == {"networkx"}

@@ -1,0 +1,65 @@
+"""Reads a history of transactions, and returns its dependency graph."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from msgspec import UNSET
+
+from quorumquake.checkers.graph.labelled import labelled_graph
+from quorumquake.checkers.kinds import BANK, LIST_APPEND, RW_REGISTER, SAMPLE, detect_kind, kind_of
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.reader import first_ops
+from quorumquake.harness.history.run_folder import history_file, is_in_run
+from quorumquake.harness.history.source import Source
+from quorumquake.harness.history.spreadsheet.reader import as_json_lines
+
+if TYPE_CHECKING:
+    import networkx as nx
+
+
+def dependency_graph(
+    history: History | str | Path,
+    kind: str | None = None,
+    *,
+    initial: Any = UNSET,
+    columns: Mapping[str, str] | None = None,
+) -> nx.MultiDiGraph:
+    """Return the dependencies between the transactions of a history, as far as they are certain.
+
+    A node is a transaction that took part, named by the index of its invocation as in ``Anomaly.ops``. It has the
+    ``process``, ``type``, ``f`` and ``value`` of its completion. An edge from A to B says that A must come before B.
+    Its key and its attribute ``label`` are ``ww``, ``wr``, ``rw``, ``process`` or ``realtime``.
+
+    A cycle breaks strict serializability. A graph without one is no verdict: some anomalies have no cycle.
+
+    Args:
+        history: a history, a run folder, or a file in any format that ``quorumquake check`` reads.
+        kind: ``bank``, ``list-append`` or ``rw-register``; None: detect it from the operations.
+        initial: the value of registers before the first write, None for nil; by default as for ``judge_file``.
+        columns: the names of a spreadsheet's columns by their meaning, as in ``--columns``.
+
+    Raises:
+        UsageError: it is not a history of one of these kinds.
+    """
+    if isinstance(history, History):
+        source = history.source  # it is read again, because it may lack the columns of its kind
+    else:
+        source = as_json_lines(Source.open(history_file(history)), columns)
+    chosen = detect_kind(first_ops(source, SAMPLE), source.name) if kind is None else kind_of(kind)
+    if chosen not in (BANK, LIST_APPEND, RW_REGISTER):
+        raise UsageError(
+            f"only bank, list-append and rw-register histories have a dependency graph, not {chosen.name} histories"
+        )
+    if initial is not UNSET and chosen is not RW_REGISTER:
+        raise UsageError(f"initial is for rw-register histories, and this is a {chosen.name} history")
+    if initial is UNSET and is_in_run(Path(source.name)):
+        initial = None
+    loaded = History.load(source, chosen.encoder())
+    checker: Any = chosen.checkers()[0]
+    case, invocation = checker.case_of(loaded, CheckContext(initial=initial))
+    return labelled_graph(loaded, case, invocation, is_timed=not loaded.implied.any())
