@@ -59,7 +59,7 @@ unit: $(READY)
 
 # What depends most on the versions of Python and of the libraries. .ci/run tries it in two more environments.
 sample: demo
-	$(PYTEST) -n auto -m '' $$(grep -v '^#' tests/sample.txt)
+	set -f; $(PYTEST) -m '' $$(grep -v '^#' tests/sample.txt)
 
 test-long: $(READY)
 	@$(MAKE) -j2 long-others long-servers

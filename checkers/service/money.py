@@ -218,13 +218,15 @@ def _solve(left: Mapping[str, int], guesses: Sequence[_Guess]) -> list[_Guess] |
     for column, (source, target, amount, sign, *_) in enumerate(groups):
         effects[place[source], column], effects[place[target], column] = -amount * sign, amount * sign
     wanted = np.array(list(left.values()))
-    solution = milp(
-        c=np.array([cost for *_, cost, _, _ in groups]),
-        constraints=LinearConstraint(effects, wanted, wanted),  # pyright: ignore[reportArgumentType]
-        bounds=Bounds(0, np.array([len(group) for group in groups.values()])),  # pyright: ignore[reportArgumentType]
-        integrality=np.ones(len(groups)),
-        options={"node_limit": _MOST_STEPS},
-    )
+    problem: dict[str, Any] = {
+        "c": np.array([cost for *_, cost, _, _ in groups]),
+        "constraints": LinearConstraint(effects, wanted, wanted),  # pyright: ignore[reportArgumentType]
+        "bounds": Bounds(0, np.array([len(group) for group in groups.values()])),  # pyright: ignore[reportArgumentType]
+        "integrality": np.ones(len(groups)),
+    }
+    solution = milp(**problem, options={"node_limit": _MOST_STEPS})
+    if solution.status == _IMPOSSIBLE:  # the presolve of scipy 1.13 says so of some problems that have a solution
+        solution = milp(**problem, options={"node_limit": _MOST_STEPS, "presolve": False})
     if solution.status == _IMPOSSIBLE:
         return None
     if solution.status != _SOLVED:
