@@ -6,6 +6,7 @@ template's escaping, and the page forbids itself to load or execute anything.
 
 from __future__ import annotations
 
+import functools
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -207,6 +208,7 @@ def _disturbances(results: Results, seen: Overview, windows: LogWindows) -> dict
     }
 
 
+@functools.cache
 def environment() -> jinja2.Environment:
     """Return what renders the templates. It escapes every value."""
     environment = jinja2.Environment(

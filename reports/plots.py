@@ -52,6 +52,7 @@ _STYLE: Final[dict[str, Any]] = {
     "axes.titlesize": 10,
     "axes.titlelocation": "left",
     "axes.titlecolor": INK,
+    "axes.titley": 1.0,  # the search for a free place would measure every label
     "grid.color": GRID,
     "grid.linewidth": 0.7,
     "xtick.color": MUTED,

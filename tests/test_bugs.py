@@ -15,9 +15,23 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.plan import make_spec
 from quorumquake.harness.scenario import read_scenario
+from tests import properties
 
 SCENARIOS = Path(__file__).parent / "scenarios"
 FOUND_BUGS = (SCENARIOS.parents[1] / "docs" / "found-bugs.md").read_text()
+AT_ONCE = """skip-write-conflict drop-secondary conflict-with-itself committed-twice locked-after-commit read-skips-lock
+    commit-reported-failed async-lock-skipped old-read-index lease-after-merge read-after-split read-from-destroyed"""
+SHORTER = {
+    **{bug: {"time_limit": 4} for bug in AT_ONCE.split()},
+    "read-index-skips-locks": {"time_limit": 8},
+    "future-timestamp": {"time_limit": 8},
+    "cleaned-after-snapshot": {"time_limit": 14},
+    "locked-despite-conflict": {"time_limit": 10, "seed": 3},
+    "commit-repeated": {"time_limit": 10, "seed": 10},
+    "read-index-keeps-max-ts": {"time_limit": 10, "seed": 3},
+    "shared-read-index": {"time_limit": 10, "seed": 2},
+    "safe-ts-before-data": {"time_limit": 10, "seed": 9},
+}
 
 
 def names_of(results):
@@ -30,9 +44,10 @@ def undecided(results):
 
 
 def documented_run(bug):
-    """The run with the seed at which `quorumquake selftest` has found the bug."""
-    seed = int(re.search(rf"--bug {bug} [^`]*--seed (\d+)", FOUND_BUGS)[1])
-    return make_spec(BUGS[bug].workload, bug=bug, seed=seed, **BUGS[bug].options)
+    """The run with the seed at which `quorumquake selftest` has found the bug, or a shorter one that shows it too."""
+    options = {"seed": int(re.search(rf"--bug {bug} [^`]*--seed (\d+)", FOUND_BUGS)[1])}
+    shorter = SHORTER.get(bug, {}) if properties.SEEDS == 1 else {}
+    return make_spec(BUGS[bug].workload, bug=bug, **BUGS[bug].options, **options | shorter)
 
 
 @pytest.mark.parametrize("bug", BUGS)

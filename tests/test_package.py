@@ -5,10 +5,13 @@ import re
 import subprocess
 import sys
 import sysconfig
+import tomllib
 import zipfile
+from importlib import metadata
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 
 from quorumquake.cluster.clients.client_go import build
 from quorumquake.harness.core.go_program import program_name
@@ -146,10 +149,27 @@ def documented_steps(system):
     return [step.replace("${{ github.run_number }}", "7") for step in steps]
 
 
+def installed_names(requirements):
+    """The files and folders of site-packages that belong to these requirements, and to theirs."""
+    for each in map(Requirement, requirements):
+        if each.marker is None or each.marker.evaluate({"extra": ""}):
+            found = metadata.distribution(each.name)
+            yield from {file.parts[0] for file in found.files} - {"..", "__pycache__"}
+            yield from installed_names(found.requires or [])
+
+
 @pytest.fixture(scope="module")
 def fresh_environment(tmp_path_factory):
+    """It has only what a user gets with quorumquake. Links to the packages of the tests save a minute."""
     folder = tmp_path_factory.mktemp("fresh") / "environment"
-    subprocess.run([sys.executable, "-m", "venv", folder], check=True)
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
+    [site_packages] = folder.glob("lib/python*/site-packages")
+    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    for name in installed_names(["pip", *declared]):
+        if not (site_packages / name).exists():
+            (site_packages / name).symlink_to(Path(sysconfig.get_path("purelib"), name))
+    (folder / "bin" / "pip").write_text('#!/bin/sh\nexec "${0%pip}python" -m pip "$@"\n')
+    (folder / "bin" / "pip").chmod(0o755)
     return folder / "bin"
 
 
@@ -161,7 +181,7 @@ def test_the_documented_jobs_pass_and_fail(system, wheel, fresh_environment, tmp
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST", "PYTHON"))}
     environment |= {**own, "CI_PIPELINE_IID": "7", "PIP_CONSTRAINT": str(ROOT / "requirements" / "pinned.txt")}
     install, gate = documented_steps(system)
-    install, gate = f"{install} --no-compile", f"{gate} --time-limit 10"  # both only save time
+    install, gate = f"{install} --no-compile", f"{gate} --time-limit 4"  # both only save time
     for step, code in ((install, 0), (gate, 0), (f"{gate} --bug skip-write-conflict", 1)):
         done = subprocess.run(
             ["bash", "-ec", step], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
@@ -175,11 +195,11 @@ def test_the_documented_jobs_pass_and_fail(system, wheel, fresh_environment, tmp
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="the stand-in needs Linux")
 def test_the_wheel_for_this_platform_tests_a_real_cluster_without_go(fresh_environment, standin, tmp_path):
-    """It contains client-go, which is chosen and works. The dependencies come from the environment of the tests."""
+    """It contains client-go, which is chosen and works."""
     wheel = build_wheel(tmp_path / "wheels", QUORUMQUAKE_WHEEL=f"linux-{os.uname().machine}")
-    install = [fresh_environment / "pip", "install", "--quiet", "--no-deps", "--force-reinstall", wheel]
+    install = [fresh_environment / "pip", "install", "--quiet", "--no-deps", "--no-compile", "--force-reinstall", wheel]
     subprocess.run(install, check=True)
-    environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path), "PYTHONPATH": sysconfig.get_path("purelib")}
+    environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path)}
     command = [fresh_environment / "quorumquake", "run", "append", "--cluster", standin.url, "--time-limit", "10"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

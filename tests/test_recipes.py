@@ -83,6 +83,7 @@ def results(done):
 
 def quorumquake(tree, arguments):
     extra = [] if "--dry-run" in arguments else ["--format", "json"]
+    extra += ["--time-limit", "10"] if arguments[0] == "run" else []  # only saves time
     return python(tree, "-m", "quorumquake", *arguments, *extra)
 
 

@@ -1,8 +1,8 @@
 """``quorumquake compare``: equal releases do not differ, slower ones do, and what cannot be compared is refused."""
 
 import asyncio
+import itertools
 import json
-import math
 import re
 import shutil
 from functools import partial
@@ -261,26 +261,25 @@ def test_a_pattern_selects_runs(compare, sets):
 
 def test_pairs_of_equal_releases_and_of_slower_ones(compare, tmp_path):
     """At most one of 20 pairs of equal releases differs. With 20 ms of added latency, every pair does."""
-    pairs = 4 * properties.SEEDS
-    delays_s = {"old": 0, "same": 0, "slow": 0.02}
+    delays_s = [0.02] + [0] * (6 + properties.SEEDS)  # of each release; seven make 21 pairs
     options = {"workload": "register", "time_limit": "2s", "nemesis": "partition"}
     with processes(simulated=True) as executor:
         made = [
-            executor.submit(make_run, tmp_path / f"{name}{pair}", seed, delay_s, **options)
-            for pair in range(pairs)
-            for number, (name, delay_s) in enumerate(delays_s.items())
-            for seed in range((3 * pair + number) * RUNS, (3 * pair + number + 1) * RUNS)
+            executor.submit(make_run, tmp_path / str(release), seed, delay_s, **options)
+            for release, delay_s in enumerate(delays_s)
+            for seed in range(release * RUNS, (release + 1) * RUNS)
         ]
         for each in made:
             each.result()
 
-    def outcome(pair, name):
-        code, text, _ = compare(tmp_path / f"old{pair}", tmp_path / f"{name}{pair}", "--format", "json")
+    def outcome(old, new):
+        code, text, _ = compare(tmp_path / str(old), tmp_path / str(new), "--format", "json")
         comparison = json.loads(text)
         states = {each["state"] for each in comparison["differences"] + comparison["anomalies"]}
         return code, bool(states & {"worse", "better"})
 
-    same, slow = ([outcome(pair, name) for pair in range(pairs)] for name in ("same", "slow"))
-    assert sum(differs for _, differs in same) <= math.ceil(pairs / 20)
+    equal = range(1, len(delays_s))
+    same = [outcome(*pair) for pair in itertools.combinations(equal, 2)]
+    assert sum(differs for _, differs in same) <= len(same) // 20
     assert all(differs or code != ExitCode.ANOMALY for code, differs in same)
-    assert slow == [(ExitCode.ANOMALY, True)] * pairs
+    assert {outcome(old, 0) for old in equal} == {(ExitCode.ANOMALY, True)}

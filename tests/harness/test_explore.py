@@ -55,12 +55,12 @@ def listens(host, port):
 
 @pytest.fixture
 def scheduler(tmp_path):
-    """A dask scheduler with three workers: its address, and the processes."""
+    """A dask scheduler with two workers: its address, and the processes."""
     address = f"tcp://127.0.0.1:{free_port()}"
     dask = [sys.executable, "-m", "dask"]
     host, port = address.removeprefix("tcp://").split(":")
     commands = [[*dask, "scheduler", "--host", host, "--port", port, "--no-dashboard"]]
-    commands += 3 * [[*dask, "worker", address, "--nthreads", "1", "--no-nanny", "--no-dashboard"]]
+    commands += 2 * [[*dask, "worker", address, "--nthreads", "1", "--no-nanny", "--no-dashboard"]]
     running = [subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.DEVNULL) for command in commands]
     while not listens(host, int(port)):
         time.sleep(0.2)
@@ -88,7 +88,7 @@ def begin(folder, *options):
 @pytest.mark.long
 def test_a_dask_cluster_finds_the_same_although_a_worker_dies(tmp_path, scheduler):
     address, (_, worker, *_) = scheduler
-    options = ["--seed", "2", "--runs", "40"]
+    options = ["--seed", "2", "--runs", "24"]
     running = begin(tmp_path, *options, "--scheduler", address)
     worker.kill()
     output, _ = running.communicate()

@@ -13,6 +13,7 @@ import pytest
 from quorumquake.harness.campaigns.batch import run_one
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.plan import make_spec
+from tests import properties
 from tests.harness.storm import HANGS_S, interrupt, start
 from tests.processes import is_empty_within
 
@@ -130,5 +131,4 @@ def storm(folder, chance, rounds):
 
 @pytest.mark.long
 def test_signals_at_random_moments(tmp_path):
-    """Raise the number to search longer: a round takes some five seconds."""
-    assert not storm(tmp_path, Random(20), 6)
+    assert not storm(tmp_path, Random(20), 3 * properties.SEEDS)

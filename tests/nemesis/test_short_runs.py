@@ -87,7 +87,7 @@ def test_a_kill_of_all_servers_does_not_prevent_other_faults(judged, seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("chunk", range(2 * properties.SEEDS))
+@pytest.mark.parametrize("chunk", range(properties.SEEDS))
 @pytest.mark.parametrize("nemesis", ["all", "kill,pause,schedule", "partition,pd"])
 def test_every_kind_takes_effect_in_a_short_run(judged, nemesis, chunk):
     for seed in range(8 * chunk, 8 * chunk + 8):

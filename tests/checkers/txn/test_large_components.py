@@ -9,6 +9,7 @@ import pytest
 from quorumquake.checkers.graph.explain import PATH
 from quorumquake.checkers.models import ALL_MODELS
 from quorumquake.harness.core.op import Op
+from tests import properties
 from tests.checkers.txn.txns import judge
 
 CLIENTS = 16
@@ -87,7 +88,7 @@ def test_a_transaction_that_read_the_future_may_be_the_last(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(3 * properties.SEEDS))
 def test_a_transaction_that_read_the_future_and_was_read_decides_every_model(seed):
     """All transactions that read its writes must come after the last one, which decides every model.
 

@@ -14,6 +14,7 @@ import pytest
 from quorumquake.cluster.docker.engine import Engine
 from quorumquake.cluster.docker.objects import find_clusters
 from quorumquake.harness.history.run_folder import RunFolder
+from tests.forked import quorumquake
 
 ROOT = Path(__file__).parents[3]
 LANE = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
@@ -45,9 +46,7 @@ class Shell:
         return process
 
     def run(self, *words: str, limit_s: float = 300) -> subprocess.CompletedProcess[str]:
-        process = self.start(*words)
-        out, err = process.communicate(timeout=limit_s)
-        return subprocess.CompletedProcess(words, process.returncode, out, err)
+        return quorumquake(*words, cwd=self.folder, timeout=limit_s, PYTHONPATH=str(ROOT))
 
     def newest(self) -> RunFolder:
         return RunFolder.open(self.folder / "runs" / "latest")

@@ -2,9 +2,10 @@
 
 import pytest
 
+from tests import properties
 from tests.cluster.sim import chaos
 
-SEEDS = range(20)
+SEEDS = range(10 * properties.SEEDS)
 one_worker = pytest.mark.xdist_group("chaos-runs")  # otherwise each worker repeats all runs
 
 

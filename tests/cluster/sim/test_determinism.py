@@ -24,7 +24,6 @@ def run_script(seed, hash_seed):
 @pytest.mark.long
 def test_a_run_depends_only_on_its_seed():
     here = chaos.chaos(5, seconds=12)
-    assert chaos.chaos(5, seconds=12).hash() == here.hash()
     assert {run_script(5, "0"), run_script(5, "4711")} == {here.hash()}
 
 

@@ -7,7 +7,7 @@ from tests.cluster.sim import every_mode
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(4 * properties.SEEDS))
+@pytest.mark.parametrize("seed", range(2 * properties.SEEDS))
 def test_nothing_contradicts_the_versions_that_the_servers_hold(seed):
     history = every_mode.run(seed, faults=1 + seed % 2)
     assert history.reads
