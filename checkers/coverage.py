@@ -11,10 +11,11 @@ import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from textwrap import shorten
-from typing import Final
+from typing import Final, Literal
 
 import numpy as np
 
+from quorumquake.checkers.overlap import operations_overlapped, transactions_overlapped
 from quorumquake.checkers.stats import clients_work, outcomes
 from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
@@ -42,6 +43,8 @@ class Coverage:
         faults: Mapping[str, Sequence[str]] | None = None,
         modes: Sequence[str] = (),
         limit_ns: float = math.inf,
+        *,
+        overlap: Literal["", "operations", "transactions"] = "",
     ) -> None:
         """Set the minimum.
 
@@ -52,12 +55,14 @@ class Coverage:
             faults: the kinds of each requested fault; at least one of them must be verified.
             modes: the requested ways to commit and to read; each of them must have happened.
             limit_ns: the time limit of the main phase. If it went on, it needs no more operations.
+            overlap: two of these must have overlapped; see ``checkers.overlap``.
         """
         self._main = main
         self._final = final
         self._faults = faults or {}
         self._modes = modes
         self._limit_ns = limit_ns
+        self._overlap = overlap
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Judge a ``harness.history.history.History``."""
@@ -95,6 +100,8 @@ class Coverage:
             reason = f"{share:.0%} of the operations have an unknown outcome, at most {MOST_INFO:.0%} allowed"
             first = "" if mistake else _first_error(history)
             reasons.append(f"{reason} (the first error: {first})" if first else reason)
+        if main and not self._has_overlap(history, begin):
+            reasons.append(_NO_OVERLAP + (_CONNECTIONS if self._overlap == "transactions" else ""))
         reasons += [f"nothing proves that a {kind} was in force" for kind in dict.fromkeys(unproved)]
         partly = ", ".join(
             f"{counts['tried'] - counts['verified']} of {counts['tried']} of {name}"
@@ -108,7 +115,14 @@ class Coverage:
             note="; ".join(reasons) or (f"unverified faults do not count: {partly}" if partly else ""),
         )
 
+    def _has_overlap(self, history: History, begin_of_final: int) -> bool:
+        if self._overlap == "transactions":
+            return transactions_overlapped(history)
+        return not self._overlap or operations_overlapped(history, begin_of_final)
 
+
+_NO_OVERLAP: Final = "no two transactions overlapped, so the run says nothing on isolation: raise --rate"
+_CONNECTIONS: Final = ", or let the database accept several connections"
 _MODES: Final = {
     "two-phase": "two-phase commit",
     "async": "async commit",

@@ -25,6 +25,11 @@ def reads_latest(store: Store) -> TypeGuard[ReadsLatest]:
     return hasattr(store, "read_latest")
 
 
+def waits_for_connections(store: Store) -> bool:
+    """Return whether each transaction needs a connection of its own, for which ``begin`` may wait."""
+    return getattr(store, "waits_for_connections", False)
+
+
 @runtime_checkable
 class Compacts(Protocol):
     """What a ``Store`` also has if its servers keep garbage until they compact their files, as TiKV does."""

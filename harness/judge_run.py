@@ -168,7 +168,8 @@ def _coverage_of(spec: RunSpec, workload: Workload, minimums: Mapping[str, int])
     faults = {name: NEMESES[name].kinds for name in spec.nemesis}
     if spec.operations is None:
         modes = (*getattr(workload, "own_modes", ()), *Modes.of(spec).unusual())
-        return Coverage(**minimums, faults=faults, modes=modes, limit_ns=spec.time_limit_ns)
+        overlap = "" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations"
+        return Coverage(**minimums, faults=faults, modes=modes, limit_ns=spec.time_limit_ns, overlap=overlap)
     return Coverage(main=0, faults=faults)  # the author of the scenario decides how many operations are enough
 
 

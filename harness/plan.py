@@ -74,6 +74,9 @@ def plan_run(spec: RunSpec) -> Plan:
         spec = for_database(spec, workload)
         cluster = make_cluster(spec)
     set_modes(workload, spec)
+    is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
+    needs_overlap = is_drawn and spec.concurrency > 1 and getattr(workload, "has_transactions", False)
+    spec = dataclasses.replace(spec, needs_overlap=needs_overlap)
     if spec.fail_fast and not isinstance(workload, StreamsChecks):
         raise UsageError(f"--fail-fast does not work with {spec.workload}, which has no streaming checker")
     if spec.fail_fast and spec.accepted:

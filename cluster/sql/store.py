@@ -56,6 +56,7 @@ class SqlStore:
     """A client. It has a connection for each open transaction, and replaces a broken one when the next begins."""
 
     pd_addresses: Sequence[str] = ()
+    waits_for_connections = True
 
     def __init__(self, session: Session, before_commit: Callable[[], None] = lambda: None) -> None:
         self._session = session

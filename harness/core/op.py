@@ -21,6 +21,7 @@ STALE_READ: Final = "stale-read"  # the same at an old timestamp, which real tim
 READBACK: Final = "readback"  # the operation that reads a commit back after the run
 FINAL: Final = "final"  # the key that marks an operation of the final phase
 WORKLOAD_ERROR: Final = "workload-error"  # the word of an error in the code of a user's workload
+OPEN_US: Final = "open_us"  # in ``ext``: when the database had begun a transaction, and when its work was done
 HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all faults
 
 # What the nemesis does for workloads after that; see ``nemesis.requests``.

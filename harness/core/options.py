@@ -148,6 +148,7 @@ class RunSpec:
         extends: whether the main phase goes on, for as long again at most, until the run has shown enough.
         accepted: the content of the file for ``known``, which may change.
         client_reason: why the harness chose tikv-client; empty if it did not.
+        needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         server: product and version of an SQL database, on which the claim depends.
     """
 
@@ -228,6 +229,7 @@ class RunSpec:
     accepted: tuple[KnownAnomaly, ...] = ()
     client_reason: str = ""
     server: str = ""
+    needs_overlap: bool = False
 
     @staticmethod
     def of(content: Mapping[str, Any]) -> RunSpec:

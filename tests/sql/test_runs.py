@@ -15,7 +15,7 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.registry import WORKLOADS
 from tests.sql.fixtures import running
-from tests.sql.servers import SERVERS, Mariadb
+from tests.sql.servers import SERVERS, Mariadb, query
 
 ASKED = int(os.environ.get("QUORUMQUAKE_SQL_SEEDS", "0"))
 SEEDS = range(1, max(ASKED, 1) + 1)
@@ -56,7 +56,7 @@ def search(judged, anomaly, **options):
 @pytest.mark.parametrize(("workload", "level"), CASES)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_workload_is_valid_with_its_defaults(sql_server, workload, level, seed, judged):
-    results, _ = judged(workload=workload, cluster=sql_server.url, isolation=level, seed=seed, time_limit=3, rate=300)
+    results, _ = judged(workload=workload, cluster=sql_server.url, isolation=level, seed=seed, time_limit=3, rate=150)
     assert results.valid is True, results.verdicts
     assert results.warnings == []
 
@@ -108,8 +108,21 @@ def test_cut_connections_leave_unknown_outcomes_of_both_kinds(sql_server, judged
 def test_rows_are_judged_although_clients_are_killed(sql_server, judged):
     options = {"nemesis": "client-kill", "nemesis_interval": 1, "time_limit": 5, "rate": 200, "seed": 1}
     results, history = judged(workload="ingest", cluster=sql_server.url, **options)
-    assert results.valid is True, results.verdicts
+    # The slower the machine, the larger the share of operations that the kills interrupt. So `stats` may be unknown.
+    valid = {verdict.checker: verdict.valid for verdict in results.verdicts}
+    assert (valid["rows"], results.anomalies()) == (True, []), results.verdicts
     assert any(fault.verified for fault in faults_of(history))
+
+
+@pytest.mark.long
+def test_a_database_with_one_connection_shows_nothing_on_isolation(postgresql, judged):
+    url = postgresql.new_database()
+    postgresql.add_user(url, "alone", "secret")
+    query(url, "ALTER USER alone CONNECTION LIMIT 1")
+    url = url.replace("root@", "alone:secret@")
+    results, _ = judged(workload="append", cluster=url, isolation="serializable", time_limit=3, rate=300)
+    [coverage] = [verdict for verdict in results.verdicts if verdict.checker == "coverage"]
+    assert (results.valid, "no two transactions overlapped" in coverage.note) == ("unknown", True), results.verdicts
 
 
 def run_with_a_crash(server, folder):

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import itertools
+import time
 import zlib
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar
@@ -14,8 +15,8 @@ import msgspec
 
 from quorumquake.cluster import api
 from quorumquake.cluster.errors import Aborted, StoreError, Undetermined
-from quorumquake.cluster.store_abilities import reads_latest
-from quorumquake.harness.core.op import FAIL, INFO, OK, Op
+from quorumquake.cluster.store_abilities import reads_latest, waits_for_connections
+from quorumquake.harness.core.op import FAIL, INFO, OK, OPEN_US, Op
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.values import decode, encode, encode_appended
 
@@ -329,7 +330,7 @@ class TxnClient:
 
         async def noted(txn: api.Txn) -> T:
             try:
-                return await body(txn)
+                return await self._work(body, txn)
             finally:
                 self._note(start_ts=txn.start_ts, read_sources=txn.read_sources)
 
@@ -372,7 +373,7 @@ class TxnClient:
         before = self._may_have_committed
         is_open = True
         try:
-            result = await body(txn)
+            result = await self._work(body, txn)
             self._may_have_committed, is_open = True, False
             commit_ts = await txn.commit()
         except StoreError as error:
@@ -386,6 +387,16 @@ class TxnClient:
             self._note(start_ts=txn.start_ts, for_update_ts=txn.for_update_ts, read_sources=txn.read_sources)
             if is_open:
                 await _roll_back(txn)
+
+    def _work(self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> Awaitable[T]:
+        """Run ``body`` in a transaction that has begun. If the invocation does not tell when it was open, note that."""
+        return self._timed(body, txn) if waits_for_connections(self.store) else body(txn)
+
+    async def _timed(self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> T:
+        times = self.notes[OPEN_US] = [time.monotonic_ns() // 1000]  # all processes of a machine share this clock
+        result = await body(txn)
+        times.append(time.monotonic_ns() // 1000)
+        return result
 
     def _note(self, *, read_sources: Sequence[api.ReadSource] = (), **facts: Any) -> None:
         """Add what the client library reveals to the completion."""
