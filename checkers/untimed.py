@@ -12,12 +12,14 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.anomalies import rules_out
-from quorumquake.checkers.models import LINEARIZABLE, SEQUENTIAL, TABLE, answer, stronger
+from quorumquake.checkers.models import EVENTUAL, LINEARIZABLE, SEQUENTIAL, TABLE, answer, stronger
 from quorumquake.harness.core.interfaces import CheckContext, Checker, HistoryLike
 from quorumquake.harness.core.verdict import Validity, Verdict
 
 # Each model of real time with the one that has the order of each process instead.
 _WITHOUT_TIME: Final = {row[-1]: row[-2] for row in TABLE.values() if row[-1] and row[-2]} | {LINEARIZABLE: SEQUENTIAL}
+# Eventual consistency is about the reads that began after the last write had ended.
+_TIMED: Final = frozenset((*_WITHOUT_TIME, EVENTUAL))
 # Anomalies that rule out no model, and do not depend on the order of operations.
 _IN_ANY_ORDER: Final = frozenset(("duplicated", "missing-account", "unexpected-account", "negative-balance"))
 
@@ -40,37 +42,38 @@ class Untimed:
         def report(verdict: Verdict) -> None:
             context.report(_without_time(verdict, context.models))
 
-        verdict = self._checker.check(history, msgspec.structs.replace(context, report=report))
-        return _without_time(verdict, context.models)
+        # The checker must not settle a doubt by a model that it cannot judge here.
+        own = msgspec.structs.replace(context, report=report, models=judgeable(context.models))
+        return _without_time(self._checker.check(history, own), context.models)
 
 
 def _without_time(verdict: Verdict, asked: Sequence[str]) -> Verdict:
     models = dict(verdict.models)
-    open_ones = [model for model in models if model in _WITHOUT_TIME and not _is_refuted(model, models)]
+    open_ones = [model for model in models if model in _TIMED and not _is_refuted(model, models)]
     models |= dict.fromkeys(open_ones, "unknown")
     counts = {name: count for name, count in verdict.counts.items() if _holds_in_any_order(name)}
     if asked and models:
         valid = answer(models, asked)
     else:
         valid = "unknown" if verdict.valid is False and not counts else verdict.valid
-    named = f"{', '.join(open_ones)} cannot be judged without invocations"
-    hidden = "anomalies that depend on the order of operations cannot be judged without invocations"
+    strongest = min(open_ones, key=lambda model: len(stronger(model)), default="")
+    unjudged = strongest or "anomalies that depend on the order of operations"
     return msgspec.structs.replace(
         verdict,
         valid=valid,
         models=models,
         counts=counts,
         anomalies=[anomaly for anomaly in verdict.anomalies if anomaly.name in counts],
-        assumed=[*verdict.assumed, named if open_ones else hidden],
+        assumed=[*verdict.assumed, f"{unjudged} cannot be judged without invocations"],
     )
 
 
 def _is_refuted(model: str, models: Mapping[str, Validity]) -> bool:
     """Whether a weaker model is broken that does not depend on real time."""
     return any(
-        valid is False and weaker not in _WITHOUT_TIME and model in stronger(weaker) for weaker, valid in models.items()
+        valid is False and weaker not in _TIMED and model in stronger(weaker) for weaker, valid in models.items()
     )
 
 
 def _holds_in_any_order(anomaly: str) -> bool:
-    return anomaly in _IN_ANY_ORDER or any(model not in _WITHOUT_TIME for model in rules_out(anomaly))
+    return anomaly in _IN_ANY_ORDER or any(model not in _TIMED for model in rules_out(anomaly))

@@ -27,7 +27,7 @@ from quorumquake.harness.core.verdict import Results, Verdict, exit_code
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.reader import first_ops
-from quorumquake.harness.history.run_folder import history_file
+from quorumquake.harness.history.run_folder import history_file, is_in_run
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.reader import as_json_lines
 from quorumquake.harness.known import accept
@@ -101,6 +101,8 @@ def judge_file(
         checkers = [Untimed(checker) for checker in checkers]
     about.reading = history.reading
     about.warnings += [*history.warnings, *missing_checks(history, checkers)]
+    if initial is UNSET and is_in_run(Path(source.name)):
+        initial = None  # the keys of our own runs begin with nil
     options = {} if total is None else {"total": total}
     context = CheckContext(options, models=asked, deadline=deadline, known=names_of(known), initial=initial)
     verdicts = run_checkers(checkers, history, context, about, accepting(known, report))

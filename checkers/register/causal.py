@@ -1,7 +1,8 @@
 """Decides causal consistency (CC) and the four session guarantees of registers.
 
 This needs histories in which each observed value has one writer. An operation comes causally before another one if its
-process ran it earlier, or if the other one observed its value, or by a chain of such steps.
+process ran it earlier, or if the other one observed its value, or by a chain of such steps. An operation of unknown
+outcome may take effect at any later time, so it does not come before the later ones of its process.
 
 A history is causally consistent if and only if it has none of these patterns (Bouajjani, Enea, Guerraoui and Hamza, *On
 verifying causal consistency*, POPL 2017):
@@ -35,7 +36,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each
+from quorumquake.checkers.arrays import first_of_each, last_where
 from quorumquake.checkers.models import MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES, WRITES_FOLLOW_READS
 from quorumquake.checkers.register.columns import NO_WRITER, READ, WRITE, Operations, Sources
 from quorumquake.harness.core.arrays import Ints, Longs, Mask
@@ -51,12 +52,17 @@ class TooMuch(Exception):
 class Place(NamedTuple):
     """The position of each operation in its process.
 
+    If a process goes on after an operation of unknown outcome, that operation branches off: it counts as a process of
+    its own, which follows the operations that its session had completed.
+
     Attributes:
         process: the number of its process, from 0.
         turn: its position in the process, from 1.
-        previous: the operation before it in the process, or -1.
+        previous: the last operation before it in the session that does not branch off, or -1.
         writer: the writer of the value that it observed; -1 for the initial value or no writer.
         processes: the number of processes.
+        session: the process from which it branches off; otherwise its own one.
+        earlier: the number of operations of ``session`` that come before it.
     """
 
     process: Longs
@@ -64,28 +70,41 @@ class Place(NamedTuple):
     previous: Longs
     writer: Longs
     processes: int
+    session: Longs
+    earlier: Longs
+
+    @property
+    def branches(self) -> Mask:
+        """Which operations branch off."""
+        return self.process != self.session
 
 
 def places(ops: Operations, found: Sources) -> Place:
     """Compute the positions. Operations are sorted by invocation, which is also the order of each process."""
     n = len(ops.access)
-    names, process = np.unique(ops.process, return_inverse=True)
-    order = np.argsort(process, kind="stable")
-    starts = np.searchsorted(process[order], np.arange(len(names)))
-    index = np.empty(n, np.int64)
-    index[order] = np.arange(n) - starts[process[order]] + 1
-    previous = np.full(n, -1, np.int64)
-    previous[order[1:]] = order[:-1]
-    previous[index == 1] = -1
+    names, session = np.unique(ops.process, return_inverse=True)
+    order = np.argsort(session, kind="stable")
+    line = session[order]
+    stays = np.ones(n, bool)
+    stays[:-1] = (line[1:] != line[:-1]) | (ops.completed[order[:-1]] < ops.invoked[order[1:]])
+    before = np.cumsum(stays) - stays
+    earlier, previous = np.empty(n, np.int64), np.full(n, -1, np.int64)
+    earlier[order] = before - before[np.searchsorted(line, np.arange(len(names)))][line]
+    previous[order[1:]] = order[last_where(stays)[:-1]]
+    previous[earlier == 0] = -1
+    process, turn, branches = session.astype(np.int64), earlier + 1, order[~stays]
+    process[branches], turn[branches] = len(names) + np.arange(len(branches)), 1
     writer = np.where(found.writer < n, found.writer, NO_WRITER)
-    return Place(process.astype(np.int64), index, previous, writer, len(names))
+    return Place(process, turn, previous, writer, len(names) + len(branches), session.astype(np.int64), earlier)
 
 
 def in_order(place: Place) -> tuple[list[int], list[int]]:
     """Sort the operations by causal order. If it has a cycle, also return the operations of one."""
     n = len(place.turn)
     following = np.full(n, -1, np.int64)
-    has = place.previous >= 0
+    has = place.turn > 1
+    branches = np.flatnonzero(place.branches)
+    roots = dict(zip(branches.tolist(), place.previous[branches].tolist(), strict=True))
     following[place.previous[has]] = np.flatnonzero(has)
     after, writer = following.tolist(), place.writer.tolist()
     ready = np.flatnonzero(~has).tolist()[::-1]
@@ -96,6 +115,8 @@ def in_order(place: Place) -> tuple[list[int], list[int]]:
         at = ready.pop()
         while at >= 0:
             source = writer[at]
+            if at in roots and (source < 0 or done[source]):
+                source = roots[at]
             if source >= 0 and not done[source]:
                 waiting.setdefault(source, []).append(at)
                 break
@@ -122,8 +143,8 @@ def _cycle(place: Place, done: bytearray) -> list[int]:
 class Clocks:
     """The causal order as vector clocks: how many operations of each process come before an operation.
 
-    A clock changes only at an operation that observes a value of another process. So only these have a row in the
-    table.
+    A clock changes only at an operation that observes a value of another process, or branches off. So only these have a
+    row in the table.
     """
 
     def __init__(self, place: Place, order: list[int], deadline: float) -> None:
@@ -135,6 +156,7 @@ class Clocks:
         self.place = place
         process, writer = place.process, place.writer
         merges = (writer >= 0) & (process[np.maximum(writer, 0)] != process)
+        merges |= place.branches & (place.previous >= 0)
         by_process = np.lexsort((place.turn, process))
         rank = np.cumsum(merges[by_process])
         starts = np.searchsorted(process[by_process], np.arange(place.processes))
@@ -153,19 +175,22 @@ class Clocks:
         place = self.place
         taken = np.array(order, np.int64)
         taken = taken[merges[taken]]
-        source = place.writer[taken]
+        source = np.where(place.writer[taken] >= 0, place.writer[taken], place.previous[taken])
         own_before = np.where(place.previous[taken] >= 0, self._row[np.maximum(place.previous[taken], 0)], 0)
         columns = (
-            self._row[taken], own_before, self._row[source], place.process[source], place.turn[source]
+            self._row[taken], own_before, self._row[source], place.process[source], place.turn[source],
+            np.where(place.branches[taken], taken, -1),
         )  # fmt: skip
         table, maximum = self._table, np.maximum
         steps = zip(*(column.tolist() for column in columns), strict=True)
-        for step, (row, left, right, process, index) in enumerate(steps):
+        for step, (row, left, right, process, index, branch) in enumerate(steps):
             if step % _STEPS_BETWEEN_CLOCK_READS == 0 and time.process_time() > deadline:
                 raise TooMuch
             own = table[row]
             maximum(table[left], table[right], out=own)
             own[process] = max(own[process], index)
+            if branch >= 0:
+                own[place.session[branch]] = max(own[place.session[branch]], place.earlier[branch])
 
     def at(self, ops: Any, process: Any) -> Longs:
         """Count the operations of ``process`` that come before each of ``ops``, itself included."""
@@ -277,8 +302,8 @@ class _SessionCheck:
         return {
             READ_YOUR_WRITES: self._own_writes(),
             MONOTONIC_READS: self._own_reads(),
-            MONOTONIC_WRITES: self._of_others(self._writes_before),
-            WRITES_FOLLOW_READS: self._of_others(self._reads_before),
+            MONOTONIC_WRITES: self._of_others(self._writes_before, with_writer=False),
+            WRITES_FOLLOW_READS: self._of_others(self._reads_before, with_writer=True),
         }
 
     def _in_time(self) -> None:
@@ -315,36 +340,44 @@ class _SessionCheck:
 
     def _own_writes(self) -> Misses:
         place, own = self._place, self._observers
-        at = self._writes.find(place.process[own], self._ops.key[own], place.turn[own] - 1)
+        at = self._writes.find(place.session[own], self._ops.key[own], place.earlier[own])
         write = self._writes.operation(at)
         wrong = np.flatnonzero((at >= 0) & older(self._clocks, self._writer, write))
         return self._misses(wrong, write[wrong])
 
     def _own_reads(self) -> Misses:
         place, own = self._place, self._observers
-        at = self._reads.find(place.process[own], self._ops.key[own], place.turn[own] - 1)
+        at = self._reads.find(place.session[own], self._ops.key[own], place.earlier[own])
         wrong = np.flatnonzero(self._stands_before(at))
         return self._misses(wrong, own[at[wrong]])
 
-    def _of_others(self, missed_by: Callable[[int, Longs], tuple[Longs, Longs]]) -> Misses:
-        """For each process, find how far its writes had been read, and what the observer had to reflect therefore."""
+    def _of_others(self, missed_by: Callable[[int, Longs], tuple[Longs, Longs]], *, with_writer: bool) -> Misses:
+        """For each process, find how far its writes had been read, and what the observer had to reflect therefore.
+
+        ``missed_by`` gets the number of its operations before such a write, or ``with_writer`` up to it.
+        """
         place, own = self._place, self._observers
-        by_process = np.lexsort((place.turn[own], place.process[own]))
+        by_session = np.lexsort((own, place.session[own]))
+        groups = place.session[own[by_session]]
         written = np.maximum(self._writer, 0)
+        counts = (self._writer >= 0) & ~place.branches[own]  # what a branch has read binds no later operation
+        session, earlier = np.where(counts, place.session[written], -1), place.earlier[written]
+        line, turn = np.where(counts, place.process[written], -1), place.turn[written]
         missed = np.full(len(own), -1, np.int64)
         for process in range(place.processes):
             self._in_time()
-            read = np.where((self._writer >= 0) & (place.process[written] == process), place.turn[written], 0)
+            read = np.where(session == process, earlier, 0)
+            if with_writer:
+                read = np.where(line == process, turn, read)
             until = np.empty(len(own), np.int64)
-            groups = place.process[own[by_process]]
-            until[by_process] = _before(groups, _running_max(groups, read[by_process]))
+            until[by_session] = _before(groups, _running_max(groups, read[by_session]))
             wrong, what = missed_by(process, until)
             missed[wrong] = np.where(missed[wrong] < 0, what, missed[wrong])
         wrong = np.flatnonzero(missed >= 0)
         return self._misses(wrong, missed[wrong])
 
     def _writes_before(self, process: int, until: Longs) -> tuple[Longs, Longs]:
-        at = self._writes.find(process, self._ops.key[self._observers], until - 1)
+        at = self._writes.find(process, self._ops.key[self._observers], until)
         write = self._writes.operation(at)
         wrong = np.flatnonzero((at >= 0) & older(self._clocks, self._writer, write))
         return wrong, write[wrong]

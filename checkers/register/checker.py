@@ -10,7 +10,7 @@ import time
 from collections.abc import Mapping
 from functools import partial
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 from msgspec import UNSET
@@ -19,7 +19,7 @@ from quorumquake.checkers.anomalies import rank
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.graph.dsg import RW, WR, WW
-from quorumquake.checkers.initial_values import assumption, say_assumed
+from quorumquake.checkers.initial_values import Beginning, judge_from
 from quorumquake.checkers.models import (
     CAUSAL,
     EVENTUAL,
@@ -45,7 +45,7 @@ from quorumquake.checkers.register.columns import (
 )
 from quorumquake.checkers.register.eventual import eventual
 from quorumquake.checkers.register.explain import Narrator
-from quorumquake.checkers.register.initial import begin_with, code_in, initial_shown
+from quorumquake.checkers.register.initial import begin_with, beginning_of, code_in
 from quorumquake.checkers.register.linearizability import linearizability
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Validity, Verdict
@@ -79,9 +79,14 @@ class RegisterConsistency:
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Judge a ``harness.history.history.History``."""
-        ops, failed, assumed = self._operations(history, context.initial)
-        context = say_assumed(context, assumed)
+        code = self._initial if context.initial in (None, UNSET) else code_in(history, context.initial)
+        possible, failed = operations_of(history, self._codes, code)
+        ops = possible.where(seen(possible, history.n))
+        begin = beginning_of(history, ops, possible, failed) if context.initial is UNSET else Beginning()
+        del possible
+        return judge_from(begin, lambda start, own: self._judge(history, begin_with(ops, start), failed, own), context)
 
+    def _judge(self, history: HistoryLike, ops: Operations, failed: Operations, context: CheckContext) -> Verdict:
         def report(found: FoundAnomalies) -> None:
             context.report(_verdict(self.name, found, {LINEARIZABLE: False}, {}, context))
 
@@ -94,19 +99,8 @@ class RegisterConsistency:
             context.report(_verdict(self.name, evidence, decided, notes, context))
             _WeakerModels(history, ops, evidence, decided, notes).decide(context)
         verdict = _verdict(self.name, evidence, decided, notes, context)
-        verdict.details, verdict.assumed = first.details, assumed
+        verdict.details = first.details
         return verdict
-
-    def _operations(self, history: HistoryLike, initial: Any) -> tuple[Operations, Operations, list[str]]:
-        """Return the operations that happened, the failed ones, and what was assumed about the initial value."""
-        code = self._initial if initial in (None, UNSET) else code_in(history, initial)
-        possible, failed = operations_of(history, self._codes, code)
-        ops = possible.where(seen(possible, history.n))
-        if initial is not UNSET:
-            return ops, failed, []
-        shown = initial_shown(ops, (possible, failed))
-        assumed = assumption(*([Narrator(history, ops).expected(number) for number in part] for part in shown))
-        return begin_with(ops, shown.initial[0]) if len(shown.initial) == 1 else ops, failed, assumed
 
 
 def _verdict(
@@ -303,7 +297,7 @@ class Explanations:
         turns = [at for at in range(len(path)) if at in (0, len(path) - 1) or not own[at - 1] == own[at] == own[at + 1]]
         steps = [
             f"process {int(say.ops.process[path[b]])} did {say.op(path[a])} before {say.op(path[b])}"
-            if own[a] == own[b]
+            if own[a] == own[b] or place.previous[path[b]] == path[a]
             else f"{say.op(path[b])} saw the value of {say.op(path[a])}"
             for a, b in pairwise(turns)
         ]

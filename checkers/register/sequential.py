@@ -8,6 +8,7 @@ observed value was written more than once, its writer is unknown. Then a search 
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -19,7 +20,7 @@ from quorumquake.checkers.graph.levels import groups_at, ordered
 from quorumquake.checkers.graph.order_search import Orders
 from quorumquake.checkers.graph.version_orders import chains_of, prefix_pairs
 from quorumquake.checkers.models import LEVELS, ORDERS, SERIALIZABLE
-from quorumquake.checkers.register.causal import observers
+from quorumquake.checkers.register.causal import observers, places
 from quorumquake.checkers.register.columns import CAS, READ, Operations, Sources
 from quorumquake.checkers.register.search import IMPOSSIBLE, Action, Machine, register
 
@@ -30,7 +31,9 @@ Step = tuple[int, Action, bool, int]  # the key, the action, whether it certainl
 _State = tuple[tuple[int, ...], tuple[int, ...]]
 
 
-def interleave(processes: list[list[Step]], machines: list[Machine], deadline: float) -> bool:
+def interleave(
+    processes: list[list[Step]], machines: list[Machine], deadline: float, roots: Mapping[int, tuple[int, int]]
+) -> bool:
     """Whether the steps of all processes can be interleaved so that the model of every key allows them.
 
     This is a depth-first search. Its state is the number of steps that each process has done, and the values of all
@@ -40,6 +43,7 @@ def interleave(processes: list[list[Step]], machines: list[Machine], deadline: f
         processes: the steps of each process, in order. Only the last one may be uncertain to have happened.
         machines: the model of each key.
         deadline: when to give up, in seconds of ``time.process_time()``.
+        roots: for some processes, another one and the number of its steps that must be done first.
 
     Raises:
         OutOfTime: the deadline has passed, or there are too many states.
@@ -58,6 +62,8 @@ def interleave(processes: list[list[Step]], machines: list[Machine], deadline: f
         for process, own in enumerate(processes):
             at = places[process]
             if at == len(own) or own[at][1][0] == READ:
+                continue
+            if process in roots and places[roots[process][0]] < roots[process][1]:
                 continue
             key, action, _, invoked = own[at]
             after = machines[key].step(values[key], action)
@@ -117,7 +123,7 @@ def sequential(ops: Operations, found: Sources, n: int, deadline: float) -> Cont
         OutOfTime: the deadline has passed.
     """
     if found.ambiguous.any():
-        return None if _interleaves(ops, n, deadline) else Contradiction([], [])
+        return None if _interleaves(ops, found, n, deadline) else Contradiction([], [])
     case = _case(ops, found, n)
     graph = case.dependencies()
     chains = chains_of(case)
@@ -134,12 +140,15 @@ def sequential(ops: Operations, found: Sources, n: int, deadline: float) -> Cont
     return Contradiction([], refuted.members) if refuted else None
 
 
-def _interleaves(ops: Operations, n: int, deadline: float) -> bool:
-    processes: dict[int, list[Step]] = {}
-    columns = (ops.process, ops.key, ops.access, ops.slot, ops.old_slot, ops.completed, ops.invoked)
+def _interleaves(ops: Operations, found: Sources, n: int, deadline: float) -> bool:
+    place = places(ops, found)
+    processes: list[list[Step]] = [[] for _ in range(place.processes)]
+    columns = (place.process, ops.key, ops.access, ops.slot, ops.old_slot, ops.completed, ops.invoked)
     for process, key, access, slot, old, completed, invoked in zip(*(each.tolist() for each in columns), strict=True):
-        processes.setdefault(process, []).append((key, (access, slot, old), completed < n, invoked))
-    return interleave(list(processes.values()), [register(slot) for slot in ops.initial.tolist()], deadline)
+        processes[process].append((key, (access, slot, old), completed < n, invoked))
+    branches = np.flatnonzero(place.branches).tolist()
+    roots = {int(place.process[at]): (int(place.session[at]), int(place.earlier[at])) for at in branches}
+    return interleave(processes, [register(slot) for slot in ops.initial.tolist()], deadline, roots)
 
 
 def _case(ops: Operations, found: Sources, n: int) -> Case:

@@ -6,73 +6,65 @@ same value again, ``checkers.txn.repeated_values`` decides which reads saw which
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
-from msgspec import UNSET
 
 from quorumquake.checkers.arrays import first_of_each
-from quorumquake.checkers.initial_values import assumption, code_of, one_of_each
+from quorumquake.checkers.initial_values import NEVER, Accesses, Beginning, Observed, Start, code_of, derive_beginning
 from quorumquake.checkers.txn.columns import READ, MicroOps
 from quorumquake.checkers.txn.explain import Quotes
 from quorumquake.checkers.txn.facts import Facts
-from quorumquake.harness.core.arrays import Integers, Mask
+from quorumquake.harness.core.arrays import Integers
+from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.interning import NIL
 
 
-class Beginning(NamedTuple):
-    """The initial value of all keys.
-
-    Attributes:
-        code: the value, as in the columns of the history.
-        assumed: what was assumed about it, for the user.
-    """
-
-    code: int = NIL
-    assumed: Sequence[str] = ()
-
-
-def beginning_of(given: Any, quotes: Quotes) -> Beginning:
-    """Return the initial value.
-
-    If it is not given, it follows from the reads by the rules of ``checkers.register.initial``.
-
-    Args:
-        given: the value; None for nil, ``msgspec.UNSET`` if it is unknown.
-        quotes: the facts of the history, as if it began with nil.
-    """
-    facts = quotes.facts
-    ops = facts.ops
+def code_given(value: Any, quotes: Quotes) -> int:
+    """Return the code of the initial value that the user gave."""
+    if value is None:
+        return NIL
+    ops = quotes.facts.ops
     reads = np.flatnonzero(ops.what == READ)
-    if given is not UNSET:
-        return Beginning(code_of(given, ops.value[reads], lambda place: quotes.micro_op(int(reads[place]))[2]))
-    reads = reads[facts.committed[ops.txn[reads]]]
-    garbage, early = facts.odd["garbage-read"], _too_early(reads, facts)
-    if not len(garbage) and not len(early):
+    return code_of(value, ops.value[reads], lambda place: quotes.micro_op(int(reads[place]))[2])
+
+
+def code_derived(start: Start, facts: Facts) -> int:
+    """Return the code of a value of ``beginning_of``."""
+    return NIL if start.read is None else int(facts.ops.value[_committed_reads(facts)[start.read]])
+
+
+def beginning_of(history: HistoryLike, quotes: Quotes) -> Beginning:
+    """Derive the initial value from the facts of the history as if it began with nil."""
+    facts = quotes.facts
+    ops, txns, wrote = facts.ops, facts.txns, facts.written
+    reads = _committed_reads(facts)
+    is_odd = len(facts.odd["garbage-read"]) or len(_too_early(reads, facts))
+    if not is_odd and (first_of_each(wrote.key, wrote.value).all() or (ops.value[reads] == NIL).any()):
         return Beginning()
-    is_reused = len(facts.written.twice) > 0  # the clients write the same values several times
-    odd = np.concatenate((reads[ops.value[reads] == NIL], garbage, early if is_reused else early[:0]))
-    shows = _began_early(odd, facts)
-    initial, others = (_one_of_each(ops, rows) for rows in (odd[shows], np.concatenate((odd[~shows], early))))
-    code = int(ops.value[initial[0]]) if len(initial) == 1 else NIL
-    return Beginning(code, assumption(*([quotes.value(row) for row in rows] for rows in (initial, others))))
+    values, number = np.unique(ops.value, return_inverse=True)
+    ended = np.where(txns.status == OK_CODE, txns.completion.astype(np.int64), NEVER)
+
+    def accesses(rows: Integers) -> Accesses:
+        key, txn = ops.key[rows].astype(np.int64), ops.txn[rows]
+        return Accesses(key, ops.value[rows], key * len(values) + number[rows], txns.invocation[txn], ended[txn])
+
+    def unsuccessful() -> tuple[Integers, Integers]:
+        rows = np.flatnonzero(txns.status[ops.txn] != OK_CODE)
+        return ops.key[rows], txns.invocation[ops.txn[rows]]
+
+    def text(read: int) -> str:
+        return quotes.value(int(reads[read]))
+
+    failed = txns.status[wrote.txn] == FAIL_CODE
+    observed = Observed(accesses(reads), accesses(wrote.row), failed, len(ops.keys), text, unsuccessful)
+    return derive_beginning(history, observed)
 
 
-def _one_of_each(ops: MicroOps, rows: Integers) -> list[int]:
-    """Return the first row with each value."""
-    rows = np.sort(rows)
-    return one_of_each(rows, ops.value[rows])
-
-
-def _began_early(rows: Integers, facts: Facts) -> Mask:
-    """Return which reads belong to transactions that began before a write to the key had completed."""
-    txns, wrote = facts.txns, facts.written
-    done = np.flatnonzero(txns.status[wrote.txn] == OK_CODE)
-    first = np.full(len(facts.ops.keys), np.iinfo(np.int64).max)
-    np.minimum.at(first, wrote.key[done], txns.completion[wrote.txn[done]])
-    return txns.invocation[facts.ops.txn[rows]] < first[facts.ops.key[rows]]
+def _committed_reads(facts: Facts) -> Integers:
+    reads = np.flatnonzero(facts.ops.what == READ)
+    return reads[facts.committed[facts.ops.txn[reads]]]
 
 
 def _too_early(reads: Integers, facts: Facts) -> Integers:

@@ -78,7 +78,7 @@ class History:
         self.fields = {name: _join(chunks, f"field.{name}") for name in encoder.fields}
         self.rows = {name: _join(chunks, f"row.{name}") for name in encoder.row_fields}
         try:
-            self.pair = self._pair_up()
+            self.pair = pair_up(self.process, self.type, self.f, goes_on=type(form) is not JsonLines)
         except Unpaired as error:
             raise self.malformed(error.index, f"{self.f_names[self.f[error.index]]!a} {error}") from None
         self.warnings = list(source.warnings)
@@ -91,18 +91,6 @@ class History:
             self.warnings.append(f"{count} {were} still open at the end; the outcome is unknown")
         operations = int(np.count_nonzero((self.type == INVOKE_CODE) & (self.process != NEMESIS_CODE)))
         self.reading = Reading(form.title, operations, list(source.assumed), list(source.needed))
-
-    def _pair_up(self) -> Longs:
-        """Return ``pair``. Unless this harness recorded the history, a process may go on after an ``info``."""
-        try:
-            return pair_up(self.process, self.type, self.f)
-        except Unpaired:
-            renewed = None if type(self._form) is JsonLines else renew_processes(self.process, self.type)
-            if renewed is None:
-                raise
-        self.process = renewed
-        self._source.assume("a new process after each info")
-        return pair_up(self.process, self.type, self.f)
 
     @staticmethod
     def load(path: str | Path | Source, encoder: RowEncoder | None = None) -> History:
@@ -261,31 +249,11 @@ class Unpaired(ValueError):
         self.index = index
 
 
-def renew_processes(process: Integers, types: Integers) -> Longs | None:
-    """Return the column ``process`` with a new number for each process that goes on after an ``info``.
-
-    The operation with an unknown outcome may still take effect, so it must not count as ended. None if no process does.
-    """
-    order = np.argsort(process, kind="stable")
-    sorted_process = process[order]
-    begins = np.ones(len(process), bool)
-    begins[1:] = sorted_process[1:] != sorted_process[:-1]
-    again = ~begins & (sorted_process != NEMESIS_CODE)
-    again[1:] &= types[order[:-1]] == INFO_CODE
-    if not again.any():
-        return None
-    # The new numbers of a process are as far apart as in Jepsen: the first number plus a multiple of the concurrency.
-    ends = np.cumsum(again)
-    ends -= np.maximum.accumulate(np.where(begins, ends, 0))
-    renewed = np.empty(len(process), np.int64)
-    renewed[order] = sorted_process + ends * (int(process.max()) + 1)
-    return renewed
-
-
-def pair_up(process: Integers, types: Integers, f: Integers) -> Longs:
+def pair_up(process: Integers, types: Integers, f: Integers, *, goes_on: bool = False) -> Longs:
     """Return ``History.pair`` from the columns ``process``, ``type`` and ``f``.
 
-    The nemesis can have several open operations, each with another ``f``, which therefore decides their pairs.
+    The nemesis can have several open operations, each with another ``f``, which therefore decides their pairs. If
+    ``goes_on``, a process may go on after an ``info``, which none of this harness does.
 
     Raises:
         Unpaired: see ``pair_up_clients``; never for the nemesis.
@@ -293,7 +261,7 @@ def pair_up(process: Integers, types: Integers, f: Integers) -> Longs:
     pair = np.full(len(process), -1, np.int64)
     clients = np.flatnonzero(process != NEMESIS_CODE)
     try:
-        of_clients = pair_up_clients(process[clients], types[clients], f[clients])
+        of_clients = pair_up_clients(process[clients], types[clients], f[clients], goes_on=goes_on)
     except Unpaired as error:
         raise Unpaired(int(clients[error.index]), str(error)) from None
     pair[clients] = np.where(of_clients < 0, -1, clients[of_clients])
@@ -308,7 +276,7 @@ def pair_up(process: Integers, types: Integers, f: Integers) -> Longs:
     return pair
 
 
-def pair_up_clients(process: Integers, types: Integers, f: Integers) -> Longs:
+def pair_up_clients(process: Integers, types: Integers, f: Integers, *, goes_on: bool = False) -> Longs:
     """Do the same for a history without the nemesis.
 
     Sorted by process and time, the entries of a process alternate between invocation and completion.
@@ -327,7 +295,7 @@ def pair_up_clients(process: Integers, types: Integers, f: Integers) -> Longs:
     begins_before = np.zeros(n, bool)
     begins_before[1:] = begins[:-1] & same[1:]
     retired = np.zeros(n, bool)
-    retired[1:] = (types[order[:-1]] == INFO_CODE) & same[1:]
+    retired[1:] = (types[order[:-1]] == INFO_CODE) & same[1:] & (not goes_on)
     at = np.flatnonzero(~begins & begins_before)
     second, first = order[at], order[at - 1]
     _refuse_first(

@@ -68,7 +68,7 @@ FILES = {
             "{:type :invoke, :f :read, :value nil, :process 0}\n{:type :ok, :f :read, :value 1, :process 0}\n"
         ),
         True,
-        [UNTIMED, "a new process after each info"],
+        [UNTIMED],
     ),
     "times in seconds and clients with names": (
         (
@@ -128,6 +128,14 @@ def test_models_of_real_time_are_open_without_invocations(check):
     assert (code, result["valid"], result["anomalies"]) == (ExitCode.UNKNOWN, "unknown", [])
 
 
+@pytest.mark.parametrize("model", ["linearizable", "eventual"])
+@pytest.mark.parametrize("value", ["nil", "0"])
+def test_a_read_without_an_invocation_may_have_begun_before_the_write(check, model, value):
+    text = f"{{:process 0 :type :ok :f :write :value 1}} {{:process 1 :type :ok :f :read :value {value}}}"
+    assert check(text, "--model", model)[0] == ExitCode.UNKNOWN
+    assert check(text, "--model", model, "--initial", value)[1]["anomalies"] == []
+
+
 def test_anomalies_in_any_order_are_found_without_invocations(check):
     code, result = check(CYCLE)
     assert (code, result["models"]["strict-serializable"]) == (ExitCode.ANOMALY, False)
@@ -139,7 +147,8 @@ def test_anomalies_in_any_order_are_found_without_invocations(check):
     ("lines", "valid"),
     [
         ([("read", 1), ("write", 1)], True),
-        ([("write", 1), ("read", 2)], False),
+        ([("write", 1), ("read", 2)], "unknown"),  # the register may have begun with 2
+        ([("write", 1), ("read", 2), ("read", 3)], False),
         ([("add", 1), ("read", [1, 2]), ("add", 2)], "unknown"),
         ([("add", 1), ("read", [1, 1])], False),
         ([("transfer", {"from": 1, "to": 2, "amount": 1}), ("read", {"1": 5}), ("read", {"1": 6})], False),

@@ -91,7 +91,7 @@ class Causality:
         self.circular = any(a == b for a, b in pairs)
 
     def session(self, i, j):
-        return self.ops[i].process == self.ops[j].process and i < j
+        return self.ops[i].process == self.ops[j].process and i < j and self.ops[i].completed is not None
 
     def observed(self, i):
         return self.ops[i].value if self.ops[i].f == "read" else self.ops[i].old

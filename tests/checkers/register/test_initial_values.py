@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -13,7 +11,7 @@ from quorumquake.checkers.register.checker import RegisterConsistency
 from quorumquake.checkers.register.columns import RegisterEncoder
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
-from tests.checkers.register.brute import done, linearizable, sequential, without_unseen
+from tests.checkers.register.brute import done, linearizable, sequential
 from tests.checkers.register.writing import Registers, register_ops
 from tests.properties import examples
 
@@ -48,41 +46,18 @@ def test_given_values_agree_with_a_search_through_all_orders(ops, initial):
     assert verdict.assumed == []
 
 
-def values_before_writes(ops):
-    """Return the values that may be initial: nobody had tried to write them to the key, or completed a write to it."""
-    tries, seen, reused = {}, {}, False
-    for at, op in enumerate(ops):
-        if op.type == "invoke" and op.f != "read":
-            key, value = op.value
-            slot = key, value[1] if op.f == "cas" else value
-            reused |= slot in tries
-            tries.setdefault(slot, at)
-    happened = without_unseen(done(ops))
-    for each in happened:
-        if each.f == "write":
-            continue
-        value = each.value if each.f == "read" else each.old
-        first = tries.get((each.key, value), math.inf)
-        ended = len(ops) if each.completed is None else each.completed
-        too_late = any(
-            other.key == each.key and other.f != "read" and (other.completed or len(ops)) < each.invoked
-            for other in happened
-        )
-        if not too_late and (first == math.inf or (reused and first > ended)):
-            seen[value] = True
-    return list(seen)
-
-
 @settings(max_examples=examples(150), derandomize=True, deadline=None)
-@given(st.booleans().flatmap(lambda unique: register_ops(unique=unique, most=5)), st.sampled_from([None, 0, 1, 7, "a"]))
-def test_derived_values_agree_with_a_search_through_all_orders(ops, initial):
+@given(st.booleans().flatmap(lambda unique: register_ops(unique=unique, most=5)), st.sampled_from([None, -1, "a"]))
+def test_a_derived_value_neither_excuses_nor_invents_an_anomaly(ops, initial):
     ops = beginning_with(ops, initial)
-    shown = values_before_writes(ops)
-    initial = shown[0] if len(shown) == 1 else None
     verdict = judge(ops)
-    assert verdict.models["linearizable"] is linearizable(done(ops), initial)
-    if initial is not None:
-        assert verdict.assumed == [f"initial value {initial!r} assumed"]
+    valid = verdict.models["linearizable"]
+    if initial is not None and valid != "unknown":
+        assert valid is linearizable(done(ops), initial)
+    elif valid is not True:
+        assert not linearizable(done(ops))
+    elif not linearizable(done(ops)):
+        assert verdict.assumed[0].endswith(" assumed")
 
 
 def history(*steps):
@@ -101,8 +76,8 @@ def history(*steps):
         (history((0, "write", 3), (1, "read", 0)), False, None),  # nothing shows that it was there before
         (history((0, "write", [1, 3]), (1, "read", [2, 0]), (1, "read", [1, 0])), False, ["initial value 0 assumed"]),
         (history((0, "write", [1, 3]), (1, "read", [2, 0]), (1, "read", [1, 3])), True, ["initial value 0 assumed"]),
-        # One key is written the value with which all begin.
-        (history((0, "write", [1, 0]), (1, "read", [2, 0]), (1, "read", [3, 0])), True, ["initial value 0 assumed"]),
+        # One key is later written the value with which all begin.
+        (history((1, "read", [2, 0]), (0, "write", [1, 0]), (1, "read", [3, 0])), True, ["initial value 0 assumed"]),
         # The value of a failed write is no initial value.
         (history((0, "write", 3, "fail"), (1, "read", 3)), False, []),
         # A value that is read too early is no initial value, unless the clients write the same values again and again.
@@ -122,6 +97,48 @@ def test_one_value_that_nobody_wrote_is_the_initial_one(ops, valid, assumed):
         assert "initial value nil assumed, although" in verdict.assumed[0]
     else:
         assert verdict.assumed == assumed
+
+
+def after_error(error):
+    ops = history((0, "read", None, "fail"), (1, "cas", [3, 4]), (1, "read", 4))
+    return [ops[0], ops[1].replace(error=error), *ops[2:]]
+
+
+@pytest.mark.parametrize(
+    ("ops", "value"),
+    [
+        (history((0, "write", [1, 7]), (1, "read", [2, 7])), 7),
+        (history((0, "write", [1, 7], "fail"), (1, "read", [2, 7])), 7),
+        (history((0, "write", [1, 7], "info"), (1, "read", [2, 7])), 7),
+        (history((0, "cas", [1, [5, 7]], "fail"), (1, "cas", [2, [7, 8]])), 7),
+        (history((1, "read", [2, 7]), (0, "write", [1, 7])), 7),
+        # The clients repeat their values, so a failed or an undecided write may have met the initial one.
+        (history((0, "cas", [1, 0], "fail"), (1, "read", 0), (0, "write", 1), (0, "write", 0)), 0),
+        (history((0, "write", 0, "info"), (1, "read", 0), (1, "write", 1), (1, "write", 1)), None),
+        (after_error("not-found"), 3),
+        (after_error(["key-does-not-exist", "k"]), 3),
+        (after_error([20]), 3),
+    ],
+)
+def test_a_value_that_may_come_from_elsewhere_is_not_assumed(ops, value):
+    verdict = judge(ops)
+    if value is None:  # nil explains it, too
+        assert (verdict.valid, verdict.assumed) == (True, [])
+        return
+    assert (verdict.valid, verdict.anomalies) == ("unknown", [])
+    assert verdict.note.endswith(f"valid if they begin with {value}: state the value with --initial")
+    assert (judge(ops, value).valid, judge(ops, None).valid) == (True, False)
+
+
+@pytest.mark.parametrize("error", ["timeout", "leader not found", None])
+def test_other_errors_say_nothing_about_the_initial_value(error):
+    assert judge(after_error(error)).valid is True
+
+
+def test_a_weak_model_does_not_pass_by_ignoring_a_value_that_nobody_wrote():
+    ops = History.from_ops(history((0, "write", 1), (0, "read", 0)), RegisterEncoder())
+    verdict = RegisterConsistency().check(ops, CheckContext(models=("read-your-writes",), initial=UNSET))
+    assert verdict.valid == "unknown"
 
 
 def test_a_workload_begins_with_nil():

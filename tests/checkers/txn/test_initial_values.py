@@ -116,6 +116,22 @@ def test_one_value_that_nobody_wrote_is_the_initial_one(history, counts, assumed
     assert (assumed in verdict.assumed[0]) if assumed else verdict.assumed == []
 
 
+@pytest.mark.parametrize(
+    "history",
+    [
+        Txns(FAMILY).txn(1, "w x 7", kind="fail").txn(2, "r x 7; r y 7"),
+        Txns(FAMILY).txn(1, "w x 7").txn(2, "r y 7"),
+        Txns(FAMILY).txn(1, "w x 7; r y 7"),
+        Txns(FAMILY).txn(1, "w x 7; w x 8").txn(2, "r y 7"),
+        Txns(FAMILY).txn(1, "w x 1").txn(2, "r x 7"),
+    ],
+)
+def test_a_value_that_only_a_refused_assumption_explains_is_unknown(history):
+    verdicts = [judge(history.ops, FAMILY, initial=value, models=("serializable",)) for value in (UNSET, 7, None)]
+    assert [verdict.valid for verdict in verdicts] == ["unknown", True, False]
+    assert "--initial" in verdicts[0].note
+
+
 def test_an_initial_value_can_be_a_text():
     ops = Txns(FAMILY).txn(1, "r x a; w x b").txn(2, "r x b; r y a").ops
     assert judge(ops, FAMILY, initial="a").valid is True
