@@ -29,7 +29,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.reader import first_ops
 from quorumquake.harness.history.run_folder import history_file, is_in_run
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.reader import as_json_lines
+from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 from quorumquake.harness.known import accept
 
 Report = Callable[[Results], None]
@@ -52,7 +52,7 @@ def accepting(known: Sequence[KnownAnomaly], report: Report) -> Report:
 
 @replaces(tell="report")
 def judge_file(
-    path: str | Path,
+    path: str | Path | Source,
     kind: str | None = None,
     models: Sequence[str] = (),
     *,
@@ -81,7 +81,9 @@ def judge_file(
     Raises:
         UsageError: the file is not a history, or the options do not fit its kind.
     """
-    source = as_json_lines(Source.open(history_file(path)), columns)
+    source = as_json_lines(path if isinstance(path, Source) else Source.open(history_file(path)), columns)
+    if isinstance(source, Spreadsheet) and any(False in doubt.against for doubt in source.doubts):
+        report = ignore  # an anomaly counts only when the other readings have one, too
     chosen = detect_kind(first_ops(source, SAMPLE), source.name) if kind is None else kind_of(kind)
     asked = tuple(models) or chosen.default
     require_models(asked, chosen)
@@ -112,6 +114,9 @@ def judge_file(
         results.exit_code = int(exit_code(results.valid, interrupted=False))
         results.models = dict.fromkeys(results.models, "unknown")
         results.warnings.append("no operation succeeded, so the history proves nothing")
+    if isinstance(source, Spreadsheet):
+        same = {"key_order": key_order, "total": total, "initial": initial, "deadline": deadline, "known": known}
+        source.confirm(results.valid, lambda other: judge_file(other, kind, models, **same)[0].valid)
     return results, history
 
 

@@ -179,6 +179,8 @@ def file_text(file: str, results: Results, outcomes: tuple[int, int, int] | None
     _add_warnings(page, results)
     if reading := reading_words(results):
         page.entry("read", printable(reading, _TEXT))
+    if results.reading and results.reading.columns:
+        page.verbatim("columns", f"--columns {shlex.quote(results.reading.columns)}")
     if outcomes is not None:
         _add_operations(page, outcomes)
     _add_checkers(page, results)

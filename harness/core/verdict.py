@@ -102,12 +102,14 @@ class Reading(msgspec.Struct, frozen=True):
         operations: the number of operations of clients.
         assumed: what the file does not say and was assumed, as phrases: ``initial value 0 assumed``.
         needed: those of the reader's assumptions on which a valid verdict depends. They stand in its headline.
+        columns: how a spreadsheet was read, as a value of ``--columns``; empty for other formats.
     """
 
     format: str
     operations: int
     assumed: list[str] = []
     needed: list[str] = []
+    columns: str = ""
 
 
 class AcceptedAnomaly(KnownAnomaly, frozen=True):

@@ -19,7 +19,7 @@ from quorumquake.harness.history.format import validated
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.reader import format_of
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.reader import as_json_lines
+from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 
 STANDARD_OUTPUT: Final = "-"
 
@@ -46,6 +46,8 @@ def convert(source: Source, target: str, columns: Mapping[str, str] | None = Non
     """
     line_of = _writer(target)
     source = as_json_lines(source, columns)
+    if isinstance(source, Spreadsheet):
+        source.warnings += dict.fromkeys(f"{source.name} has other readings; {each.question}" for each in source.doubts)
     with _opened(target) as write:
         count = 0
         for op in _ops(source):

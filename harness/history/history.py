@@ -90,7 +90,8 @@ class History:
             were = "operation was" if count == 1 else "operations were"
             self.warnings.append(f"{count} {were} still open at the end; the outcome is unknown")
         operations = int(np.count_nonzero((self.type == INVOKE_CODE) & (self.process != NEMESIS_CODE)))
-        self.reading = Reading(form.title, operations, list(source.assumed), list(source.needed))
+        mapping = source.columns if isinstance(source, Spreadsheet) else ""
+        self.reading = Reading(form.title, operations, list(source.assumed), list(source.needed), mapping)
 
     @staticmethod
     def load(path: str | Path | Source, encoder: RowEncoder | None = None) -> History:

@@ -1,13 +1,16 @@
-"""Finds out what each column of a spreadsheet means: from its name, from its cells, or from ``--columns``."""
+"""Finds out what each column of a spreadsheet means: from its name, or from ``--columns``."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import repeat
 from typing import Final, NamedTuple
 
 from quorumquake.harness.core.errors import UsageError, similar_name, unknown_name
-from quorumquake.harness.history.spreadsheet.words import is_operation, is_outcome, plain
+from quorumquake.harness.core.op import INVOKE
+from quorumquake.harness.history.spreadsheet.choices import SETTINGS
+from quorumquake.harness.history.spreadsheet.words import INCREMENTS, READS, is_operation, is_outcome, plain
 
 # The usual names of each column, without spaces and punctuation. The first one is what ``--columns`` calls it.
 _NAMES: Final = {
@@ -15,41 +18,35 @@ _NAMES: Final = {
     "threadname tid session sessionid connection conn actor goroutine",
     "operation": "operation op f function func action command cmd method verb optype operationtype operationname",
     "key": "key k register object obj item keyname",
+    "namespace": "namespace table tablename keyspace tenant",
+    "transaction": "transaction transactionid txn txnid tx txid trx trxid xid",
     "value": "value val v argument arg args input newvalue new written element payload data",
     "output": "output out returnvalue returnedvalue readvalue valueread observed balances",
     "expected": "expected expect old oldvalue expectedvalue compare previous",
     "outcome": "outcome status state ok success succeeded successful code resultcode responsecode statuscode "
     "httpstatus httpcode",
     "error": "error err errormessage errormsg exception",
-    "start": "start started begin began beginning invoke invoked invocation issued sent t0",
+    "start": "start started begin began beginning invoke invoked invocation issued sent called t0",
     "end": "end ended finish stop stopped completion t1",
     "duration": "duration latency elapsed took taken rtt runtime",
     "from": "fromaccount source sender",
     "to": "toaccount target receiver",
-    "amount": "amount",
-    "node": "node server",
+    "amount": "amount delta",
+    "date": "",
+    "node": "node server host replica region",
 }
 ROLES: Final = tuple(_NAMES)
 _ROLE_OF: Final = {name: role for role, names in _NAMES.items() for name in names.split()}
-# Names with several meanings, of which the cells decide.
+# Names with several meanings. A column gets the first one that no other column has, and that its cells allow.
 _EITHER: Final = {
-    "type": ("operation", "outcome"),
-    "event": ("operation", "outcome"),
-    "request": ("operation", "start"),
-    "call": ("start", "operation"),
-    "called": ("start",),
+    **dict.fromkeys(("type", "event"), ("operation", "outcome")),
+    **dict.fromkeys(("request", "call"), ("operation", "start")),
+    **dict.fromkeys(("response", "return", "returned", "ret"), ("end", "outcome", "output")),
+    **dict.fromkeys(("done", "complete", "completed", "finished"), ("end", "outcome")),
     "result": ("outcome", "output"),
-    "response": ("end", "outcome", "output"),
-    "return": ("end", "outcome", "output"),
-    "returned": ("end", "outcome", "output"),
-    "ret": ("end", "outcome", "output"),
-    "done": ("end", "outcome"),
-    "complete": ("end", "outcome"),
-    "completed": ("end", "outcome"),
-    "finished": ("end", "outcome"),
     "responsetime": ("end", "duration"),
-    "from": ("start", "from"),
-    "to": ("end", "to"),
+    "from": ("from", "start"),
+    "to": ("to", "end"),
     **dict.fromkeys(("time", "timestamp", "ts", "date", "datetime", "at", "when"), ("start", "end")),
 }
 _UNITS: Final = {
@@ -63,21 +60,17 @@ _OF_TIMES: Final = {"t", "time", "timestamp", "ts", "at", "date", "datetime", "u
 _WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-zµμ]+|\d+")
 _TIME_OF_DAY: Final = re.compile(r"\d{1,2}:\d")
 _TIME: Final = re.compile(r"[\d+-][\w\d:.,'+ /-]*\d\s*\w{0,3}|\d")
-_NEEDED: Final = {"operation": "operation", "start": "start", "end": "end (or duration)"}
+_MOST: Final = 64  # columns that are read; first those whose names have a meaning
+_CLOCK: Final = frozenset(("start", "end", "duration"))
 
 
 class Column(NamedTuple):
-    """A column.
-
-    Attributes:
-        name: its name in the file.
-        cells: its texts, without blanks around them.
-        unit: the unit of time that its name states; may be empty.
-    """
+    """A column."""
 
     name: str
+    label: str  # what ``--columns`` calls it: its name, or its number as in ``#3``
     cells: Sequence[str]
-    unit: str = ""
+    unit: str = ""  # of its times, if its name states one
 
 
 Cell = tuple[Column, int, str]  # a column, a position in it, and the text there
@@ -120,114 +113,113 @@ def _unit(name: str) -> str:
     return next((UNIT_OF[word] for word in reversed(words[1:]) if word in UNIT_OF), "")
 
 
-def assign(header: Sequence[str], cells: Callable[[int], Sequence[str]], given: Mapping[str, str]) -> dict[str, Column]:
-    """Return the columns by meaning.
-
-    Args:
-        header: the names of all columns.
-        cells: returns the texts of a column.
-        given: the names of some columns by their meaning, from ``--columns``.
-
-    Raises:
-        TableError: a column is missing, or its meaning is open.
-        UsageError: ``given`` has an unknown name.
-    """
-    columns = [Column(name, cells(at), _unit(name)) for at, name in enumerate(header) if name]
-    found = dict(_chosen(columns, given))
-    left = [column for column in columns if column not in found.values()]
-    for role in ROLES:
-        own = [column for column in left if meanings(column.name) == (role,)]
-        exact = [column for column in own if plain(column.name) == role]
-        if role not in found and own:
-            found[role] = _only(role, exact or own)
-    left = [column for column in left if len(meanings(column.name)) > 1 and column not in found.values()]
-    for role in ("operation", "start", "end", "duration", "outcome", "from", "to", "output"):
-        own = [column for column in left if role in meanings(column.name) and _fits(role, column, found)]
-        if role not in found and own:
-            found[role] = _only(role, own)
-            left.remove(found[role])
-    _require(found, header)
-    _add_dates(found, columns)
-    return found
-
-
-def _add_dates(found: dict[str, Column], columns: Sequence[Column]) -> None:
-    """Put the date from a column of its own before the times of day."""
-    dates = [column for column in columns if plain(column.name) in ("date", "day") and column not in found.values()]
-    for role in ("start", "end"):
-        if dates and role in found and all(_TIME_OF_DAY.match(text) for text in found[role].cells if text):
-            cells = [
-                f"{day} {text}" if text else "" for day, text in zip(dates[0].cells, found[role].cells, strict=True)
-            ]
-            found[role] = found[role]._replace(cells=cells)
-            found["date"] = dates[0]
+def assign(
+    header: Sequence[str], cells: Callable[[int], Sequence[str]], given: Mapping[str, str]
+) -> tuple[dict[str, Column], list[Column]]:
+    """Return the columns by meaning, and those without one. ``given`` is from ``--columns``."""
+    folded, named = [name.casefold() for name in header], {name.casefold() for name in given.values()}
+    places = [at for at, name in enumerate(header) if name]
+    places.sort(key=lambda at: (not {folded[at], f"#{at + 1}"} & named, not meanings(header[at])))
+    numbered = {}
+    for at in sorted(places[:_MOST]):
+        name, number = header[at], f"#{at + 1}"
+        is_plain = name.isprintable() and "=" not in name and folded.count(folded[at]) == 1
+        numbered[number] = Column(name, name if is_plain else number, cells(at), _unit(name))
+    columns = list(numbered.values())
+    if both := [each for each in columns if INVOKE in each.cells and {"operation", "outcome"} & {*meanings(each.name)}]:
+        needs = "a spreadsheet needs one row for each operation, with its start and end: save it as JSON lines"
+        raise TableError(f"the column {both[0].name!r} has invocations and completions, and {needs}")
+    chosen = _chosen(numbered, given)
+    found = {role: column for role, column in chosen.items() if column}
+    late = ("from", "to", "start", "end", "duration", "outcome", "output")
+    for role, several in [("operation", 0), ("operation", 1), *zip(ROLES, repeat(0)), *zip(late, repeat(1))]:
+        if role not in found and role not in chosen and _is_used(role, found):
+            own = [(each, meanings(each.name)) for each in _left(columns, found)]
+            own = [each for each, may in own if role in may and (len(may) > 1) == several]
+            own = [each for each in own if not several or _allows(role, each, found)]
+            own = [each for each in own if plain(each.name) == role] or own
+            if own[1:]:
+                raise TableError(f"the columns {_list(own)} may all be the {role}: choose with --columns {role}=NAME")
+            found.update(zip([role], own, strict=False))
+    missing = [role for role in ("operation", "start", "end") if role not in found]
+    if missing := [role for role in missing if role == "operation" or len(_CLOCK & found.keys()) < 2]:
+        needed = " nor ".join(missing).replace("end", "end (or duration)")
+        example = ",".join(f"{role}=NAME" for role in missing)
+        raise TableError(f"no column is the {needed}: choose with --columns {example} from {_list(columns)}")
+    days = [column for column in _left(columns, found) if plain(column.name) in ("date", "day")]
+    times = [text for role in ("start", "end") if role in found for text in found[role].cells[:1000]] if days else []
+    if "date" not in chosen and any(map(_TIME_OF_DAY.match, times)):
+        found["date"] = days[0]
+    return found, [column for column in _left(columns, found) if not {"node", "duration"} & {*meanings(column.name)}]
 
 
-def without_meaning(header: Sequence[str], columns: Iterable[Column]) -> list[str]:
-    """Return the names of the columns that are not among these."""
-    known = {column.name for column in columns}
-    return [name for name in header if name and name not in known]
+def _left(columns: Sequence[Column], found: Mapping[str, Column]) -> list[Column]:
+    taken = {column.label for column in found.values()}
+    return [column for column in columns if column.label not in taken]
 
 
-def _chosen(columns: Sequence[Column], given: Mapping[str, str]) -> list[tuple[str, Column]]:
-    by_name = {column.name.casefold(): column for column in reversed(columns)}
-    chosen = []
+def _chosen(numbered: Mapping[str, Column], given: Mapping[str, str]) -> dict[str, Column | None]:
+    """Return the columns that the user names. None says that the table has no such column."""
+    by_name = {**numbered, **{column.name.casefold(): column for column in reversed(list(numbered.values()))}}
+    chosen: dict[str, Column | None] = {}
     for meaning, name in given.items():
-        role = _ROLE_OF.get(plain(meaning)) or next(iter(meanings(meaning)), "")
-        if meaning in ROLES:
-            role = meaning
+        if meaning in SETTINGS:
+            continue
+        role = meaning if meaning in ROLES else _ROLE_OF.get(plain(meaning)) or next(iter(meanings(meaning)), "")
         if not role:
-            raise unknown_name("column in --columns", meaning, ROLES)
+            raise unknown_name("column in --columns", meaning, [*ROLES, *SETTINGS])
         column = by_name.get(name.strip().casefold())
-        if column is None:
+        if column is None and name:
             near = similar_name(name.casefold(), by_name)
-            hint = f"did you mean {by_name[near].name!r}?" if near else f"there are {_list(columns)}"
+            hint = f"did you mean {by_name[near].name!r}?" if near else f"there are {_list([*numbered.values()])}"
             raise UsageError(f"--columns {meaning}={name}: there is no column {name!r}; {hint}")
-        chosen.append((role, column._replace(unit=_unit(meaning) or column.unit)))
+        chosen[role] = column and column._replace(unit=_unit(meaning) or column.unit)
     return chosen
 
 
-def _only(role: str, columns: Sequence[Column]) -> Column:
-    if len(columns) > 1:
-        raise TableError(f"the columns {_list(columns)} may all be the {role}: choose with --columns {role}=NAME")
-    return columns[0]
+def as_option(found: Mapping[str, Column], given: Mapping[str, str]) -> str:
+    """Return the value of ``--columns`` that reads the table in the same way."""
+    pairs = []
+    for role, column in ((role, found[role]) for role in ROLES if role in found):
+        pairs.append(f"{role}{f'_{column.unit}' if column.unit and role in _CLOCK else ''}={column.label}")
+    return ",".join([*pairs, *(f"{key}={name}" for key, name in given.items() if key in SETTINGS or not name)])
 
 
 def _list(columns: Sequence[Column]) -> str:
-    return ", ".join(repr(column.name) for column in columns[:20])
+    return ", ".join(repr(column.label) for column in columns[:20])
 
 
-def _fits(role: str, column: Column, found: Mapping[str, Column]) -> bool:
-    """Whether the cells of a column may mean this.
+def _is_used(role: str, found: Mapping[str, Column]) -> bool:
+    """Whether an operation of the table has a use for such a column."""
+    if role not in ("from", "to", "amount") or "operation" not in found:
+        return role != "node" and (role != "duration" or not {"start", "end"} <= found.keys())
+    names = set(map(plain, set(found["operation"].cells)))
+    return "transfer" in names or (role == "amount" and ("value" not in found or bool(names & {"add", *INCREMENTS})))
 
-    Raises:
-        TableError: the column may be the start or the end.
-    """
+
+def _allows(role: str, column: Column, found: Mapping[str, Column]) -> bool:
+    """Whether the cells of a column allow this meaning."""
     texts = {text for text in column.cells[:1000] if text}
     if role == "operation":
         return any(map(is_operation, texts)) and not all(map(is_outcome, texts))
     if role == "outcome":
-        return bool(texts) and all(map(is_outcome, texts))
-    if role in ("from", "to"):
-        return "amount" in found
-    if role not in ("start", "end", "duration"):
+        only_outcomes = bool(texts) and all(map(is_outcome, filter(None, set(column.cells))))
+        return only_outcomes and ("output" not in meanings(column.name) or not has_results(column, found))
+    if role not in _CLOCK:
         return True
-    # A column "time" is what the others are not.
+    if len(_CLOCK & found.keys()) > 1 and {"output", "start"} & {*meanings(column.name)}:
+        return False  # the times are complete without it
     if meanings(column.name) == ("start", "end") and not {"start", "end"} & found.keys():
-        raise TableError(
-            f"the column {column.name!r} may be the start or the end of the operations: "
-            f"say --columns start={column.name} or --columns end={column.name}"
-        )
+        say = f"say --columns start={column.label} or --columns end={column.label}"
+        raise TableError(f"the column {column.name!r} may be the start or the end of the operations: {say}")
     return bool(texts) and all(map(_TIME.fullmatch, texts))
 
 
-def _require(found: Mapping[str, Column], header: Sequence[str]) -> None:
-    """Raise a TableError if a column is missing that each table needs."""
-    missing = [role for role in _NEEDED if role not in found]
-    if "duration" in found and len({"start", "end"} & found.keys()) == 1:
-        missing = [role for role in missing if role == "operation"]
-    if missing:
-        needed = " nor ".join(_NEEDED[role] for role in missing)
-        example = ",".join(f"{role}=NAME" for role in missing)
-        names = ", ".join(repr(name) for name in header[:20] if name)
-        raise TableError(f"no column is the {needed}: choose with --columns {example} from {names}")
+def has_results(column: Column, found: Mapping[str, Column]) -> bool:
+    """Whether the column has what reads returned. It has not if it has only outcomes, and another one has results."""
+    names = found["operation"].cells if "operation" in found else ()
+    reads = [at for at, name in enumerate(names) if plain(name) in READS or plain(name) in ("dequeue", "drain")]
+    texts = {column.cells[at] for at in reads} - {""}
+    others = [found[role] for role in ("value", "output") if role in found and found[role].label != column.label]
+    elsewhere = any(other.cells[at] for other in others for at in reads) or "ok" in map(plain, texts)
+    return bool(texts) and not (elsewhere and all(map(is_outcome, texts)))

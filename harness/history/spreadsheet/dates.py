@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import datetime as dt
 import functools
+import itertools
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.harness.history.spreadsheet.columns import CellError, Column, cells_of
-from quorumquake.harness.history.spreadsheet.moments import SECOND, Moments, resolution
+from quorumquake.harness.history.spreadsheet.columns import Cell, CellError, Column, cells_of
 
-_DAY: Final = 86_400 * SECOND
+SECOND: Final = 10**12  # times are integers of picoseconds
+_HOUR: Final = 3600 * SECOND
+_DAY: Final = 24 * _HOUR
 _MONTHS: Final = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"]
 _NAMED_DATE: Final = re.compile(
     r"(?:[A-Za-z]{3,9},?\s+)?(?:(?P<d>\d{1,2})[\s./-]*(?P<m>[A-Za-z]{3,9})\.?|(?P<m2>[A-Za-z]{3,9})\.?\s+(?P<d2>\d{1,2})),?"
@@ -20,28 +22,43 @@ _NAMED_DATE: Final = re.compile(
 _DATE: Final = re.compile(r"(\d{1,4})([-/.])(\d{1,2})\2(\d{1,4})|(\d{4})(\d\d)(\d\d)(?=[T ])")
 _CLOCK: Final = re.compile(
     r"(?P<h>\d{1,2}):?(?P<m>\d\d)(?::?(?P<s>\d\d)(?:[.,:](?P<fraction>\d+))?)?(?:\s*(?P<half>[AaPp])\.?[Mm]\.?)?"
-    r"\s*(?P<zone>[A-Z]{1,5}|(?:UTC|GMT)?[+-]\d\d(?::?\d\d)?)?(?:\s*\[[\w/]+\])?"
+    r"\s*(?P<zone>[A-Z]{1,5}|(?:UTC|GMT)?[+-]\d\d(?::?\d\d)?)?(?:\s*\[(?P<place>[\w/]+)\])?"
 )
 _MINUTES: Final = re.compile(r"(?P<m>\d{1,2}):(?P<s>\d\d)[.,](?P<fraction>\d+)")  # what Excel shows instead of a time
 _ORDERS: Final = {"year, month, day": (0, 1, 2), "day, month, year": (2, 1, 0), "month, day, year": (2, 0, 1)}
+# Hours ahead of UTC. Names that several zones share, such as CST and IST, are not here.
+_ZONES: Final = {"": 0, "Z": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3,
+                 "MSK": 3, "JST": 9, "KST": 9, "EDT": -4, "EST": -5, "MDT": -6, "MST": -7, "PDT": -7}  # fmt: skip
+
+
+_Date = tuple[str, str, str, str]  # three numbers, and what separates them
+
+
+class Moments(NamedTuple):
+    """The times in a column."""
+
+    at: list[int | None]  # picoseconds since some moment; None: the cell is empty
+    step: int  # the resolution: the true time lies between ``at`` and ``at + step``
+
+
+def with_resolution(times: Moments) -> Moments:
+    """Return the times with a resolution of one second if so many are whole seconds that it is no coincidence."""
+    known = [time for time in times.at if time is not None]
+    is_whole = times.step < SECOND and len(known) >= 8 and not any(time % SECOND for time in known)
+    return times._replace(step=SECOND) if is_whole else times
 
 
 class _Parsed(NamedTuple):
-    """A cell with a time.
+    """A cell with a time."""
 
-    Attributes:
-        date: the three numbers of the date and what separates them; None if there is no date.
-        clock: picoseconds since midnight, or since the full hour.
-        step: the resolution of the cell.
-        zone: the name of the zone or the offset from UTC; empty if there is none.
-        period: after how long ``clock`` begins anew.
-    """
-
-    date: tuple[str, str, str, str] | None
-    clock: int
+    date: _Date | None
+    clock: int  # picoseconds since midnight, or since the full hour
     step: int
-    zone: str
-    period: int
+    zone: str  # a name or an offset; may be empty
+    period: int  # after how long ``clock`` begins anew
+
+
+_Times = Sequence[tuple[Cell, _Parsed]]
 
 
 def _parse(text: str) -> _Parsed | None:
@@ -59,7 +76,7 @@ def _parse(text: str) -> _Parsed | None:
         if not text:
             return _Parsed(date, 0, _DAY, "", _DAY)
     elif minutes := _MINUTES.fullmatch(text):
-        return _on_clock(None, 0, minutes, 3600 * SECOND)
+        return _on_clock(None, 0, minutes, _HOUR)
     clock = _CLOCK.fullmatch(text)
     if clock is None:
         return None
@@ -71,90 +88,71 @@ def _parse(text: str) -> _Parsed | None:
     return _on_clock(date, hours, clock, _DAY)
 
 
-def _on_clock(date: tuple[str, str, str, str] | None, hours: int, clock: re.Match[str], period: int) -> _Parsed | None:
+def _on_clock(date: _Date | None, hours: int, clock: re.Match[str], period: int) -> _Parsed | None:
     minutes, seconds, fraction = int(clock["m"]), int(clock["s"] or 0), (clock["fraction"] or "")[:12]
     if hours > 23 or minutes > 59 or seconds > 60:
         return None
     whole = (hours * 60 + minutes) * 60 + seconds
     step = SECOND // 10 ** len(fraction) if clock["s"] else 60 * SECOND
-    zone = clock.groupdict().get("zone") or ""
+    zone = clock.groupdict().get("zone") or clock.groupdict().get("place") or ""
     return _Parsed(date, whole * SECOND + int(fraction.ljust(12, "0")), step, zone, period)
 
 
-def read_dates(columns: Sequence[Column]) -> list[Moments]:
-    """Return the times of columns that have one clock.
-
-    Raises:
-        CellError: a cell is not a time, has another form than the others, or can be read in two ways.
-    """
-    parsed: list[list[_Parsed | None]] = []
-    for column in columns:
-        parsed.append([_parse(text) if text else None for text in column.cells])
-        for _, at, text in cells_of(column):
-            if parsed[-1][at] is None:
-                raise CellError(column, at, f"{text!r} is not a time")
-    _check_same_form(columns, parsed)
-    day_of = functools.cache(functools.partial(_day, order=_date_order(columns, parsed)))
+def read_dates(columns: Sequence[Column], *, trusted: bool) -> list[Moments]:
+    """Return the times of columns that have one clock. If it is ``trusted``, it never turned back."""
+    times: list[tuple[Cell, _Parsed]] = []
+    for cell in cells_of(*columns):
+        if (time := _parse(cell[2])) is None:
+            raise CellError(*cell[:2], f"{cell[2]!r} is not a time")
+        times.append((cell, time))
+        _check_form(cell, time, times[0][1])
+    day_of = functools.cache(functools.partial(_day, order=_date_order(times)))
     found = []
-    for times in parsed:
-        at = [
-            None if time is None else (day_of(time.date) * _DAY if time.date else 0) + time.clock - _offset(time.zone)
-            for time in times
-        ]
-        found.append(Moments(at, resolution(at, min((time.step for time in times if time), default=SECOND))))
-    _check_period(columns, parsed, found)
+    for column in columns:
+        at: list[int | None] = [None] * len(column.cells)
+        own = [(cell[1], time) for cell, time in times if cell[0] is column]
+        for place, time in own:
+            at[place] = (day_of(time.date) * _DAY if time.date else 0) + time.clock - (_offset(time.zone) or 0)
+        found.append(with_resolution(Moments(at, min((time.step for _, time in own), default=SECOND))))
+    if times and not trusted:
+        _check_turns(times)
     return found
 
 
-def _check_same_form(columns: Sequence[Column], parsed: Sequence[Sequence[_Parsed | None]]) -> None:
-    """Raise a CellError if only some times have a date or a zone."""
-    first: _Parsed | None = None
-    for column, times in zip(columns, parsed, strict=True):
-        for at, time in enumerate(times):
-            if time is None:
-                continue
-            first = first or time
-            for what, here, there in (
-                ("date", time.date is None, first.date is None),
-                ("time zone", not time.zone, not first.zone),
-                ("hour", time.period != _DAY, first.period != _DAY),
-            ):
-                if here != there:
-                    who = ("no", "others have one") if here else ("a", "others have none")
-                    raise CellError(column, at, f"{column.cells[at]!r} has {who[0]} {what}, and {who[1]}")
-            if _offset_is_open(time.zone) and time.zone != first.zone:
-                raise CellError(column, at, f"the time zone {time.zone} is not known: write the offset, such as +01:00")
-
-
-def _offset_is_open(zone: str) -> bool:
-    return bool(zone) and zone not in ("Z", "UTC", "GMT") and zone[-1].isalpha()
+def _check_form(cell: Cell, time: _Parsed, first: _Parsed) -> None:
+    """Raise a CellError if a time cannot be compared with the first one."""
+    for what, here, there in (
+        ("date", time.date is None, first.date is None),
+        ("time zone", not time.zone, not first.zone),
+        ("hour", time.period != _DAY, first.period != _DAY),
+    ):
+        if here != there:
+            who = ("no", "others have one") if here else ("a", "others have none")
+            raise CellError(*cell[:2], f"{cell[2]!r} has {who[0]} {what}, and {who[1]}")
+    if time.zone != first.zone and (names := [zone for zone in (time.zone, first.zone) if _offset(zone) is None]):
+        raise CellError(*cell[:2], f"the time zone {names[0]} is not known: write the offset, such as +01:00")
 
 
 @functools.cache
-def _offset(zone: str) -> int:
-    """Return how far the local time is ahead of UTC; 0 for a named zone, which all times share."""
-    digits = zone.removeprefix("UTC").removeprefix("GMT").replace(":", "")
-    if not digits or digits[0] not in "+-":
-        return 0
-    minutes = int(digits[1:3]) * 60 + int(digits[3:] or 0)
-    return (minutes if digits[0] == "+" else -minutes) * 60 * SECOND
+def _offset(zone: str) -> int | None:
+    """Return how far the local time is ahead of UTC; None if that is not known."""
+    if match := re.fullmatch(r"(?:UTC|GMT)?([+-])(\d\d):?(\d*)", zone):
+        return int(f"{match[1]}60") * (int(match[2]) * 60 + int(match[3] or 0)) * SECOND
+    return _ZONES[zone] * _HOUR if zone in _ZONES else None
 
 
-def _day(date: tuple[str, str, str, str], order: tuple[int, int, int]) -> int:
+def _day(date: _Date, order: tuple[int, int, int]) -> int:
     year, month, day = (int(date[part]) for part in order)
     return dt.date(year + (2000 if year < 100 else 0), month, day).toordinal()
 
 
-def _possible(date: tuple[str, str, str, str], order: tuple[int, int, int]) -> bool:
+def _possible(date: _Date, order: tuple[int, int, int]) -> bool:
     """Whether the numbers are a date in this order."""
-    year_first = order[0] == 0
     lengths = [len(part) for part in date[:3]]
-    if 4 in lengths and lengths[order[0]] != 4:
+    if lengths[order[0]] not in ((4,) if 4 in lengths else (2,)):
         return False
-    if date[3] == "." and (order == (2, 0, 1) or (year_first and lengths[0] != 4)):
+    if date[3] == "." and order != (2, 1, 0) and lengths[0] != 4:
         return False  # with points, the day comes first
-    if lengths[order[0]] not in (2, 4):
-        return False
     try:
         _day(date, order)
     except ValueError:
@@ -162,40 +160,35 @@ def _possible(date: tuple[str, str, str, str], order: tuple[int, int, int]) -> b
     return True
 
 
-def _date_order(columns: Sequence[Column], parsed: Sequence[Sequence[_Parsed | None]]) -> tuple[int, int, int]:
-    """Return where the dates have year, month and day.
-
-    Raises:
-        CellError: a date is impossible, or no date decides the order.
-    """
-    places: dict[tuple[str, str, str, str], tuple[Column, int]] = {}
-    for column, times in zip(columns, parsed, strict=True):
-        for at, time in enumerate(times):
-            if time is not None and time.date is not None:
-                places.setdefault(time.date, (column, at))
+def _date_order(times: _Times) -> tuple[int, int, int]:
+    """Return where the dates have year, month and day."""
+    places: dict[_Date, Cell] = {}
     orders = _ORDERS
-    for date, (column, at) in places.items():
-        orders = {name: order for name, order in orders.items() if _possible(date, order)}
-        if not orders:
-            raise CellError(column, at, f"{column.cells[at]!r} has no date that fits the others")
-    for date, (column, at) in places.items():
+    for cell, time in times:
+        if time.date and places.setdefault(time.date, cell) is cell:
+            orders = {name: order for name, order in orders.items() if _possible(time.date, order)}
+            if not orders:
+                raise CellError(*cell[:2], f"{cell[2]!r} has no date that fits the others")
+    for date, (column, at, text) in places.items():
         if len({_day(date, order) for order in orders.values()}) > 1:
-            ways = " or ".join(orders)
-            reason = f"{column.cells[at]!r} can be {ways}, and no other row decides it: write the date as 2026-12-31"
-            raise CellError(column, at, reason)
+            ways = f"can be {' or '.join(orders)}, and no other row decides it"
+            raise CellError(column, at, f"{text!r} {ways}: write the date as 2026-12-31")
     return next(iter(orders.values()))
 
 
-def _check_period(
-    columns: Sequence[Column], parsed: Sequence[Sequence[_Parsed | None]], found: Sequence[Moments]
-) -> None:
-    """Raise a CellError if the times may lie on both sides of midnight, or of the full hour if they lack the hour."""
-    period = next((time.period for times in parsed for time in times if time and time.date is None), 0)
-    known = [(at, column, place) for column, times in zip(columns, found, strict=True)
-             for place, at in enumerate(times.at) if at is not None]  # fmt: skip
-    if not period or max(known)[0] - min(known)[0] <= period // 2:
-        return
-    _, column, place = max(known, key=lambda each: each[0])
-    missing, border = ("date", "midnight") if period == _DAY else ("hour", "a full hour")
-    reason = f"{column.cells[place]!r} has no {missing}, so it may be before or after {border}: add the {missing}"
-    raise CellError(column, place, reason)
+def _check_turns(times: _Times) -> None:
+    """Raise a CellError if the clock may have turned back: at midnight, at noon, or at the end of summer time."""
+    remedy = "or say --columns order=times if the times are right"
+    (column, at, text), last = max(times, key=lambda each: each[1].clock)
+    if last.date is None and last.clock - min(time.clock for _, time in times) > last.period // 2:
+        what, border = ("date", "midnight") if last.period == _DAY else ("hour", "a full hour")
+        raise CellError(column, at, f"{text!r} has no {what}, so it may be before or after {border}: add it, {remedy}")
+    hours = {(time.date, time.clock // _HOUR): cell for cell, time in times}
+    if {hour for _, hour in hours} <= {1, 2, 3, 4, 9, 10, 11, 12} and not re.search(r"(?i)\d ?[ap]\.?m", text):
+        for (date, hour), cell in hours.items():
+            if hour < 5 and any((date, late) in hours for late in range(9, 13)):
+                raise CellError(*cell[:2], f"{cell[2]!r} may be from a 12-hour clock: add AM or PM, {remedy}")
+    for (above, old), (cell, new) in itertools.pairwise(times):
+        is_night = not new.zone and new.date == old.date and new.clock < 4 * _HOUR and above[1] < cell[1]
+        if is_night and _HOUR * 5 // 6 < old.clock - new.clock <= _HOUR:
+            raise CellError(*cell[:2], f"the clock turns back by an hour: add the time zone, {remedy}")

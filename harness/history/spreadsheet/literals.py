@@ -1,36 +1,67 @@
-"""Reads single cells whose meaning does not depend on others: keys, and values in JSON, Python or EDN."""
+"""Reads cells with numbers, whose decimal sign only the whole column shows, and with lists and maps."""
 
 from __future__ import annotations
 
 import ast
-import functools
 import re
-from typing import Any
+from collections.abc import Iterable
+from decimal import Decimal
+from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.core.input_limits import LITERAL
+from quorumquake.harness.core.input_limits import LITERAL, NAME
 from quorumquake.harness.history.edn import END, Closed, EdnError, EdnLimitError, Unfinished, read_value
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
+from quorumquake.harness.history.spreadsheet.columns import Cell, CellError
+
+_EXPONENT: Final = r"([eE][+-]?\d{1,4})?"  # ``Decimal`` cannot compute with much higher ones
+_NUMBER: Final = {
+    sign: re.compile(rf"[+-]?(?=[.,]?\d)(\d*|[1-9]\d?\d?([{other}'\u2019_\s]\d{{3}})+)([{sign}]\d+)?{_EXPONENT}")
+    for sign, other in (".,", ",.")
+}
 
 
-def is_code(text: str) -> bool:
-    """Whether the text has only digits, but begins with a zero, as a postal code may."""
-    return len(text) > 1 and text[0] == "0" and text.isdecimal()
+def read_number(text: str, sign: str) -> Decimal | None:
+    """Return the number; None if the text is none with this decimal sign."""
+    if len(text) > NAME.most or not _NUMBER[sign].fullmatch(text):
+        return None
+    return Decimal(text if text.isdecimal() else re.sub(rf"[^\deE+{sign}-]", "", text).replace(sign, "."))
 
 
-@functools.lru_cache(1 << 12)
-def integer(text: str) -> Any:
-    """Return a key: an integer if the text is one, also as 5.0."""
-    whole = text.removesuffix(".0")
-    return int(whole) if re.fullmatch(r"0|-?[1-9]\d{0,17}", whole) else text
+def decimal_sign(cells: Iterable[Cell], others: Iterable[Cell] = (), *, ordered: bool = False) -> str:
+    """Return the decimal sign of these cells. ``others`` may decide what they leave open.
+
+    ``ordered`` says that only the order of the numbers counts. It is the same if all of them have three decimals.
+    """
+    seen = _signs(cells)
+    if {".", ","} <= seen.keys():
+        column, at, text = seen[","]
+        raise CellError(column, at, f"{text!r} contradicts {seen['.'][2]!r} in the use of points and commas")
+    if seen.keys() & {".", ","} or "either" not in seen:
+        return "," if "," in seen else "."
+    column, at, text = seen["either"]
+    if len(signs := _signs(others).keys() & {".", ","}) == 1 or (ordered and "." in text and "none" not in seen):
+        return next(iter(signs), ".")
+    mark, other = ".," if "." in text else ",."
+    remedy = f"write it without {mark!r}, or with another number of decimals"
+    raise CellError(column, at, f"{text!r} can be {text.replace(mark, '')} or {text.replace(mark, other)}: {remedy}")
+
+
+def _signs(cells: Iterable[Cell]) -> dict[str, Cell]:
+    """Return a number that needs each decimal sign, one that ``either`` changes, and one that has ``none``."""
+    seen: dict[str, Cell] = {}
+    for cell in cells:
+        fits = ".," if cell[2].isdecimal() else [sign for sign in ".," if read_number(cell[2], sign) is not None]
+        if fits:
+            seen.setdefault(fits[0] if len(fits) == 1 else "either" if re.search("[.,]", cell[2]) else "none", cell)
+    return seen
 
 
 def structured(text: str) -> Any:
     """Return a value in JSON, as Python prints it, or in EDN; the text itself if it is none of them.
 
-    Raises:
-        ValueError: it is beyond a limit on input.
+    Beyond a limit on input, raise a ValueError.
     """
     if is_too_deep(text.encode()):
         raise ValueError(TOO_DEEP)

@@ -7,119 +7,91 @@ order of all events can show this as well, or if they do overlap, the operations
 
 from __future__ import annotations
 
+import bisect
 import itertools
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Final, NamedTuple
-
-_WINDOW: Final = 200  # the most events to reorder for one pair of operations
+from typing import NamedTuple
 
 
 class Span(NamedTuple):
-    """When an operation took place.
-
-    Attributes:
-        process: the number of its process.
-        start: when it began.
-        end: when it ended; None: it is open.
-        after: a time at which it had ended for certain.
-        retires: whether its process number must not be used again.
-    """
+    """When an operation took place."""
 
     process: int
     start: int
-    end: int | None
-    after: int | None
-    retires: bool
+    end: int | None  # None: it is open
+    after: float  # a time at which it had ended for certain
+    unknown: bool  # its outcome is unknown, so its end means nothing
 
 
-class Ordered(NamedTuple):
-    """The events in order.
-
-    Attributes:
-        events: the positions of the operations; ``~position`` for the end of one.
-        process: the process number of each operation.
-        tied: operations that got another process because the clock does not show their order.
-        overlapping: operations that got another process because theirs had another operation at that time.
-    """
-
-    events: list[int]
-    process: list[int]
-    tied: list[int]
-    overlapping: list[int]
-
-
-def order_events(spans: Sequence[Span], step: int) -> Ordered:
-    """Order all events.
+class Order:
+    """The events of some operations in order.
 
     Args:
-        spans: the operations.
+        spans: the operations, in the order of their rows.
         step: the resolution of ``start``.
+        by_rows: a process whose operations follow each other as their rows do. One order can show that for only one.
     """
-    # At the same time, ends come first: ``after`` is when the operation had ended.
-    keys = [(span.start, 1, at) for at, span in enumerate(spans)]
-    keys += [(span.after, 0, at) for at, span in enumerate(spans) if span.after is not None]
-    events = [at if begins else ~at for _, begins, at in sorted(keys)]
-    place = {event: position for position, event in enumerate(events)}
-    by_process: defaultdict[int, list[int]] = defaultdict(list)
-    for at in sorted(range(len(spans)), key=lambda at: (spans[at].start, spans[at].after or 0)):
-        by_process[spans[at].process].append(at)
-    several = {number for number, own in by_process.items() if _overlap(spans, own, step)}
-    for number, own in by_process.items():
-        for first, second in itertools.pairwise(own if number not in several else ()):
-            # The order of two operations with the same times is open.
-            if spans[first].after is not None and spans[first][1:4] != spans[second][1:4]:
-                _separate(events, place, first, second)
-    return _with_processes(spans, events, place, by_process, several)
+
+    def __init__(self, spans: Sequence[Span], step: int, by_rows: int | None = None) -> None:
+        self._spans, self._step = spans, step
+        by_time = sorted(range(len(spans)), key=lambda at: (spans[at].start, spans[at].after))
+        self._starts = [spans[at].start for at in by_time if spans[at].process != by_rows]
+        # At one time come the ends, then the starts, then the ends and starts that separate operations of one process.
+        self._keys: dict[int, tuple[float, int, int]] = {
+            at: (spans[at].start, 1, 2 * n) for n, at in enumerate(by_time)
+        }
+        self._keys |= {~at: (span.after, 0, at) for at, span in enumerate(spans) if span.end is not None}
+        self._separated: dict[float, int] = {}  # the process that is separated at a time
+        self._serial = itertools.count()
+        self.open_order: set[int] = set()  # the processes in which the times do not order two operations
+        self.overlapping: set[int] = set()  # those with several operations at a time
+        by_process: defaultdict[int, list[int]] = defaultdict(list)
+        for at in by_time:
+            by_process[spans[at].process].append(at)
+        for number, own in by_process.items():
+            if self._overlap(own):
+                self.overlapping.add(number)
+            elif by_rows in (None, number):
+                for first, second in itertools.pairwise(sorted(own) if number == by_rows else own):
+                    self._separate(first, second, certain=number == by_rows)
+        self.events = sorted(self._keys, key=self._keys.__getitem__)  # positions; ``~position`` is the end
+
+    def _overlap(self, own: Sequence[int]) -> bool:
+        """Whether an operation of a process certainly began before another one had ended."""
+        known = [self._spans[at] for at in own if not self._spans[at].unknown]
+        ends = itertools.accumulate((span.end or 0 for span in known), max)
+        return any(span.start + self._step <= end for span, end in zip(known[1:], ends, strict=False))
+
+    def _separate(self, first: int, second: int, *, certain: bool) -> None:
+        """Move the end of the first operation before the start of the second one, if that claims nothing else."""
+        keys, one, other = self._keys, self._spans[first], self._spans[second]
+        time = max(other.start, keys[first][0])
+        if one.after <= other.start or other.after <= time:
+            return
+        if one.unknown and keys[first] < (end := (other.start, 1, keys[second][2] - 1)):
+            keys[~first] = end
+            return
+        if not certain and max(other.start, other.end or other.start) < one.start + self._step:
+            self.open_order.add(one.process)
+            return
+        later = bisect.bisect_right(self._starts, time)  # what begins now would seem to follow the first one
+        is_alone = later == len(self._starts) or self._starts[later] >= min(one.after, time + self._step)
+        if is_alone and self._separated.setdefault(time, one.process) == one.process:
+            keys[~first], keys[second] = (time, 2, next(self._serial)), (time, 2, next(self._serial))
 
 
-def _overlap(spans: Sequence[Span], own: Sequence[int], step: int) -> bool:
-    """Whether an operation of a process certainly began before another one had ended."""
-    latest = None
-    for at in own:
-        if latest is not None and spans[at].start + step <= latest:
-            return True
-        latest = max(spans[at].end or 0, latest or 0)
-    return False
-
-
-def _separate(events: list[int], place: dict[int, int], first: int, second: int) -> None:
-    """Move the end of the first operation before the start of the second one, if no other operation notices."""
-    begin, end = place[second], place[~first]
-    if not begin < end <= begin + _WINDOW:
-        return
-    between = events[begin + 1 : end]
-    starts = [event for event in between if event >= 0]
-    if between[: len(starts)] != starts:  # an end between two starts orders other operations
-        return
-    events[begin : end + 1] = [*starts, ~first, second, *between[len(starts) :]]
-    for position in range(begin, end + 1):
-        place[events[position]] = position
-
-
-def _with_processes(
-    spans: Sequence[Span],
-    events: list[int],
-    place: dict[int, int],
-    by_process: dict[int, list[int]],
-    several: set[int],
-) -> Ordered:
-    """Give each process number one operation at a time, and none after one whose outcome is unknown."""
-    process = [span.process for span in spans]
-    tied: list[int] = []
-    overlapping: list[int] = []
-    unused = itertools.count(max(process, default=0) + 1)
-    for number, own in by_process.items():
-        busy_until: dict[int, int] = {number: -1}  # by process number, without those that must not be used again
-        for at in sorted(own, key=place.__getitem__):
-            free = next((each for each, end in busy_until.items() if end < place[at]), None)
-            if free is None:
-                free = next(unused)
-                if busy_until:
-                    (overlapping if number in several else tied).append(at)
-            process[at] = free
-            if spans[at].retires:
-                busy_until.pop(free, None)
-            else:
-                busy_until[free] = place[~at]
-    return Ordered(events, process, tied, overlapping)
+def renumber(spans: Sequence[Span], events: Sequence[int]) -> tuple[list[int], list[int]]:
+    """Give each process number one operation at a time. Return the numbers, and the operations that got a new one."""
+    process, moved = [span.process for span in spans], []
+    unused = itertools.count(max(process) + 1)
+    free = {number: [number] for number in process}
+    for event in events:
+        if event < 0:
+            bisect.insort(free[spans[~event].process], process[~event])
+        elif idle := free[spans[event].process]:
+            process[event] = idle.pop(0)
+        else:
+            process[event] = next(unused)
+            moved.append(event)
+    return process, moved

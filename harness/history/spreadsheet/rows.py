@@ -1,39 +1,44 @@
-"""Splits the text of a spreadsheet into rows and cells, within the limits on input."""
+"""Finds the table in a text file and splits it into rows and cells, within the limits on input."""
 
 from __future__ import annotations
 
+import codecs
 import csv
+import itertools
 import re
 import unicodedata
 from collections.abc import Iterator, Sequence
-from typing import Final, overload
+from typing import Final, NamedTuple
 
 from quorumquake.harness.core.input_limits import LINE, NAME, SHEET_COLUMNS, SHEET_LINES
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.columns import TableError
+from quorumquake.harness.history.spreadsheet.columns import TableError, meanings
+from quorumquake.harness.history.spreadsheet.words import is_operation
 
+_SEPARATORS: Final = ",;\t|"
+_TOP: Final = 50  # rows among which the header must be
+_RULE: Final = re.compile(r"[-+:=_ ]*")  # a line below the header, as in Markdown
 _FULL_WIDTH: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}
 _LINE: Final = re.compile(r"[^\r\n]*+(?:\r\n?|\n)|[^\r\n]++")
 
 
-class Rows:
-    """The rows of a text, without blanks around the cells.
+class Table(NamedTuple):
+    """A table in a file: what separates its cells, and the row with the names of the columns, from 0."""
 
-    Attributes:
-        is_in_quotes: whether the text ends inside quotation marks. Its rest is then the last cell of the last row.
-    """
+    separator: str
+    header: int
+
+
+class Rows:
+    """The rows of a text, without blanks around the cells."""
 
     def __init__(self, text: str, separator: str) -> None:
         self._text = text
         self._separator = separator
-        self.is_in_quotes = False
+        self.is_in_quotes = False  # the text ends inside quotation marks, so its rest is the last cell
 
     def __iter__(self) -> Iterator[list[str]]:
-        """Yield the rows.
-
-        Raises:
-            TableError: a cell is too long.
-        """
+        """Yield the rows."""
         has_ended = False
 
         def lines() -> Iterator[str]:
@@ -59,32 +64,54 @@ def _as_typed(text: str) -> str:
     return unicodedata.normalize("NFC", text).translate(_FULL_WIDTH)
 
 
-class Cells(Sequence[str]):
-    """A column of rows that may be too short to have it. It copies nothing, so a wide header costs no memory."""
-
-    def __init__(self, rows: Sequence[Sequence[str]], place: int) -> None:
-        self._rows = rows
-        self._place = place
-
-    def __len__(self) -> int:
-        return len(self._rows)
-
-    def __iter__(self) -> Iterator[str]:
-        place = self._place
-        return (row[place] if place < len(row) else "" for row in self._rows)
-
-    @overload
-    def __getitem__(self, at: int) -> str: ...
-    @overload
-    def __getitem__(self, at: slice) -> Sequence[str]: ...
-    def __getitem__(self, at: int | slice) -> str | Sequence[str]:
-        if isinstance(at, slice):
-            return Cells(self._rows[at], self._place)
-        row = self._rows[at]
-        return row[self._place] if self._place < len(row) else ""
+def decode(data: bytes, source: Source | None = None) -> str:
+    """Return the text. Without ``source`` the bytes are a sample, which may end in the middle of a character."""
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return data.decode("utf-16", "replace")
+    if data[1:2] == b"\0" or data[:1] == b"\0":
+        return data.decode("utf-16-le" if data[1:2] == b"\0" else "utf-16-be", "replace")
+    try:
+        return data.decode("utf-8-sig", "replace" if source is None else "strict")
+    except UnicodeDecodeError:
+        assert source is not None
+        source.assume("Windows-1252 instead of UTF-8")
+        return data.decode("cp1252", "replace")
 
 
-def check_lines(source: Source) -> None:
+def find_table(sample: str, given: Sequence[str]) -> Table | None:
+    """Return the table whose header has the most known columns; None if there is none."""
+    if sample.lstrip()[:1] in ("", "{", "[", "("):
+        return None
+    named = {name.strip().casefold() for name in given}
+    best, most = None, 1
+    for separator in _SEPARATORS:
+        try:
+            top = list(itertools.islice(Rows(sample, separator), _TOP))
+        except TableError:
+            continue
+        for at, row in enumerate(top):
+            known = {meanings(name) for name in row if name and name[0] != ":" and len(name) < 50} - {()}
+            count = len(known) + 2 * len(named & {name.casefold() for name in row})
+            if count > most and len(row) > 2:
+                best, most = Table(separator, at), count
+        if best is None and _has_operations(top):
+            best = Table(separator, next(at for at, row in enumerate(top) if all(row[:3])))
+    return best
+
+
+def _has_operations(rows: Sequence[Sequence[str]]) -> bool:
+    """Whether rows of the same length have names of operations, so that only the names of the columns are unknown."""
+    full = [row for row in rows if len(row) > 3 and all(row[:3])]
+    return (
+        len(full) > 1
+        and len({len(row) for row in full}) == 1
+        and not any(map(is_operation, full[0]))
+        and any(any(map(is_operation, row)) for row in full)
+        and not any(cell.startswith((":", "{", "[")) for row in full for cell in row[:3])
+    )
+
+
+def _check_lines(source: Source) -> None:
     """Raise a TableError if the file has too many lines, or one that is too long. This needs little memory."""
     feeds = returns = run = 0  # some programs end their lines with only a carriage return
     for block in map(bytes, source.blocks(0, source.size)):
@@ -97,9 +124,34 @@ def check_lines(source: Source) -> None:
             raise TableError(f"it has more than {SHEET_LINES}")
 
 
-def check_header(header: Sequence[str]) -> None:
-    """Raise a TableError if there are too many columns with a name, or a name is too long."""
+def read_rows(source: Source, table: Table) -> tuple[list[str], dict[int, list[str]]]:
+    """Return the header, and the rows with data by their number. A column without a name is called ``#3``."""
+    _check_lines(source)
+    text = decode(source.read(0, source.size), source)
+    reader = Rows(text, table.separator)
+    remaining = enumerate(reader, start=1)
+    *above, (end, header) = itertools.islice(remaining, table.header + 1)
+    if any(len(row) == len(header) and any(map(is_operation, row)) and all(row[:3]) for _, row in above):
+        raise TableError(f"it has operations above row {end}, which has the names of the columns")
+    rows: dict[int, list[str]] = {}
+    before = last = header
+    for end, row in remaining:
+        before, last = last, row
+        if row and row != header and not _RULE.fullmatch("".join(row)):
+            rows[end] = row
+    if reader.is_in_quotes and re.search(r"[\r\n]", last[-1]):  # the lines in this cell may be operations
+        raise TableError(f"row {end}: a cell lacks its closing quotation mark")
+    if not text.endswith(("\n", "\r")) and end > table.header + 2 and len(last) < len(header) == len(before):
+        source.warn_of_incomplete_line()
+        rows.pop(end, None)
+    for number, row in rows.items():
+        if any(row[len(header) :]):
+            quote = f"put cells with {table.separator!r} into quotes"
+            raise TableError(f"row {number} has {len(row)} cells and the header {len(header)}: {quote}")
+    filled = {at for row in rows.values() for at, cell in enumerate(row) if cell} if "" in header else ()
+    header = [name or (f"#{at + 1}" if at in filled else "") for at, name in enumerate(header)]
     if len(header) - header.count("") > SHEET_COLUMNS.most:
         raise TableError(f"its header has more than {SHEET_COLUMNS}")
     if len(longest := max(header, key=len)) > NAME.most:
         raise TableError(f"the name of column {header.index(longest) + 1} is longer than {NAME}")
+    return header, rows

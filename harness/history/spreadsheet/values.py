@@ -3,92 +3,82 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
 from quorumquake.harness.core.op import FAIL, OK, OpType
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.columns import Cell, CellError, Column, cells_of
-from quorumquake.harness.history.spreadsheet.literals import integer, is_code, structured
-from quorumquake.harness.history.spreadsheet.numbers import number_style
-from quorumquake.harness.history.spreadsheet.outcomes import NULLS, read_outcomes
-from quorumquake.harness.history.spreadsheet.words import (
-    CAS,
-    DELETES,
-    INCREMENTS,
-    READS,
-    WRITES,
-    plain,
-)
+from quorumquake.harness.history.spreadsheet import words
+from quorumquake.harness.history.spreadsheet.choices import Choices
+from quorumquake.harness.history.spreadsheet.columns import CellError, Column, cells_of, has_results
+from quorumquake.harness.history.spreadsheet.literals import decimal_sign, read_number, structured
+from quorumquake.harness.history.spreadsheet.outcomes import Outcomes
+from quorumquake.harness.history.spreadsheet.words import CAS, DELETES, INCREMENTS, NULLS, READS, WRITES, plain
 
 _OPENING: Final = ("[", "{", "(", "#{", '"')
 _BETWEEN: Final = re.compile(r"[,;|\s]+")
 _GROUPED: Final = re.compile(r"\d{1,3}([,.]\d{3}){1,250}")
-_CHANGE: Final = re.compile(r"(.+?)\s*(?:->|=>|→|[,;/|\s])\s*(.+)")
-_RESULTS: Final = frozenset(
-    ("dequeue", "drain", "generate", "timestamp", "ts")
-)  # these take nothing and return something
-_LONGEST_CHANGE: Final = 200
+_CHANGE: Final = re.compile(r"(?=.{1,200}$)(.+?)\s*(?:->|=>|→|[,;/|\s])\s*(.+)")
+_DECIMAL: Final = re.compile(r""""(?:[^"\\]|\\.)*+"?|'[^']*+'?|(?<![\w.+-])(-?\d++\.\d++)(?![\w.])""")
+_INTEGER: Final = re.compile(r"0|-?[1-9]\d{0,17}")
 _MOST_DIGITS: Final = 18
+BOUNDS: Final = frozenset(("begin", "start", "commit", "rollback", "abort"))  # of transactions
 
 
 class Entry(NamedTuple):
-    """An operation.
-
-    Attributes:
-        f: its name.
-        asked: the value of the invocation.
-        answered: the value of the completion.
-        type: its outcome.
-        error: why it is not ``ok``; may be empty.
-    """
+    """An operation."""
 
     f: str
-    asked: Any
-    answered: Any
+    asked: Any  # the value of the invocation
+    answered: Any  # that of the completion
     type: OpType
-    error: str
+    error: str = ""
 
 
-def read_entries(columns: Mapping[str, Column], is_open: Sequence[bool], source: Source) -> list[Entry]:
-    """Return the operations of all rows.
-
-    Args:
-        columns: the columns by meaning.
-        is_open: whether the operation in each row has no end. Its outcome is then unknown.
-        source: gets what was assumed.
-
-    Raises:
-        CellError: a cell has no clear meaning.
-    """
-    outcomes = read_outcomes(columns, is_open, source)
-    return _Values(columns, outcomes).entries(source)
-
-
-class _Values:
+class Values:
     """The values of all rows. What the operations are together decides what a cell means."""
 
-    def __init__(self, columns: Mapping[str, Column], outcomes: Sequence[OpType]) -> None:
-        self._columns = columns
-        self._outcomes = outcomes
+    def __init__(self, columns: Mapping[str, Column], choices: Choices) -> None:
+        self._columns, self._choices = columns, choices
         self._names = [plain(text) for text in columns["operation"].cells]
         self._known = set(self._names)
-        self._empty = Column("value", [""] * len(self._names))
-        self._given = columns.get("value") or columns.get("output") or self._empty
-        self._results = self._column_of_results()
-        self._returned = [(self._results, at, self._results.cells[at]) for at in self._ok_reads()]
-        self._of_lists = any(self._is_list(text) for _, _, text in self._returned)
+        self._empty = Column("value", "value", [""] * len(self._names))
+        self._output = self._column("output")
+        self._given = columns.get("value") or columns.get("amount") or self._empty
+        self._results = self._output if has_results(self._output, columns) else self._given
+        self._spellings: defaultdict[Any, dict[str, bool]] = defaultdict(dict)  # of each value: whether it is written
+        self._as_text: set[str] = set()
+        self._writing = False
+
+    def entries(self, is_open: Sequence[bool], rows: Sequence[int], source: Source) -> list[Entry]:
+        """Return all operations. ``is_open`` says which have no end; ``source`` gets what was assumed."""
+        names, columns = self._names, self._columns
+        outcomes = Outcomes(columns, names, self._results, self._choices)
+        self._outcomes, self._absent = outcomes.read(is_open, rows, source), outcomes.absent
+        reads = [at for at, name in enumerate(names) if name in READS and self._outcomes[at] == OK]
+        returned = {at: self._result(at) for at in reads if at not in self._absent}
+        self._of_lists = any(map(self._is_list, returned.values()))
         self._of_strings = "append" in self._known and not self._of_lists
-        times = [columns[role] for role in ("start", "end", "duration") if role in columns]
-        self._style = number_style(self._numbers(), cells_of(*times))
-        self._check_empty_results()
+        self._counts = not self._of_lists and bool(self._known & {"add", *INCREMENTS})
+        self._keys, self._sign = self._read_keys(), self._read_sign()
+        self._check_empty_results(returned)
+        conditional = [at for _, at, _ in cells_of(self._column("expected")) if names[at] in WRITES]
+        question = f"the write in row {rows[conditional[0]]} has an expected value" if conditional else ""
+        if question and self._choices.choose("writes", question) == "cas":
+            for at in conditional:
+                names[at] = "cas"
+        found = [self._entry(at) for at in range(len(names))]
+        self._as_text = self._spellings_that_differ()
+        return [self._entry(at) for at in range(len(names))] if self._as_text else found
 
-    def _ok_reads(self) -> list[int]:
-        return [at for at, name in enumerate(self._names) if name in READS and self._outcomes[at] == OK]
+    def _column(self, role: str) -> Column:
+        return self._columns.get(role, self._empty)
 
-    def _column_of_results(self) -> Column:
-        output = self._columns.get("output")
-        return output if output and any(output.cells[at] for at in self._ok_reads()) else self._given
+    def _result(self, at: int) -> str:
+        return "" if at in self._absent else self._results.cells[at]
 
     def _is_list(self, text: str) -> bool:
         """Whether a read returned a list. It may lack brackets if elements are added."""
@@ -96,112 +86,120 @@ class _Values:
             return True
         return bool({"add", "insert"} & self._known) and bool(_BETWEEN.search(text)) and not _GROUPED.fullmatch(text)
 
-    def _numbers(self) -> list[Cell]:
-        """Return the cells that may be single numbers."""
-        columns = {id(column): column for column in (self._given, self._results)}
-        columns |= {
-            id(self._columns[role]): self._columns[role] for role in ("expected", "amount") if role in self._columns
-        }
-        lists = {at for at, name in enumerate(self._names) if name in READS} if self._of_lists else set[int]()
-        if "expected" not in self._columns:
-            lists |= {at for at, name in enumerate(self._names) if name in CAS}
-        return [cell for cell in cells_of(*columns.values()) if cell[1] not in lists] if not self._of_strings else []
+    def _read_keys(self) -> list[Any]:
+        """Return the keys. Integers may be written as 5.0, unless another key is 5."""
+        keys = self._column("key").cells
+        if "namespace" in self._columns:
+            return ["/".join(filter(None, pair)) for pair in zip(self._columns["namespace"].cells, keys, strict=True)]
+        texts = set(keys)
+        whole = {text: text if text.removesuffix(".0") in texts else text.removesuffix(".0") for text in texts}
+        return [int(whole[text]) if _INTEGER.fullmatch(whole[text]) else text for text in keys]
 
-    def _check_empty_results(self) -> None:
+    def _read_sign(self) -> str:
+        """Return the decimal sign of the cells that may be single numbers."""
+        lists = (READS if self._of_lists else set[str]()) | (set() if "expected" in self._columns else CAS)
+        own = [self._given, self._results, *(self._column(role) for role in ("expected", "amount"))]
+        cells = cells_of(*{id(column): column for column in own if not self._of_strings}.values())
+        times = cells_of(*(self._column(role) for role in ("start", "end", "duration")))
+        return decimal_sign((cell for cell in cells if self._names[cell[1]] not in lists), times)
+
+    def _check_empty_results(self, returned: Mapping[int, str]) -> None:
         """Raise a CellError if an empty result may also be one that the file does not have."""
-        empty = [(column, at) for column, at, text in self._returned if not text]
-        wrote = any(name in WRITES and self._outcomes[at] == OK for at, name in enumerate(self._names))
+        empty = [at for at, text in returned.items() if not text]
+        wrote = any(name in WRITES and outcome == OK for name, outcome in zip(self._names, self._outcomes, strict=True))
         if empty and not self._of_lists and not self._of_strings and wrote:
-            if len(empty) == len(self._returned):
-                raise CellError(*empty[0], "no read has a result: write null where a read found nothing")
-            if any(text.lower() in NULLS for _, _, text in self._returned):
-                raise CellError(
-                    *empty[0], "this read has no result, and others have null: write null if it found nothing"
-                )
+            if len(empty) == len(returned):
+                raise CellError(self._results, empty[0], "no read has a result: write null where a read found nothing")
+            if any(text.lower() in NULLS for text in returned.values()):
+                reason = "this read has no result, and others have null: write null if it found nothing"
+                raise CellError(self._results, empty[0], reason)
 
-    def entries(self, source: Source) -> list[Entry]:
-        """Return all operations; ``source`` gets a warning if some do not count."""
-        errors = self._columns.get("error")
-        found = []
-        missing = 0
-        for at, outcome in enumerate(self._outcomes):
-            f, asked, answered = self._operation(at, outcome)
-            if f == "dequeue" and outcome == OK and answered is None:
-                outcome = FAIL  # noqa: PLW2901 (the queue was empty, so nothing happened)
-            missing += f == "read" and outcome == FAIL and self._columns["outcome"].cells[at].startswith("404")
-            reason = errors.cells[at] if errors else ""
-            if not reason and "outcome" in self._columns:
-                reason = self._columns["outcome"].cells[at]
-                reason = "" if reason.lower() in ("fail", "failed", "info") else reason
-            found.append(Entry(f, asked, answered, outcome, reason if outcome != OK else ""))
-        if missing:
-            source.warnings.append(
-                f"{missing} reads with the status 404 do not count: give them the outcome ok and the value null if the "
-                "key was absent"
-            )
-        return found
+    def _spellings_that_differ(self) -> set[str]:
+        """Return the cells that stay text, because others such as 1.1 beside 1.10 would give the same value."""
+        clashes = []
+        for value, texts in self._spellings.items():
+            written = [text for text in texts if texts[text]]
+            if value is None:
+                matters = {"none", "nil", "undefined"} & {text.lower() for text in written}
+            else:  # programs often print 5 as 5.0
+                matters = isinstance(value, float) or written[1:] or "e" in "".join(texts).lower()
+            if len(texts) > 1 and matters:
+                clashes.append((value, list(texts) if value is not None else written, written))
+        if not clashes or self._counts or "transfer" in self._known:
+            return set()
+        if any(isinstance(value, float) and written[1:] for value, _, written in clashes):
+            answer = self._choices.given.get("values", "text")
+        else:
+            one, other, *_ = self._spellings[clashes[0][0]]
+            answer = self._choices.choose("values", f"{one!r} and {other!r} may be one value or two")
+        return {text for value, texts, _ in clashes for text in texts if answer == "text" and text != str(value)}
 
-    def _operation(self, at: int, outcome: OpType) -> tuple[str, Any, Any]:
-        """Return the name, the value of the invocation and that of the completion."""
-        name = self._names[at]
+    def _entry(self, at: int) -> Entry:
+        name, outcome = self._names[at], self._outcomes[at]
+        self._writing = name not in READS and name not in ("dequeue", "drain")
+        f, asked, answered = self._operation(name, at, outcome)
+        error = "" if outcome == OK else self._column("error").cells[at] or self._column("outcome").cells[at]
+        if f == "dequeue" and outcome == OK and answered is None:
+            outcome, error = FAIL, "empty"
+        if f not in ("txn", "transfer", "generate", "timestamp", "ts") and self._keys[at] != "":
+            asked, answered = [self._keys[at], asked], [self._keys[at], answered]
+        return Entry(f, asked, answered, outcome, "" if error.lower() in ("fail", "failed", "info") else error)
+
+    def _operation(self, name: str, at: int, outcome: OpType) -> tuple[str, Any, Any]:
+        """Return the name, the value of the invocation and that of the completion, without the key."""
         if name in ("txn", "transaction"):
             return self._transaction(at, outcome)
         if name in READS:
             return self._read(at, outcome)
-        if name in _RESULTS:
-            return name, None, self._returned_by(name, at) if outcome == OK else None
+        if name in ("dequeue", "drain", "generate", "timestamp", "ts"):  # these take nothing and return something
+            column = self._results if not self._writing else self._output if self._output.cells[at] else self._given
+            read = self._list if name == "drain" else self._value
+            return name, None, read(column, at) if outcome == OK and at not in self._absent else None
         if name == "append" and self._of_lists:
-            change = [["append", self._key(at), self._argument(at, outcome)]]
-            return "txn", change, change
-        if name == "transfer" and "amount" in self._columns:
-            roles = [role for role in ("from", "to", "amount") if role in self._columns]
-            value: Any = {role: self._value(self._columns[role], at) for role in roles}
+            name, value = "txn", [["append", self._keys[at], self._argument(at)]]
+        elif name == "transfer" and self._columns.keys() & {"from", "amount"}:
+            columns = {"amount": self._given, **self._columns}
+            value = {role: self._value(columns[role], at) for role in ("from", "to", "amount") if role in columns}
         else:
-            name, value = self._write(name, at, outcome)
-            value = self._with_key(at, value)
+            name, value = self._write(name, at)
         return name, value, value
 
-    def _write(self, name: str, at: int, outcome: OpType) -> tuple[str, Any]:
+    def _write(self, name: str, at: int) -> tuple[str, Any]:
         """Return the name and the argument of an operation that changes something."""
         if name in CAS:
             return "cas", self._change(at)
-        if name in ("acquire", "release") or (name in DELETES and not self._of_lists):
+        if name in ("acquire", "release", *BOUNDS) or (name in DELETES and not self._of_lists):
             return "write" if name in DELETES else name, None
-        if name in INCREMENTS:
-            return "add", self._value(self._given, at, self._given.cells[at] or "1")
-        value = self._argument(at, outcome)
+        amount = self._column("amount")
+        if name in INCREMENTS or (name == "add" and amount.cells[at]):
+            return "add", self._value(amount, at, amount.cells[at] or self._given.cells[at] or "1")
         if name in WRITES or (name == "insert" and "key" in self._columns and not self._of_lists):
-            return "put" if self._of_strings else "write", value
+            return "put" if self._of_strings else "write", self._argument(at)
         known = {"insert": "add", "add": "add", "append": name, "enqueue": name, "transfer": name}
-        return known.get(name, self._columns["operation"].cells[at]), value
+        return known.get(name, self._columns["operation"].cells[at]), self._argument(at)
 
-    def _argument(self, at: int, outcome: OpType) -> Any:
-        text = self._given.cells[at]
-        if not text and outcome != FAIL:
-            raise CellError(self._given, at, f"the {self._columns['operation'].cells[at]} has no value")
-        return self._text(text) if self._of_strings else self._value(self._given, at)
-
-    def _returned_by(self, name: str, at: int) -> Any:
-        output = self._columns.get("output", self._given)
-        column = output if output.cells[at] else self._given
-        return self._list(column, at, column.cells[at]) if name == "drain" else self._value(column, at)
+    def _argument(self, at: int) -> Any:
+        is_echo = self._given is self._empty and not self._counts and not words.is_outcome(self._output.cells[at])
+        column = self._output if is_echo else self._given
+        if not column.cells[at] and self._outcomes[at] != FAIL:
+            hint = "" if "value" in self._columns else ": name its column with --columns value=NAME"
+            raise CellError(column, at, f"the {self._columns['operation'].cells[at]} has no value{hint}")
+        return self._text(column.cells[at]) if self._of_strings else self._value(column, at)
 
     def _read(self, at: int, outcome: OpType) -> tuple[str, Any, Any]:
-        text = self._results.cells[at]
-        value: Any = None
+        text, value = self._result(at), None
         if outcome == OK and self._of_strings:
             value = self._text(text)
         elif outcome == OK:
-            value = (self._list if self._of_lists else self._value)(self._results, at, text)
+            read = self._list if self._of_lists else self._value
+            value = 0 if self._counts and at in self._absent else read(self._results, at, text)
         if "append" in self._known and self._of_lists:
-            return "txn", [["r", self._key(at), None]], [["r", self._key(at), value]]
-        name = "get" if self._of_strings else "read"
-        return name, self._with_key(at, None), self._with_key(at, value)
+            return "txn", [["r", self._keys[at], None]], [["r", self._keys[at], value]]
+        return "get" if self._of_strings else "read", None, value
 
     def _transaction(self, at: int, outcome: OpType) -> tuple[str, Any, Any]:
-        asked = self._value(self._given, at)
-        output = self._columns.get("output")
-        done = self._value(output, at) if output and output.cells[at] and outcome == OK else asked
+        asked = self._value(self._output if self._given is self._empty else self._given, at)
+        done = self._value(self._output, at) if self._output.cells[at].startswith(_OPENING) and outcome == OK else asked
         if not isinstance(asked, list) or not all(isinstance(micro, list) and len(micro) == 3 for micro in asked):
             raise CellError(self._given, at, 'a transaction is a list such as [["append", "x", 1], ["r", "y", null]]')
         return "txn", [[f, key, None if f == "r" else value] for f, key, value in asked], done
@@ -214,28 +212,19 @@ class _Values:
         value = self._value(self._given, at) if text.startswith(_OPENING) else None
         if isinstance(value, list) and len(value) == 2:
             return value
-        match = _CHANGE.fullmatch(text) if len(text) < _LONGEST_CHANGE else None
+        match = _CHANGE.fullmatch(text)
         if value is not None or match is None:
             raise CellError(self._given, at, f"{text!r} is not the expected and the new value: write them as [3, 4]")
         if _GROUPED.fullmatch(text):
             raise CellError(self._given, at, f"{text!r} can be one number or two: write [3, 4] for two")
         return [self._value(self._given, at, part) for part in match.groups()]
 
-    # Keys and values.
-
-    def _key(self, at: int) -> Any:
-        text = self._columns["key"].cells[at] if "key" in self._columns else ""
-        return integer(text)
-
-    def _with_key(self, at: int, value: Any) -> Any:
-        return [self._key(at), value] if "key" in self._columns and self._columns["key"].cells[at] else value
-
-    @staticmethod
-    def _text(text: str) -> str:
+    def _text(self, text: str) -> str:
         """Return a string of a key-value store, in which an absent key is empty."""
-        return "" if text.lower() in NULLS else text
+        return "" if (not text or text.lower() in NULLS) and self._single(text, self._sign) is None else text
 
-    def _list(self, column: Column, at: int, text: str) -> Any:
+    def _list(self, column: Column, at: int, text: str | None = None) -> Any:
+        text = column.cells[at] if text is None else text
         if text.startswith(_OPENING):
             return self._value(column, at, text)
         if _GROUPED.fullmatch(text):
@@ -244,16 +233,27 @@ class _Values:
 
     def _value(self, column: Column, at: int, text: str | None = None) -> Any:
         text = column.cells[at] if text is None else text
-        if text.isdecimal() and text[0] != "0" and len(text) <= _MOST_DIGITS:
-            return int(text)
-        if not text or text.lower() in NULLS:
-            return None
-        if text.startswith(_OPENING):
-            try:
-                return structured(text)
-            except ValueError as error:
-                raise CellError(column, at, str(error)) from None
-        number = None if is_code(text) else self._style.read(text)
-        if number is None or number.adjusted() >= _MOST_DIGITS:
+        if not text.startswith(_OPENING):
+            return self._single(text, self._sign)
+        try:
+            return structured(_DECIMAL.sub(self._as_single, text) if "." in text else text)
+        except ValueError as error:
+            raise CellError(column, at, str(error)) from None
+
+    def _as_single(self, match: re.Match[str]) -> str:
+        """Write a number in a list as the value that it has in a cell of its own."""
+        return msgspec.json.encode(self._single(match[1], ".")).decode() if match[1] else match[0]
+
+    def _single(self, text: str, sign: str) -> Any:
+        """Return a number, None, or the text. Digits after a zero, as in a postal code, are text."""
+        if text in self._as_text or (text.isdecimal() and text[0] == "0" and text[1:]):
             return text
-        return int(number) if number == number.to_integral_value() else float(number)
+        value = None
+        if text and text.lower() not in NULLS:
+            number = read_number(text, sign)
+            if number is None or number.adjusted() >= _MOST_DIGITS:
+                return text
+            value = int(number) if number == number.to_integral_value() else float(number)
+        spellings = self._spellings[value]
+        spellings[text] = spellings.get(text, False) or self._writing
+        return value

@@ -20,12 +20,17 @@ CAS: Final = _set("cas compareandset compareandswap compareexchange")
 INCREMENTS: Final = _set("increment incr inc")
 _OTHERS: Final = "append insert add transfer txn transaction enqueue dequeue drain generate timestamp acquire release"
 _OPERATIONS: Final = READS | WRITES | DELETES | CAS | INCREMENTS | _set(_OTHERS)
+NULLS: Final = _set(r"null nil none <nil> (nil) (null) <null> \n undefined")
 
-_OK: Final = _set("ok okay success succeeded successful true yes committed done completed applied passed")
+_OK: Final = _set("ok okay success succeeded successful true yes committed done completed applied passed") | _set(
+    "ack acked acknowledged created stored found hit"
+)
 _FAIL: Final = _set("fail failed failure aborted abort rejected refused rolledback declined")
 _INFO: Final = _set("info error timeout timedout unknown indeterminate false no exception pending")
+_MISSING: Final = _set("notfound keynotfound nosuchkey nokey missing absent miss empty 404 404notfound 410 410gone")
 _HTTP: Final = re.compile(r"([1-5]\d\d)(?:\s.*)?")
-_UNDECIDED: Final = frozenset((408, 409, 425))  # the service may still carry out an earlier copy of the request
+# After any other status, such as 408, 409 or 499, the service may still carry out the request.
+_REFUSED: Final = frozenset((*range(400, 408), *range(410, 418), *range(421, 425), 426, 428, 429, 431, 451))
 
 
 @functools.lru_cache
@@ -40,23 +45,19 @@ def is_operation(text: str) -> bool:
 
 
 def is_outcome(text: str) -> bool:
-    """Whether the text names an outcome, or is an entry of a history of events."""
-    return plain(text) in _OK | _FAIL | _INFO | {"invoke"} or _HTTP.fullmatch(text) is not None
+    """Whether the text names an outcome."""
+    return outcome_of(text) is not None
+
+
+def is_missing(text: str) -> bool:
+    """Whether the text says that the key does not exist."""
+    return plain(text) in _MISSING
 
 
 @functools.lru_cache
-def outcome_of(text: str) -> tuple[OpType, bool]:
-    """Return the outcome, and whether the text is a usual one.
-
-    It is ``fail`` only if the text proves that nothing happened. "error" and "false" prove nothing.
-    """
-    word = plain(text)
-    if word in _OK:
-        return OK, True
-    if word in _FAIL:
-        return FAIL, True
+def outcome_of(text: str) -> OpType | None:
+    """Return the outcome that the text names, if any. "error" and "false" do not prove that nothing happened."""
     if match := _HTTP.fullmatch(text):
-        status = int(match[1])
-        refused = 400 <= status < 500 and status not in _UNDECIDED
-        return (OK if 200 <= status < 300 else FAIL if refused else INFO), True
-    return INFO, word in _INFO
+        return OK if text[0] == "2" else FAIL if int(match[1]) in _REFUSED else INFO
+    word = plain(text)
+    return OK if word in _OK else FAIL if word in _FAIL else INFO if word in _INFO or word in _MISSING else None

@@ -208,7 +208,7 @@ def test_the_histories_have_both_verdicts(tmp_path):
         (["23:59:58", "00:00:01"], ["23:59:59", "00:00:02"], "column 'end': '23:59:59'", "midnight"),
         (["59:58.1", "00:01.2"], ["59:59.1", "00:02.2"], "column 'end': '59:59.1'", "has no hour"),
         (["2026-12-24T10:00Z", "2026-12-24 10:01"], ["", ""], "row 3, column 'start'", "no time zone"),
-        (["2026-12-24 10:00 CET", "2026-12-24 10:01 CEST"], ["", ""], "row 3, column 'start'", "CEST"),
+        (["2026-12-24 10:00 IST", "2026-12-24 10:01 UTC"], ["", ""], "row 3, column 'start'", "IST"),
         (["2026-12-24 10:00", "10:01"], ["", ""], "row 3, column 'start'", "no date"),
         (["2026-12-24 10:00", "17"], ["2026-12-24 10:01", ""], "row 3, column 'start'", "is a number"),
         (["1.7981E+12", "1.7981E+12"], ["", ""], "row 2, column 'start'", "lost its last digits"),
