@@ -45,7 +45,7 @@ def accept(results: Results, entries: Sequence[KnownAnomaly]) -> Results:
 
 
 def _without_known(
-    verdict: Verdict, asked: Iterable[str], entries: Sequence[KnownAnomaly], found: Sequence[list[Anomaly]]
+    verdict: Verdict, asked: Sequence[str], entries: Sequence[KnownAnomaly], found: Sequence[list[Anomaly]]
 ) -> Verdict:
     """Return the verdict without the anomalies that the entries cover. Add what each entry describes to ``found``."""
     if verdict.valid is True:
@@ -68,7 +68,7 @@ def _without_known(
         return verdict
     if not left and not counts:
         return _decided_by_rest(verdict)
-    if verdict.rest is not True and verdict.models and _are_allowed(left, counts, asked):
+    if verdict.rest is not True and verdict.models and asked and _are_allowed(left, counts, asked):
         return _decided_by_rest(verdict)
     return verdict
 
