@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from quorumquake.harness.core.arrays import Codes, Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
-from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE
+from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, OK_CODE
 
 
 def ranges(begin: Integers, count: Integers) -> Longs:
@@ -92,6 +92,23 @@ def calls_of(history: HistoryLike, *f: str) -> Calls:
     invoked = np.flatnonzero(wanted)
     completed = history.pair[invoked]
     return Calls(invoked, completed, np.where(completed < 0, INFO_CODE, history.type[completed]).astype(np.int8))
+
+
+def none_follows(writes: Calls, reads: Calls) -> bool:
+    """Return whether writes were acknowledged, but none of them before one of these reads began."""
+    acknowledged = writes.completed[writes.outcome == OK_CODE]
+    return bool(len(acknowledged) and acknowledged.min() > reads.invoked.max(initial=-1))
+
+
+def is_marked_final(history: HistoryLike, calls: Calls, at: int) -> bool:
+    """Return whether a completed operation is marked as final, in our way or in Jepsen's."""
+    entries = (history.op(int(position[at])) for position in (calls.invoked, calls.completed))
+    return any(op.is_final or (op.ext or {}).get("final?") is True for op in entries)
+
+
+def is_untimed(history: HistoryLike) -> bool:
+    """Return whether the file lacks invocations, so that operations may have begun earlier than they seem to."""
+    return bool(np.any(getattr(history, "implied", False)))
 
 
 def rows_of(history: HistoryLike, completed: Integers) -> tuple[Longs, Longs]:

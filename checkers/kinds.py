@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.bank.books import TotalsEncoder
 from quorumquake.checkers.bank.columns import BankEncoder
-from quorumquake.checkers.bank.totals import SameTotal, TotalsEncoder
 from quorumquake.checkers.collections.by_key import ByKey, KeyEncoder
 from quorumquake.checkers.collections.lock import ACQUIRE, RELEASE, LockEncoder
 from quorumquake.checkers.collections.operations import (
@@ -23,7 +23,14 @@ from quorumquake.checkers.collections.operations import (
     SetEncoder,
     TimestampEncoder,
 )
-from quorumquake.checkers.models import LINEARIZABLE, OF_REGISTERS, STRICT_SERIALIZABLE, TRANSACTIONAL
+from quorumquake.checkers.models import (
+    EVENTUAL,
+    LINEARIZABLE,
+    OF_REGISTERS,
+    SERIALIZABLE,
+    STRICT_SERIALIZABLE,
+    TRANSACTIONAL,
+)
 from quorumquake.checkers.register.columns import KvEncoder, RegisterEncoder
 from quorumquake.checkers.txn.columns import ListAppendEncoder, RwRegisterEncoder, micro_op_name
 from quorumquake.harness.core.errors import UsageError, unknown_name
@@ -117,6 +124,12 @@ def _bank() -> Sequence[Checker]:
     return [StrictSerializability(), RecordedBalance(), HalfCommits(), Stats()]
 
 
+def _bank_totals() -> Sequence[Checker]:
+    from quorumquake.checkers.bank.totals import SameTotal  # noqa: PLC0415 (see above)
+
+    return [SameTotal()]
+
+
 def _register() -> Sequence[Checker]:
     from quorumquake.checkers.register.checker import RegisterConsistency  # noqa: PLC0415 (see above)
 
@@ -208,7 +221,8 @@ BANK_TOTALS: Final = Kind(
     "transfers between accounts and reads of all balances, without versions",
     TotalsEncoder,
     _accepted_by(TotalsEncoder, "transfer"),
-    lambda: [SameTotal()],
+    _bank_totals,
+    (SERIALIZABLE, STRICT_SERIALIZABLE),
 )
 REGISTER: Final = Kind(
     "register",
@@ -234,7 +248,7 @@ SET: Final = Kind(
     _set_encoder,
     _accepted_by(_set_encoder, "add"),
     _set,
-    (LINEARIZABLE,),
+    (EVENTUAL, LINEARIZABLE),
 )
 COUNTER: Final = Kind(
     "counter",
@@ -242,6 +256,7 @@ COUNTER: Final = Kind(
     _counter_encoder,
     _accepted_by(_counter_encoder, "add"),
     _counter,
+    (EVENTUAL,),
 )
 QUEUE: Final = Kind(
     "queue",

@@ -102,7 +102,13 @@ class ByKey:
             notes[0] + (f" (and {len(notes) - 1} more keys have a note)" if notes[1:] else "") if notes else ""
         )
         merged.rest = worst(verdict.rest for verdict in verdicts)
+        merged.assumed = list(dict.fromkeys(phrase for verdict in verdicts for phrase in verdict.assumed))
         return merged
+
+
+def whole_history(history: HistoryLike) -> HistoryLike:
+    """Return the history that a checker's history is a part of, with the operations of the nemesis."""
+    return history.whole if isinstance(history, _OneKey) else history
 
 
 def _parts(history: HistoryLike) -> Iterator[_OneKey]:
@@ -124,7 +130,7 @@ class _OneKey:
     """The operations on one key, as a ``HistoryLike`` whose values have no key."""
 
     def __init__(self, history: HistoryLike, places: Longs) -> None:
-        self._history, self._places = history, places
+        self.whole, self._places = history, places
         self.n = len(places)
         self.time, self.process = history.time[places], history.process[places]
         self.type, self.f, self.f_names = history.type[places], history.f[places], history.f_names
@@ -138,20 +144,20 @@ class _OneKey:
 
     def op(self, index: int) -> Op:
         """Return an entry without its key."""
-        op = self._history.op(int(self._places[index]))
+        op = self.whole.op(int(self._places[index]))
         return op.replace(value=op.value[1]) if isinstance(op.value, list) and len(op.value) == 2 else op
 
     def number(self, position: int, /) -> int:
         """Return the index of an entry in the file."""
-        return self._history.number(int(self._places[position]))
+        return self.whole.number(int(self._places[position]))
 
     def malformed(self, index: int, reason: str) -> Exception:
         """Return the error for a history that is malformed because of this entry."""
-        return self._history.malformed(int(self._places[index]), reason)
+        return self.whole.malformed(int(self._places[index]), reason)
 
     def named(self, verdict: Verdict) -> Verdict:
         """Return the verdict on this key as one on the whole history, with the key in all texts."""
-        key = f"key {shorten(self._history.op(int(self._places[0])).value[0])}"
+        key = f"key {shorten(self.whole.op(int(self._places[0])).value[0])}"
         anomalies = [
             replace(
                 each,

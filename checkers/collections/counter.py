@@ -2,24 +2,39 @@
 
 The counter starts at 0. An add that was acknowledged before a read began counts for it. An add that began before the
 read completed, but was not acknowledged before the read began, may count or not; a failed add never counts. So a read
-must lie between the sum of the former plus all negative amounts of the latter, and the same sum plus all positive ones.
-The checker does not ask which sums in between are possible.
+must be the sum of the former and some of the latter. All reads are compared with the least and the greatest such sum.
+A search with a limit decides whether a value in between is possible, for the last reads first.
+
+Under eventual consistency an acknowledged add must count only for the final reads.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from quorumquake.checkers.arrays import calls_of, running_total
+from quorumquake.checkers.arrays import Calls, calls_of, none_follows, running_total
+from quorumquake.checkers.collections.final_reads import (
+    MAY_LAG,
+    NO_FINAL_READ,
+    NOT_READ,
+    eventually,
+    final_reads,
+    unread_adds,
+)
 from quorumquake.checkers.collections.operations import describe
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
-from quorumquake.harness.core.arrays import Longs
+from quorumquake.checkers.models import EVENTUAL
+from quorumquake.checkers.subset_sums import MOST_MOVES, Budget, Move, Sums
+from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.core.verdict import Validity, Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
+
+_STEPS: Final = 50_000  # of all searches together, about a tenth of a second
+_STEPS_OF_READ: Final = 20_000
 
 
 class Counter:
@@ -29,39 +44,96 @@ class Counter:
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Judge a ``harness.history.history.History`` with the columns of ``CounterEncoder``."""
-        del context
         adds, reads = calls_of(history, "add"), calls_of(history, "read")
         adds = adds.where(adds.outcome != FAIL_CODE)
         reads = reads.where(reads.outcome == OK_CODE)
         details = {"adds": len(adds.invoked), "reads": len(reads.invoked)}
         if not len(reads.invoked):
             return Verdict(self.name, "unknown", details=details, note="no read of the counter succeeded")
+        value = history.fields["amount"][reads.completed]
+        note = NOT_READ if none_follows(adds, reads) and not value.any() else ""
+        since = reads.invoked
+        is_eventual = context.asked == (EVENTUAL,)
+        if is_eventual:
+            final = final_reads(history, adds, reads)
+            since = np.where(final.certain, reads.invoked, -1)
+            if not final.certain.any():
+                note = NO_FINAL_READ
+            elif _Sums(history, adds, reads.where(final.likely), reads.invoked[final.likely]).impossible().any():
+                note = MAY_LAG
+        sums = _Sums(history, adds, reads, since)
+
+        def explain(at: int) -> Explained:
+            read, low, high = int(reads.invoked[at]), sums.low[at], sums.high[at]
+            allowed = f"only {low}" if low == high else f"{low} to {high}"
+            if low < value[at] < high:
+                allowed = f"only some values from {allowed}, and not this one"
+            return [read], f"{describe(history, read)} returned {value[at]}, but the adds allow {allowed}."
+
+        evidence = FoundAnomalies()
+        evidence.add_all("out-of-bounds", np.flatnonzero(sums.impossible()), explain)
+        details["widest"] = int((sums.high - sums.low).max())
+        rest: Validity = "unknown" if note else True
+        valid = False if evidence.counts else rest
+        return Verdict(
+            self.name,
+            valid,
+            evidence.anomalies,
+            dict(evidence.counts),
+            models={EVENTUAL: eventually(history, valid)} if is_eventual else {},
+            details=details,
+            note="" if evidence.counts else note,
+            rest=rest,
+            assumed=unread_adds(adds, reads),
+        )
+
+
+class _Sums:
+    """What reads may return, if each must count the adds that were acknowledged before its position in ``since``.
+
+    Attributes:
+        low: the least sum of each read.
+        high: the greatest one.
+    """
+
+    def __init__(self, history: HistoryLike, adds: Calls, reads: Calls, since: Longs) -> None:
         amount: NDArray[Any] = history.fields["amount"][adds.invoked]
         if np.abs(amount.astype(float)).sum() > 2.0**62:
             amount = amount.astype(object)  # the sums need more than 64 bits
-        # Adds that were acknowledged, by the time of that.
-        acknowledged = np.flatnonzero(adds.outcome == OK_CODE)
-        acknowledged = acknowledged[np.argsort(adds.completed[acknowledged])]
-        completed = adds.completed[acknowledged]
-        certain = _sums_before(completed, amount[acknowledged], reads.invoked)
-        low, high = (
-            certain
+        self._amount, self._adds, self._reads, self._since = amount, adds, reads, since
+        self._value = history.fields["amount"][reads.completed]
+        self._acknowledged = np.where(adds.outcome == OK_CODE, adds.completed, history.n)
+        order = np.argsort(self._acknowledged)
+        completed = self._acknowledged[order]
+        self._certain = _sums_before(completed, amount[order], since)
+        self.low, self.high = (
+            self._certain
             + _sums_before(adds.invoked, part, reads.completed)
-            - _sums_before(completed, part[acknowledged], reads.invoked)
+            - _sums_before(completed, part[order], since)
             for part in (np.minimum(amount, 0), np.maximum(amount, 0))
         )
-        value = history.fields["amount"][reads.completed]
-        evidence = FoundAnomalies()
 
-        def explain(at: int) -> Explained:
-            read = int(reads.invoked[at])
-            allowed = f"only {low[at]}" if low[at] == high[at] else f"{low[at]} to {high[at]}"
-            return [read], f"{describe(history, read)} returned {value[at]}, but the adds allow {allowed}."
-
-        evidence.add_all("out-of-bounds", np.flatnonzero((value < low) | (value > high)), explain)
-        details["widest"] = int((high - low).max())
-        counts = dict(evidence.counts)
-        return Verdict(self.name, not counts, evidence.anomalies, counts, details=details, rest=True)
+    def impossible(self) -> Mask:
+        """Mark the reads whose value is certainly no such sum."""
+        wrong = (self._value < self.low) | (self._value > self.high)
+        if (np.abs(self._amount) <= 1).all():
+            return wrong
+        budget = Budget(_STEPS)
+        for at in np.flatnonzero((self.low < self._value) & (self._value < self.high))[::-1].tolist():
+            if budget.steps <= 0:
+                break
+            is_open = (self._adds.invoked < self._reads.completed[at]) & (self._acknowledged > self._since[at])
+            amounts, times = np.unique(self._amount[is_open], return_counts=True)
+            budget.steps -= 30 + len(is_open) // 2_000 + int(times.sum()) // 50 + min(len(amounts), MOST_MOVES)
+            if len(amounts) <= MOST_MOVES:
+                moves = {
+                    Move(0, 1, amount) if amount > 0 else Move(1, 0, -amount): number
+                    for amount, number in zip(amounts.tolist(), times.tolist(), strict=True)
+                    if amount
+                }
+                rest = int(self._value[at]) - int(self._certain[at])
+                wrong[at] = Sums(moves).contains({0: -rest, 1: rest}, budget, _STEPS_OF_READ) is False
+        return wrong
 
 
 def _sums_before(positions: Longs, amounts: NDArray[Any], ends: Longs) -> NDArray[Any]:

@@ -9,7 +9,7 @@ from quorumquake.checkers.arrays import Calls
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history.columns import FAIL_CODE
-from quorumquake.harness.history.interning import NIL, Interner
+from quorumquake.harness.history.interning import FIRST_INTEGER, NIL, Interner
 
 _INT64: Final = 2**63
 
@@ -49,7 +49,7 @@ class _ElementEncoder:
         if op.type != OK:
             return (NIL,), ()
         if op.f == self.returns_one:
-            return (NIL,), [self._element(op.value)]
+            return (NIL,), [] if op.value is None else [self._element(op.value)]
         if not isinstance(op.value, list):
             raise ValueError(f"{op.value!r:.80} is not a list of elements")  # noqa: TRY004 (see Raises)
         return (NIL,), [self._element(each) for each in op.value]
@@ -69,7 +69,10 @@ class SetEncoder(_ElementEncoder):
 
 
 class QueueEncoder(_ElementEncoder):
-    """The ``RowEncoder`` of queues: ``enqueue``, ``dequeue``, and ``drain``, which dequeues all elements."""
+    """The ``RowEncoder`` of queues: ``enqueue``, ``dequeue``, and ``drain``, which dequeues all elements.
+
+    A dequeue that returns nil found the queue empty.
+    """
 
     name = "queue"
     adds = "enqueue"
@@ -101,7 +104,7 @@ class CounterEncoder:
 class TimestampEncoder:
     """The ``RowEncoder`` of timestamps: ``timestamp`` or ``ts``, and ``generate`` of ids that need only be unique.
 
-    A timestamp is an integer, or a list of a physical and a logical part. An id may also be a string.
+    A timestamp is an integer, or a list of a physical and a logical part. An id may be any value.
     """
 
     name = "timestamps"
@@ -111,7 +114,7 @@ class TimestampEncoder:
     row_fields: tuple[str, ...] = ()
 
     def __init__(self) -> None:
-        self._code = Interner().code
+        self._key = Interner().key
         self._in_parts: bool | None = None
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
@@ -128,13 +131,16 @@ class TimestampEncoder:
             return (0, 0), ()
         if op.value is None:
             raise ValueError("it has no value")
+        if op.f in UNIQUE:
+            is_huge = type(op.value) is int and not FIRST_INTEGER <= op.value < NIL
+            return (self._key(("integer", op.value) if is_huge else op.value), 0), ()
         in_parts = isinstance(op.value, list) and len(op.value) == 2
         if self._in_parts not in (None, in_parts):
             raise ValueError("some timestamps have two parts and some have one, so they cannot be compared")
         self._in_parts = in_parts
         if in_parts:
             return (_integer(op.value[0]), _integer(op.value[1])), ()
-        return (_integer(op.value) if op.f in ORDERED else self._code(op.value), 0), ()
+        return (_integer(op.value), 0), ()
 
 
 def _integer(value: Any) -> int:

@@ -2,20 +2,24 @@
 
 - ``unexpected``: an element was dequeued before any operation tried to enqueue it, or after all tries failed.
 - ``duplicated``: an element was dequeued more often than enqueued.
-- ``lost``: an element was acknowledged before a successful drain began, and was never dequeued. A dequeue of unknown
-  outcome may have taken one element, a drain any number. If they may have taken all that is missing, the answer is
-  unknown.
+- ``lost``: an element was acknowledged more often before a successful drain began than it was ever dequeued. A dequeue
+  of unknown outcome may have taken one element, a drain any number. If they may have taken all that is missing, the
+  answer is unknown.
 - ``out-of-order``: the enqueue of a was acknowledged before that of b began, but b was dequeued before the dequeue of a
-  began. Elements that were enqueued several times do not count here.
+  began. Elements that were enqueued several times count here only if they were dequeued too seldom.
+
+A dequeue that finds the queue empty proves no loss, because brokers hide elements for a while. But an element that is
+missing then and ever after makes the answer unknown. So do enqueues of which nothing was dequeued.
 """
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 import numpy as np
 
-from quorumquake.checkers.arrays import Calls, calls_of, rows_of, running_maximum
+from quorumquake.checkers.arrays import Calls, calls_of, first_of_each, last_where, rows_of, running_maximum
 from quorumquake.checkers.collections.operations import describe, describe_absence, shorten
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.harness.core.arrays import Longs
@@ -24,6 +28,7 @@ from quorumquake.harness.core.verdict import Validity, Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 
 _NEVER: Final = 2**62
+_EMPTY: Final = re.compile(r"(?i)empty|exhausted|nothing|\b(nil|none)\b|not.?found|no.?(mess|msg|elem|item|job|data)")
 
 
 class Queue:
@@ -43,24 +48,53 @@ class Queue:
         evidence = FoundAnomalies()
         elements.find_unexpected(evidence)
         elements.find_disorder(evidence, all_takes_known=not unknown_takes)
-        missing = elements.missing(drains)
-        valid: Validity = not evidence.counts
+        excused = _NEVER if unknown_drain else unknown_takes
+        missing = elements.missing_at(int(drains.invoked[drains.outcome == OK_CODE].max(initial=-1)))
+        left = elements.missing_at(_NEVER)
         note = ""
-        if len(missing) and (unknown_drain or len(missing) <= unknown_takes):
-            valid = valid and "unknown"
-            note = f"{len(missing)} elements are missing, but operations of unknown outcome may have dequeued them"
-        elif len(missing):
+        if len(missing) > excused:
             evidence.add_all("lost", missing, elements.explain_lost)
-            valid = False
+        elif "out-of-order" not in evidence.counts:
+            elements.find_overtaken(evidence, excused)
+        if 0 < len(missing) <= excused:
+            note = f"{len(missing)} elements are missing, but operations of unknown outcome may have dequeued them"
+        elif len(left) > len(missing):
+            note = elements.doubt(takes, left[len(missing) :])
+        rest: Validity = "unknown" if note else True
         details = {
             "enqueued": int((elements.adds.outcome == OK_CODE).sum()),
             "dequeued": len(elements.taken),
-            "never_dequeued": int(((elements.takes == 0) & (elements.acknowledged < _NEVER)).sum()),
+            "never_dequeued": len(left),
             "drained": bool((drains.outcome == OK_CODE).any()),
         }
-        rest = "unknown" if note else True
-        counts = dict(evidence.counts)
-        return Verdict(self.name, valid, evidence.anomalies, counts, details=details, note=note, rest=rest)
+        return Verdict(
+            self.name,
+            False if evidence.counts else rest,
+            evidence.anomalies,
+            dict(evidence.counts),
+            details=details,
+            note=note,
+            rest=rest,
+            assumed=["no final drain, so the elements left in the queue were not checked"]
+            if len(left) > len(missing)
+            else [],
+        )
+
+
+def _found_empty(history: HistoryLike, completed: int) -> bool:
+    """Return whether a dequeue or drain returned nothing, or failed without another reason than an empty queue."""
+    op = history.op(completed)
+    if history.type[completed] == OK_CODE:
+        return op.value is None
+    return history.type[completed] == FAIL_CODE and (not op.error or bool(_EMPTY.search(str(op.error))))
+
+
+def _count_up(elements: Longs) -> Longs:
+    """Return for each entry how many equal ones come before it."""
+    order = np.argsort(elements, kind="stable")
+    before = np.empty(len(elements), np.int64)
+    before[order] = np.arange(len(elements)) - last_where(first_of_each(elements[order]))
+    return before
 
 
 class _Elements:
@@ -117,17 +151,51 @@ class _Elements:
         pairs = np.stack((before[place[at[wrong]]], after[wrong]), axis=1)
         evidence.add_all("out-of-order", pairs, self._explain_disorder)
 
-    def missing(self, drains: Calls) -> Longs:
-        """Return the elements that a drain should have returned."""
-        drained = int(drains.invoked[drains.outcome == OK_CODE].max(initial=-1))
-        return np.flatnonzero((self.acknowledged < drained) & (self.takes == 0))
+    def find_overtaken(self, evidence: FoundAnomalies, excused: int) -> None:
+        """Report what was never dequeued although a later element was, unless so many may have been taken unseen."""
+        tried = np.flatnonzero(self.adds.outcome != FAIL_CODE)
+        # An element that came out n times came from its nth enqueue or a later one.
+        reached = tried[_count_up(self._added[tried]) < self.takes[self._added[tried]]]
+        if not len(reached):
+            return
+        later = int(self.adds.invoked[reached[-1]])
 
-    def explain_lost(self, element: int) -> Explained:
-        """Explain that an element is missing."""
-        [add, *_] = self._enqueues(element)
-        return [
-            add
-        ], f"{self._describe_acknowledged(add, element)}, but no operation dequeued it, and a later drain ended."
+        def explain(add: int) -> Explained:
+            first, text = self._describe_missing(add)
+            return [first, later], f"{text}, although {describe(self._history, later)} began later and was dequeued."
+
+        overtaken = self.missing_at(later)
+        if len(overtaken) > excused:
+            evidence.add_all("out-of-order", overtaken, explain)
+
+    def missing_at(self, position: int) -> Longs:
+        """Return the enqueues, acknowledged before this position and in that order, for which no dequeue is left."""
+        early = np.flatnonzero((self.adds.outcome == OK_CODE) & (self.adds.completed < position))
+        early = early[np.argsort(self.adds.completed[early])]
+        return early[_count_up(self._added[early]) >= self.takes[self._added[early]]]
+
+    def doubt(self, takes: Calls, left: Longs) -> str:
+        """Return why the elements of these enqueues may be lost; empty if they may just as well wait in the queue."""
+        later = takes.where((takes.invoked > self.adds.completed[left[0]]) & (takes.completed >= 0))
+        for invoked, completed in zip(later.invoked[::-1].tolist(), later.completed[::-1].tolist(), strict=True):
+            if _found_empty(self._history, completed):
+                empty = f"{describe(self._history, invoked)} found nothing"
+                return f"{self._describe_missing(int(left[0]))[1]}, and {empty}: end the test with a drain"
+        return "" if len(self.taken) else "nothing was dequeued, so all elements may be lost: end the test with a drain"
+
+    def explain_lost(self, add: int) -> Explained:
+        """Explain that the element of an enqueue is missing."""
+        invoked, text = self._describe_missing(add)
+        return [invoked], f"{text}, and a later drain ended."
+
+    def _describe_missing(self, add: int) -> tuple[int, str]:
+        invoked, takes = int(self.adds.invoked[add]), int(self.takes[self._added[add]])
+        at = self._history.number(int(self.adds.completed[add]))
+        text = f"{describe(self._history, invoked)} was acknowledged at index {at}"
+        if not takes:
+            return invoked, f"{text}, but no operation dequeued it"
+        times = "once" if takes == 1 else f"{takes} times"
+        return invoked, f"{text}, but the element was dequeued only {times}, which is less often than it was enqueued"
 
     def _enqueues(self, element: int) -> list[int]:
         return self.adds.invoked[self._added == element].tolist()

@@ -4,6 +4,7 @@ An element is known to be in the set once its add is acknowledged or a read has 
 
 - ``lost``: a known element is missing in the last read, which began after it was known. Elements that only earlier
   reads missed are counted as stale; they are anomalies only if linearizability is requested.
+  Under eventual consistency each final read must have all known elements.
 - ``unexpected``: a read returned an element before any operation tried to add it, or after all tries failed.
 - ``duplicated``: a read returned an element twice.
 
@@ -20,13 +21,21 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import Calls, calls_of, rows_of
+from quorumquake.checkers.arrays import Calls, calls_of, none_follows, rows_of
+from quorumquake.checkers.collections.final_reads import (
+    MAY_LAG,
+    NO_FINAL_READ,
+    NOT_READ,
+    eventually,
+    final_reads,
+    unread_adds,
+)
 from quorumquake.checkers.collections.operations import describe, describe_absence, shorten
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
-from quorumquake.checkers.models import LINEARIZABLE
+from quorumquake.checkers.models import EVENTUAL, LINEARIZABLE
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.core.verdict import Validity, Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 
 _DISORDER: Final = "non-linearizable"
@@ -74,6 +83,18 @@ class SetElements:
         in_last[read[owner == last]] = True
         lost = (known < reads.invoked[last]) & ~in_last & (attempted < never)
         evidence.add_all("lost", np.flatnonzero(lost), partial(explain.lost, last))
+        note = NOT_READ if none_follows(adds, reads) and not len(read) else ""
+        models: dict[str, Validity] = {}
+        if EVENTUAL in context.asked:
+            final = final_reads(history, adds, reads)
+            owed = (acknowledged < never) & ~lost
+            lacks = np.bincount(owner[owed[read]], minlength=len(reads.invoked)) < owed.sum()
+            for at in np.flatnonzero(lacks & final.certain).tolist():
+                missing = np.setdiff1d(np.flatnonzero(owed), read[owner == at])
+                evidence.add_all("lost", missing, partial(explain.lost, at))
+                owed[missing], lost[missing] = False, True
+            note = MAY_LAG if (lacks & final.likely).any() else "" if final.certain.any() else NO_FINAL_READ
+            models[EVENTUAL] = eventually(history, False if evidence.counts else "unknown" if note else True)
 
         later_reads = len(reads.invoked) - np.searchsorted(reads.invoked, known, side="right")
         found = np.bincount(read[reads.invoked[owner] > known[read]], minlength=total)
@@ -85,14 +106,17 @@ class SetElements:
             linearizable = not disorder.counts
             if LINEARIZABLE in context.asked:
                 evidence = disorder
+        models[LINEARIZABLE] = "unknown" if note and linearizable else linearizable
         return Verdict(
             self.name,
-            valid=not evidence.counts,
+            valid=False if evidence.counts else "unknown" if note else True,
             anomalies=evidence.anomalies,
             counts=dict(evidence.counts),
-            models={LINEARIZABLE: linearizable},
+            models=models,
             details=details,
-            rest="unknown" if LINEARIZABLE in context.asked else True,
+            note="" if evidence.counts else note,
+            rest="unknown" if note or LINEARIZABLE in context.asked else True,
+            assumed=unread_adds(adds, reads),
         )
 
 
@@ -137,7 +161,8 @@ class _Explanations:
             known = f"was acknowledged at index {self._history.number(int(acknowledged.completed[0]))}"
         else:
             add, known = int(tries.invoked[0]), "was returned by a read"
-        text = f"{describe(self._history, add)} {known}, but the last read, which began at index "
+        which = "the last" if last == len(self._reads.invoked) - 1 else "a final"
+        text = f"{describe(self._history, add)} {known}, but {which} read, which began at index "
         return [add, read], f"{text}{self._history.number(read)}, did not return the element."
 
 

@@ -30,7 +30,7 @@ _SHOWN: Final = 6  # reads of an explanation
 
 def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) -> tuple[Validity, str]:
     """Return the verdict, and the reason if it is unknown."""
-    healed = _healed(history)
+    healed = end_of_faults(history)
     if healed is None:
         return "unknown", "a fault was not healed, so there are no final reads"
     keys, n = len(ops.initial), history.n
@@ -68,7 +68,7 @@ def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) ->
     return True, ""
 
 
-def _healed(history: HistoryLike) -> int | None:
+def end_of_faults(history: HistoryLike) -> int | None:
     """The position at which the last fault ended; -1 without faults; None if one is still in force."""
     nemesis = np.flatnonzero(history.process == NEMESIS_CODE)
     if not len(nemesis):

@@ -41,7 +41,7 @@ def test_the_kind_is_detected():
 
 
 def test_reads_with_equal_totals_are_valid():
-    verdict = judge(bank(FINE, {"0": 7, "1": 23}, [0, 30]))
+    verdict = judge(bank(FINE, {"1": 20, "0": 10}, [10, 20]))
     assert (verdict.valid, verdict.models) == (True, {})
 
 
@@ -69,10 +69,10 @@ def test_a_read_with_a_different_total_is_found(place):
     ],
 )
 def test_impossible_balances(read, name, words):
-    verdict = judge(bank(FINE, read))
+    verdict = judge(bank(read))
     assert verdict.counts == {name: 1}
     assert words in verdict.anomalies[0].explanation
-    assert verdict.anomalies[0].ops == [4]
+    assert verdict.anomalies[0].ops == [2]
 
 
 def test_only_acknowledged_reads_count():
@@ -105,4 +105,5 @@ def test_verdicts_agree_with_the_definition(reads):
         "missing-account": values.count(None),
         "negative-balance": sum(each is not None and each < 0 for each in values),
     }
-    assert judge(bank(*reads)).counts == {name: number for name, number in counts.items() if number}
+    found = judge(bank(*reads)).counts
+    assert {name: found.get(name, 0) for name in counts} == counts

@@ -33,7 +33,7 @@ SOUND = {
     "queue": [("enqueue", 1, 1), ("enqueue", 2, 2), ("dequeue", None, 1), ("drain", None, [2])],
     "lock": [("acquire", None, None), ("release", None, None)],
     "timestamps": [("ts", None, 5), ("ts", None, 6), ("ts", None, 8)],
-    "bank-totals": [("transfer", AMOUNT, AMOUNT), ("read", None, [5, 15]), ("read", None, [4, 16])],
+    "bank-totals": [("transfer", AMOUNT, AMOUNT), ("read", None, [5, 15]), ("read", None, [5, 15])],
     "bank": [
         ("transfer", FIRST, FIRST | {"ts": 5, "read": START, "write": MOVED, "commit_ts": 9}),
         ("read", {"id": 2}, {"id": 2, "ts": 12, "read": MOVED}),
@@ -69,7 +69,6 @@ def write(path, ops):
 
 # Of each kind: the line (from 1), the path to a value there, what stands there instead, and the error.
 MALFORMED = [
-    ("queue", 6, [], None, "it has no value"),
     ("queue", 8, [], None, "None is not a list of elements"),
     ("queue", 8, [0], None, "it has no value"),
     ("queue", 1, [], None, "it has no value"),

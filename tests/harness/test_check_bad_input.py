@@ -119,12 +119,12 @@ def test_a_warning_is_printed_once(check):
 
 def test_a_model_that_the_kind_does_not_have_is_an_error(check):
     text = text_of("edn", [op(0, "invoke", 0, "add", "1")])
-    code, result, _ = check(text, "edn", "--kind", "counter", "--model", "causal")
+    code, result, _ = check(text, "edn", "--kind", "queue", "--model", "causal")
     assert code == ExitCode.USAGE
-    assert "a counter history is not judged by consistency models" in result["error"]
+    assert "a queue history is not judged by consistency models" in result["error"]
     code, result, _ = check(text, "edn", "--kind", "set", "--model", "causal")
     assert code == ExitCode.USAGE
-    assert "causal is no model of set histories; theirs are linearizable" in result["error"]
+    assert "causal is no model of set histories; theirs are eventual, linearizable" in result["error"]
 
 
 ENDLESS = {

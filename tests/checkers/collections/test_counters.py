@@ -30,7 +30,7 @@ def truth(ops):
             may = [value for each in adds if each not in must and each[2] < end for value in (each[0],)]
             sums = [sum(part) for size in range(len(may) + 1) for part in combinations(may, size)]
             base = sum(each[0] for each in must)
-            wrong += not base + min(sums) <= done.value <= base + max(sums)
+            wrong += done.value - base not in sums
     return wrong
 
 

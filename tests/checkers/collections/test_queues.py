@@ -49,7 +49,8 @@ def test_verdicts_are_exact_without_unknown_outcomes(ops):
 @given(interleaved(begin, finish, kinds=("ok", "ok", "ok", "info")))
 def test_a_correct_queue_is_valid(ops):
     verdict = judge(QUEUE, ops)
-    assert verdict.valid is (not verdict.counts)
+    enqueued, dequeued = (any(op.f == f and op.type == "ok" for op in ops) for f in ("enqueue", "dequeue"))
+    assert verdict.valid == (False if verdict.counts else "unknown" if enqueued and not dequeued else True)
     if verdict.counts:
         assert not is_fifo(ops)
 
@@ -140,3 +141,67 @@ def test_an_element_that_a_later_one_overtook():
     assert found.name == "out-of-order"
     assert "was never dequeued" in found.explanation
     assert judge(QUEUE, filled(2).do(9, "dequeue", None, kind="info").do(1, "dequeue", None, 1).ops).valid is True
+
+
+def enqueued(*elements):
+    world = Writer()
+    for element in elements:
+        world.do(0, "enqueue", element)
+    return world
+
+
+@pytest.mark.parametrize(("drained", "lost"), [([1, 1, 1], 0), ([1, 1], 1), ([1], 2), ([], 3)])
+def test_each_copy_of_an_element_must_come_out(drained, lost):
+    verdict = judge(QUEUE, enqueued(1, 1, 1).do(1, "drain", None, drained).ops)
+    assert (verdict.valid, verdict.counts.get("lost", 0)) == (not lost, lost)
+
+
+def test_a_copy_that_may_not_have_arrived_is_not_lost():
+    world = enqueued(1).do(2, "enqueue", 1, kind="info").begin(0, "enqueue", 1).begin(1, "drain").end(0).end(1, [1])
+    assert judge(QUEUE, world.ops).valid is True
+
+
+def test_a_later_element_shows_a_loss_without_a_drain():
+    world = enqueued(1, 1, 2).do(1, "dequeue", None, 1).do(1, "dequeue", None, 2)
+    assert "dequeued only once" in only(judge(QUEUE, world.ops)).explanation
+    world = enqueued(1, 2, 3).do(5, "dequeue", None, kind="info").do(1, "dequeue", None, 3)
+    assert judge(QUEUE, world.ops).counts == {"out-of-order": 2}
+
+
+@settings(max_examples=examples(300), derandomize=True, deadline=None)
+@given(
+    interleaved(
+        lambda draw, _: draw(st.sampled_from([("enqueue", 1), ("enqueue", 2), ("dequeue", None)])),
+        lambda draw, f, value, kind: draw(st.integers(1, 2)) if f == "dequeue" and kind == "ok" else value,
+    )
+)
+def test_repeated_elements_raise_no_false_alarm(ops):
+    assert not (judge(QUEUE, ops).counts and is_fifo(ops))
+
+
+@pytest.mark.parametrize(
+    ("kind", "error", "valid"),
+    [
+        ("ok", None, "unknown"),
+        ("fail", None, "unknown"),
+        ("fail", "exhausted", "unknown"),
+        ("fail", ["Empty", ""], "unknown"),
+        ("fail", "connection-refused", True),
+        ("info", "timeout", True),
+    ],
+)
+def test_an_element_that_is_missing_when_the_queue_is_empty_may_be_lost(kind, error, valid):
+    def ends(world):
+        *ops, last = world.do(1, "dequeue", None, kind=kind).ops
+        return judge(QUEUE, [*ops, last.replace(error=error)])
+
+    verdict = ends(enqueued(1, 2).do(1, "dequeue", None, 1))
+    assert verdict.valid == valid
+    assert "no final drain" in verdict.assumed[0]
+    verdict = ends(enqueued(1).do(1, "dequeue", None, 1))
+    assert (verdict.valid, verdict.assumed) == (True, [])
+
+
+def test_an_empty_queue_before_the_enqueue_shows_nothing():
+    world = enqueued(1).do(1, "dequeue", None, 1).begin(1, "dequeue").do(0, "enqueue", 2).end(1)
+    assert judge(QUEUE, world.ops).valid is True

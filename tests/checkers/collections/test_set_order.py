@@ -52,7 +52,10 @@ def is_linearizable(ops):
 @given(interleaved(begin, finish, most=7))
 def test_the_decision_agrees_with_a_search_through_all_orders(ops):
     verdict = judge(ops)
-    if any(op.f == "read" and op.type == "ok" for op in ops):
+    if verdict.valid == "unknown":  # test_sets.py says when
+        assert verdict.note.startswith("no read")
+        assert is_linearizable(ops)
+    else:
         assert verdict.valid is verdict.models["linearizable"] is is_linearizable(ops)
 
 

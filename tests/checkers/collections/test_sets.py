@@ -43,7 +43,9 @@ def truth(ops):
 def test_verdicts_agree_with_the_definition(ops):
     verdict = judge(SET, ops)
     assert verdict.counts == truth(ops)
-    read = any(op.f == "read" and op.type == "ok" for op in ops)
+    done = [(c, i, j) for _, c, i, j in calls(ops) if c is not None and c.type == "ok"]
+    first = min((j for c, _, j in done if c.f == "add"), default=-1)
+    read = any(c.f == "read" and (i > first or c.value) for c, i, _ in done)
     assert verdict.valid is (not verdict.counts if read else "unknown")
 
 
@@ -94,6 +96,7 @@ def test_an_element_that_was_never_read():
     verdict = judge(SET, filled(3).do(1, "read", None, [0, 1, 2]).do(0, "add", 3).ops)
     assert verdict.valid is True
     assert verdict.details["never_read"] == 1
+    assert verdict.assumed == ["no final read, so the last adds were not checked"]
 
 
 @pytest.mark.parametrize("before", [0, 9])

@@ -64,3 +64,14 @@ def test_generated_ids_need_only_be_unique():
     world = Writer().do(0, "generate", None, 5).do(0, "generate", None, 3).do(0, "generate", None, "a")
     assert judge(TIMESTAMPS, world.ops).valid is True
     assert only(judge(TIMESTAMPS, world.do(1, "generate", None, "a").ops)).name == "duplicated"
+
+
+def test_ids_may_be_of_any_type():
+    ids = [["n1", 1], ["n2", 1], [1, 0], 1, "1", 1.5, [1, 2, 3], {"node": 1, "n": 2}, 2**100, str(2**100), -(2**63)]
+    world = Writer()
+    for each in ids:
+        world.do(0, "generate", None, each)
+    assert judge(TIMESTAMPS, world.ops).valid is True
+    for each in ids:
+        world.do(1, "generate", None, each)
+    assert judge(TIMESTAMPS, world.ops).counts == {"duplicated": len(ids)}

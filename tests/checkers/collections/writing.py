@@ -31,10 +31,10 @@ class Writer:
         return self.begin(process, f, value).end(process, result, kind)
 
 
-def judge(kind: Kind, ops):
+def judge(kind: Kind, ops, *models):
     assert all(kind.recognises(op) is not False for op in ops)
     (checker,) = kind.checkers()
-    return checker.check(History.from_ops(ops, kind.encoder()), CheckContext())
+    return checker.check(History.from_ops(ops, kind.encoder()), CheckContext(models=models))
 
 
 def only(verdict):
