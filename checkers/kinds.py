@@ -5,9 +5,9 @@ A kind lets a history be checked without the workload that made it: one of this 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from itertools import islice
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -287,7 +287,8 @@ KINDS: Final[Mapping[str, Kind]] = {
     for kind in (LIST_APPEND, RW_REGISTER, BANK, BANK_TOTALS, REGISTER, KV, SET, COUNTER, QUEUE, TIMESTAMPS, LOCK)
 }
 
-SAMPLE: Final = 500  # the kind is detected from so many operations
+SAMPLE: Final = 500  # the kind is detected from so many operations, unless they fit several
+_SHAPES: Final = 50  # later operations that are looked at
 _NAMED: Final = 8  # kinds of operations that an error lists
 
 
@@ -315,7 +316,8 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
     """Detect the kind of a history from its first operations.
 
     Fewer operations than for any other kind may contradict it. These few are reported with their line when the history
-    is read as that kind. If several kinds are possible, an operation must prove one of them.
+    is read as that kind. If several kinds are possible, an operation must prove one of them. Until one does, each later
+    operation of a new shape counts, too.
 
     Args:
         ops: the operations; those of the nemesis do not count.
@@ -324,9 +326,39 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
     Raises:
         UsageError: no kind fits, or several do.
     """
-    clients = list(islice((op for op in ops if op.is_regular), SAMPLE))
+    rest = (op for op in ops if op.is_regular)
+    clients = list(islice(rest, SAMPLE))
     if not clients:
-        raise UsageError(f"the first operations of {name} are not those of clients: name its kind with --kind")
+        raise UsageError(f"{name} has no operations of clients: name its kind with --kind")
+    found = _fitting(clients, name)
+    shapes = {_shape(op) for op in clients} if found[1:] else set()
+    while found[1:] and len(clients) < SAMPLE + _SHAPES:
+        op = next((op for op in rest if _shape(op) not in shapes), None)
+        if op is None:
+            break
+        shapes.add(_shape(op))
+        clients.append(op)
+        found = _fitting(clients, name)
+    if found[1:]:
+        raise UsageError(f"{name} could be of several kinds ({', '.join(found)}): choose one with --kind")
+    return KINDS[found[0]]
+
+
+def _shape(op: Op) -> Hashable:
+    """Return what distinguishes the operations of different kinds."""
+
+    def shape(value: Any, depth: int) -> Hashable:
+        if not isinstance(value, list) or not depth:
+            return type(value)
+        if len(value) > 3 or (value and isinstance(value[0], list)):
+            return frozenset(shape(each, depth - 1) for each in value)
+        return (micro_op_name(value), *(shape(each, depth - 1) for each in value))
+
+    return op.f, op.type, shape(op.value, 2)
+
+
+def _fitting(clients: Sequence[Op], name: str) -> list[str]:
+    """Return the kind of these operations, or the several that fit; raise a UsageError if none does."""
     contradicting: dict[str, int] = {}
     proved: list[str] = []
     for kind in KINDS.values():
@@ -339,9 +371,7 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
     best = [each for each in candidates if contradicting[each] == fewest]
     if len(best) > 1:  # each operation may fit, but not all of them together
         best = [each for each in best if _fits(clients, KINDS[each].encoder())] or best
-    if len(best) == 1 and fewest * 2 < len(clients) and (proved or not fewest):
-        return KINDS[best[0]]
-    if not fewest:
-        raise UsageError(f"{name} could be of several kinds ({', '.join(best)}): choose one with --kind")
+    if not fewest or (len(best) == 1 and fewest * 2 < len(clients) and proved):
+        return best
     done = ", ".join(f"{f!a:.40}" for f in sorted({op.f for op in clients})[:_NAMED])
     raise UsageError(f"{name}, with {done}, is of no known kind: choose one with --kind: {', '.join(KINDS)}")

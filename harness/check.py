@@ -130,8 +130,9 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _Message:
 
 
 def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Message:
-    own = {"--kind": options.kind, "--key-order": options.key_order, "--total": options.total}
-    for name, value in {**own, "--initial": options.initial, "--columns": options.columns}.items():
+    own: dict[str, object] = {"--kind": options.kind, "--key-order": options.key_order, "--total": options.total}
+    own |= {"--initial": options.initial, "--columns": options.columns}
+    for name, value in {**own, "--order": options.order, "--ignore-fields": options.ignore_fields}.items():
         if value not in (None, ()):
             raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
     from quorumquake.harness.judge_run import judge_run  # noqa: PLC0415 (only needed for runs, and slow)
@@ -176,6 +177,8 @@ def judge_history(
         total=options.total,
         initial=options.initial[0] if options.initial else UNSET,
         columns=options.columns,
+        order=options.order,
+        ignore_fields=options.ignore_fields,
         deadline=_search_deadline(options),
         report=report,
         known=known,

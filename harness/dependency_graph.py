@@ -9,14 +9,15 @@ from typing import TYPE_CHECKING, Any
 from msgspec import UNSET
 
 from quorumquake.checkers.graph.labelled import labelled_graph
-from quorumquake.checkers.kinds import BANK, LIST_APPEND, RW_REGISTER, SAMPLE, detect_kind, kind_of
+from quorumquake.checkers.kinds import BANK, LIST_APPEND, RW_REGISTER, detect_kind, kind_of
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.reader import first_ops
+from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.run_folder import history_file, is_in_run
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.reader import as_json_lines
+from quorumquake.harness.readings import Readings
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -50,7 +51,7 @@ def dependency_graph(
         source = history.source  # it is read again, because it may lack the columns of its kind
     else:
         source = as_json_lines(Source.open(history_file(history)), columns)
-    chosen = detect_kind(first_ops(source, SAMPLE), source.name) if kind is None else kind_of(kind)
+    chosen = detect_kind(each_op(source), source.name) if kind is None else kind_of(kind)
     if chosen not in (BANK, LIST_APPEND, RW_REGISTER):
         raise UsageError(
             f"only bank, list-append and rw-register histories have a dependency graph, not {chosen.name} histories"
@@ -59,7 +60,7 @@ def dependency_graph(
         raise UsageError(f"initial is for rw-register histories, and this is a {chosen.name} history")
     if initial is UNSET and is_in_run(Path(source.name)):
         initial = None
-    loaded = History.load(source, chosen.encoder())
+    loaded = Readings(History.load(source, chosen.encoder()), None, ()).history
     checker: Any = chosen.checkers()[0]
     case, invocation = checker.case_of(loaded, CheckContext(initial=initial))
     return labelled_graph(loaded, case, invocation, is_timed=not loaded.implied.any())

@@ -15,7 +15,7 @@ from msgspec import UNSET
 
 from quorumquake.checkers.dropped_writes import DroppedWrites, excuse
 from quorumquake.checkers.evidence import merge, run_checks
-from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, SAMPLE, Kind, detect_kind, kind_of
+from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, Kind, detect_kind, kind_of
 from quorumquake.checkers.models import CAUSAL, TRANSACTIONAL_CAUSAL, together
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.untimed import Untimed, judgeable
@@ -26,11 +26,12 @@ from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.core.verdict import Results, Verdict, exit_code
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.reader import first_ops
+from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.run_folder import history_file, is_in_run
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 from quorumquake.harness.known import accept
+from quorumquake.harness.readings import Readings
 
 Report = Callable[[Results], None]
 
@@ -60,6 +61,8 @@ def judge_file(
     total: int | None = None,
     initial: Any = UNSET,
     columns: Mapping[str, str] | None = None,
+    order: str | None = None,
+    ignore_fields: Sequence[str] = (),
     deadline: float = math.inf,
     report: Report = ignore,
     known: Sequence[KnownAnomaly] = (),
@@ -74,6 +77,8 @@ def judge_file(
         total: the money in all accounts of a bank; None: derive it from the history.
         initial: the value of registers before the first write, None for nil; by default it is derived from the history.
         columns: the names of a spreadsheet's columns by their meaning, as in ``--columns``.
+        order: ``lines`` or ``times``: which of them says what happened first; None: the verdict must hold for both.
+        ignore_fields: fields of JSON or EDN that mean nothing for the verdict.
         deadline: when searches give up, in seconds of ``time.process_time()``.
         report: receives intermediate results, which count if the check does not finish.
         known: the anomalies that are accepted.
@@ -84,7 +89,8 @@ def judge_file(
     source = as_json_lines(path if isinstance(path, Source) else Source.open(history_file(path)), columns)
     if isinstance(source, Spreadsheet) and any(False in doubt.against for doubt in source.doubts):
         report = ignore  # an anomaly counts only when the other readings have one, too
-    chosen = detect_kind(first_ops(source, SAMPLE), source.name) if kind is None else kind_of(kind)
+    source.ignored_fields = ignore_fields
+    chosen = detect_kind(each_op(source), source.name) if kind is None else kind_of(kind)
     asked = tuple(models) or chosen.default
     require_models(asked, chosen)
     if key_order and chosen.with_key_order is None:
@@ -96,18 +102,22 @@ def judge_file(
     checkers = chosen.with_key_order(key_order) if key_order and chosen.with_key_order else chosen.checkers()
     about = Results(kind=chosen.name, asked=list(asked), models=dict.fromkeys(chosen.models, "unknown"))
     report(about)
-    history = History.load(source, chosen.encoder())
+    readings = Readings(History.load(source, chosen.encoder()), order, asked)
+    history = readings.history
     if history.implied.any():
         asked = tuple(models) or judgeable(asked)
         about.asked = list(asked)
         checkers = [Untimed(checker) for checker in checkers]
-    about.reading = history.reading
+    about.reading = readings.reading
     about.warnings += [*history.warnings, *missing_checks(history, checkers)]
     if initial is UNSET and is_in_run(Path(source.name)):
         initial = None  # the keys of our own runs begin with nil
     options = {} if total is None else {"total": total}
     context = CheckContext(options, models=asked, deadline=deadline, known=names_of(known), initial=initial)
-    verdicts = run_checkers(checkers, history, context, about, accepting(known, report))
+    verdicts = readings.settle(
+        run_checkers(checkers, history, context, about, lambda now: report(accept(readings.provisional(now), known))),
+        lambda other: run_checkers(checkers, other, context, about, ignore),
+    )
     results = accept(merged(about, verdicts, history), known)
     if results.valid is True and not ((history.type == OK_CODE) & (history.process >= 0)).any():
         results.valid = "unknown"

@@ -309,6 +309,10 @@ class HistoryOptions:
     columns: dict[str, str] | None = option(  # noqa: RUF009 (``option`` returns a field)
         None, COLUMNS, "Columns of a spreadsheet by their meaning, such as start=Begin; see docs/history.md."
     )
+    order: str | None = option(
+        None, choice("lines", "times"), "What says which operation came first. [default: both must agree]"
+    )
+    ignore_fields: tuple[str, ...] = option("none", NAMES, "Fields of JSON or EDN that mean nothing for the verdict.")
     check_timeout_s: float = option("10m", DURATION, "CPU time for each history.")
 
 

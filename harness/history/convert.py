@@ -39,7 +39,7 @@ def convert(source: Source, target: str, columns: Mapping[str, str] | None = Non
 
     ``columns`` has the names of a spreadsheet's columns by their meaning.
 
-    If a time is lower than the one before, the operation gets the time before, because times must not decrease.
+    An operation without a time gets that of the one before. Times that decrease stay, because they may matter.
 
     Raises:
         UsageError: the source is not a history, or the target exists, has an unknown suffix or cannot be written.
@@ -74,10 +74,10 @@ def _ops(source: Source) -> Iterator[Op]:
     form = format_of(source)
     time = count = 0
     for block in validated(source, form.blocks(source)):
-        for op, length in zip(block.ops, block.lengths.tolist(), strict=True):
+        for op, length, given in zip(block.ops, block.lengths.tolist(), block.time.tolist(), strict=True):
             if not length:
                 continue  # the file does not have it
-            op.index, op.time = count, max(time, op.time)
+            op.index, op.time = count, time if given < 0 else given
             time = op.time
             count += 1
             if form.foreign and op.ext and type(op.ext.get("index")) is int:

@@ -6,6 +6,7 @@ import re
 from typing import Any, Final
 
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import EdnError, read_value
 from quorumquake.harness.history.entries import FIELDS, complete, parse_map
 
@@ -24,7 +25,7 @@ _ESCAPES: Final = str.maketrans(
 )
 
 
-def parse_op(text: bytes, index: int, *, alone: bool = False) -> Op:
+def parse_op(text: bytes, index: int, dialect: Dialect | None = None) -> Op:
     """Return the operation at the beginning of ``text``; see ``complete``.
 
     Raises:
@@ -34,7 +35,7 @@ def parse_op(text: bytes, index: int, *, alone: bool = False) -> Op:
         value, _ = read_value(text)
     except EdnError as error:
         raise ValueError(str(error)) from None
-    return complete(parse_map(value), index, alone=alone)
+    return complete(parse_map(value), index, dialect or Dialect())
 
 
 # Writing.

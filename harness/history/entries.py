@@ -5,11 +5,12 @@ Some fields may be missing:
 - ``index`` (or -1): the position counts.
 - ``time`` (or -1): the time is 0, and the order in the file counts.
 - ``f``: a transaction gets ``txn``.
-- ``process``: invocations and completions must alternate, and each operation gets a process of its own.
+- ``process``: a field such as ``client`` counts; else invocations and completions must alternate, and each operation
+  gets a process of its own.
 
-In EDN a process with a name counts as the nemesis, so both its entries are ``info``. In JSON clients may have names,
-too. Porcupine writes ``key`` and ``value``, which become the value ``[key, value]``. All other keys go to ``ext``, and
-so do an ``index`` that differs from the position and the name of a process other than the nemesis.
+A process with a name is a client or the nemesis, see ``dialect``. Porcupine writes ``key`` and ``value``, which become
+the value ``[key, value]``. All other keys go to ``ext`` (see ``other_fields``), and so do an ``index`` that differs
+from the position and the name of a process other than the nemesis.
 
 Some histories have only completions. Each of them then gets an invocation right before it, whose span is empty.
 """
@@ -26,11 +27,16 @@ import numpy as np
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, Op, OpType
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.format import Block, describe_error, ints, is_in_order, make_block
 from quorumquake.harness.history.source import Source
 
 UNSET: Final = -1
 HALVES: Final = "halves of characters as codes"  # see ``edn.without_halves``
+NO_TIMES: Final = "order of the file instead of times"
+NO_INVOCATIONS: Final = "no invocations"
+NO_PROCESSES: Final = "a process for each operation"
+_ALTERNATING: Final = "each completion after its invocation instead of processes"
 _MAX: Final = 2**63 - 1
 _DIGITS: Final = re.compile(r"0|[1-9][0-9]{0,17}")
 _SECONDS: Final = 1 << 32  # a fraction above it is in nanoseconds: as seconds since 1970 it would be after 2106
@@ -93,15 +99,13 @@ def _whole(value: Any) -> Any:
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
-def complete(raw: PartialOp | FullOp, index: int, *, alone: bool = False, clients: dict[str, int] | None = None) -> Op:
+def complete(raw: PartialOp | FullOp, index: int, dialect: Dialect) -> Op:
     """Return the entry at position ``index`` with the missing fields filled in.
 
     Args:
         raw: the entry in the file.
         index: its position.
-        alone: whether the history has only completions.
-        clients: the numbers of processes with names that are clients, to which this entry may add one. None: only the
-            nemesis has a name.
+        dialect: that of the file, which learns from this entry.
 
     Raises:
         ValueError: a field is invalid.
@@ -109,7 +113,7 @@ def complete(raw: PartialOp | FullOp, index: int, *, alone: bool = False, client
     ext = dict(raw.ext) if raw.ext is not None else None
     if raw.index not in (UNSET, index):
         ext = {**(ext or {}), "index": _natural("index", raw.index)}
-    process = _whole(raw.process)
+    process, alone = _whole(_process_in(raw, dialect)), dialect.alone
     if process is None:
         if not alone and (raw.type == INVOKE) != (index % 2 == 0):
             what = "a completion" if raw.type == INVOKE else "an invocation"
@@ -118,11 +122,13 @@ def complete(raw: PartialOp | FullOp, index: int, *, alone: bool = False, client
     elif isinstance(process, str):
         if process != NEMESIS:
             ext = {**(ext or {}), "process": process}
-        process = _process_of(process, raw.type, clients)
+        process = dialect.named(process, raw.type, raw.f)
     elif not 0 <= process <= _MAX:
         raise ValueError("the process is neither a non-negative number nor a string")
+    else:
+        process = dialect.numbered(process)
     entry_type = INFO if process == NEMESIS else raw.type
-    time = 0 if raw.time == UNSET else _natural("time", _nanoseconds(raw.time))
+    time = 0 if raw.time == UNSET else _natural("time", _nanoseconds(raw.time, in_seconds=dialect.in_seconds))
     f, value = raw.f, raw.value
     if isinstance(raw, PartialOp) and raw.key is not msgspec.UNSET:
         value = [raw.key, value]
@@ -133,18 +139,13 @@ def complete(raw: PartialOp | FullOp, index: int, *, alone: bool = False, client
     return Op(index, time, process, entry_type, f, value, raw.error, raw.node, ext)
 
 
-def _process_of(name: str, entry_type: OpType, clients: dict[str, int] | None) -> int | str:
-    """Return the number of a client, or the nemesis, whose entries are all ``info``."""
-    if clients is None or name == NEMESIS:
-        return NEMESIS
-    if entry_type != INFO:
-        clients.setdefault(name, len(clients))
-    return clients.get(name, NEMESIS)
+def _process_in(raw: PartialOp | FullOp, dialect: Dialect) -> int | str | None:
+    return dialect.fields.client_in(raw.ext) if raw.process is None and raw.ext else raw.process
 
 
-def _nanoseconds(time: float) -> int:
-    """Return a time in nanoseconds. Most programs that write fractions write seconds."""
-    if isinstance(time, int):
+def _nanoseconds(time: float, *, in_seconds: bool) -> int:
+    """Return a time in nanoseconds. Most programs that write fractions write seconds, some 2.0 as 2."""
+    if isinstance(time, int) and not in_seconds:
         return time
     return round(time * SECOND) if abs(time) < _SECONDS else int(time)
 
@@ -179,13 +180,11 @@ class Assembler:
         foreign: whether an entry was not one that this harness writes.
     """
 
-    def __init__(
-        self, source: Source, first: int, *, alone: bool = False, clients: dict[str, int] | None = None
-    ) -> None:
-        """Begin with the operation ``first``. For ``alone`` and ``clients`` see ``complete``."""
+    def __init__(self, source: Source, first: int, dialect: Dialect) -> None:
+        """Begin with the operation ``first``."""
         self._source = source
-        self._alone = alone
-        self._clients = clients
+        self._dialect = dialect
+        self._alone = dialect.alone
         self._next = first  # the index of the next operation
         self._entry = first  # the number of the next entry in the file
         self._last = UNSET  # the last index in the file
@@ -204,10 +203,11 @@ class Assembler:
         block = self._block_of_whole_ops(raws, ends, at)
         if block is None:
             self.foreign = True
-            ops, spans = self._complete(raws, ends.tolist() if isinstance(ends, np.ndarray) else ends)
+            ops, spans, untimed = self._complete(raws, ends.tolist() if isinstance(ends, np.ndarray) else ends)
             if not ops:
                 return None
             block = make_block(ops, at, np.diff(ints(spans), prepend=0))
+            block.time[untimed] = UNSET
         else:
             self.taken = len(raws)
         self._entry += self.taken
@@ -218,7 +218,8 @@ class Assembler:
         self, raws: Sequence[PartialOp | FullOp], ends: Sequence[int] | Integers, at: int
     ) -> Block | None:
         """Return the block if no operation lacks a field and all are in order."""
-        if not raws or self._alone or self._last >= self._next or set(map(type, raws)) != {FullOp}:
+        is_unusual = self._alone or self._dialect.clients or self._dialect.in_seconds
+        if not raws or is_unusual or self._last >= self._next or set(map(type, raws)) != {FullOp}:
             return None
         try:
             block = make_block(raws, at, np.diff(ints(ends), prepend=0))
@@ -227,40 +228,51 @@ class Assembler:
         if not is_in_order(block, self._next):
             return None
         self._last = raws[-1].index
+        self._dialect.highest = max(self._dialect.highest, int(block.process.max()))
         return block
 
-    def _complete(self, raws: Sequence[PartialOp | FullOp], ends: Sequence[int]) -> tuple[list[Op], list[int]]:
-        """Return the entries with all fields, up to the first that is invalid, and the ends of their spans."""
+    def _complete(
+        self, raws: Sequence[PartialOp | FullOp], ends: Sequence[int]
+    ) -> tuple[list[Op], list[int], list[int]]:
+        """Return the entries with all fields, the ends of their spans, and which of them have no time.
+
+        The first invalid entry ends them.
+        """
+        dialect, alone = self._dialect, self._alone
         ops: list[Op] = []
         spans: list[int] = []
-        untimed = unprocessed = in_seconds = False
+        untimed: list[int] = []
+        times = [raw.time for raw in raws]
+        has_fractions, unprocessed = float in set(map(type, times)), False
+        dialect.in_seconds |= has_fractions and max(times) < _SECONDS
         begin = self.taken = 0
         for raw, end in zip(raws, ends, strict=True):
             try:
                 self._check_index(raw.index)
-                op = complete(raw, self._entry + self.taken, alone=self._alone, clients=self._clients)
-                if self._clients and type(raw.process) is int:
-                    raise ValueError("its process has a number, and others have names")  # noqa: TRY301
+                op = complete(raw, self._entry + self.taken, dialect)
             except ValueError as error:
                 self.problem = str(error)
                 break
-            untimed |= raw.time == UNSET
-            in_seconds |= type(raw.time) is float
-            unprocessed |= raw.process is None
-            if self._alone and op.process != NEMESIS:
+            first = len(ops)
+            if alone and op.process != NEMESIS:
                 ops.append(placed(op, self._next + len(ops), implied=True))
                 spans.append(begin)
-            ops.append(placed(op, self._next + len(ops), implied=False) if self._alone else op)
+            ops.append(placed(op, self._next + len(ops), implied=False) if alone else op)
             spans.append(end)
+            if raw.time == UNSET:
+                untimed += range(first, len(ops))
+            if raw.ext and op.process != NEMESIS and (alone or type(raw) is not FullOp):
+                dialect.fields.note(ops[-1], has_time=raw.time != UNSET)
+            unprocessed |= raw.process is None and _process_in(raw, dialect) is None
             self.taken += 1
             begin = end
         if untimed:
-            self._source.assume("order of the file instead of times")
-        if in_seconds:
+            self._source.assume(NO_TIMES)
+        if has_fractions:
             self._source.assume("times in seconds")
-        if unprocessed and not self._alone:
-            self._source.assume("each completion after its invocation instead of processes")
-        return ops, spans
+        if unprocessed:
+            self._source.assume(NO_PROCESSES if alone else _ALTERNATING, needed=True)
+        return ops, spans, untimed
 
     def _check_index(self, index: int) -> None:
         """Check that the indices in the file increase."""

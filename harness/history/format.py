@@ -22,6 +22,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import DIGITS
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES, TYPES
+from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.nesting import TOO_DEEP, has_deep_line, is_too_deep
 from quorumquake.harness.history.source import Source
 
@@ -35,7 +36,7 @@ class Block(NamedTuple):
 
     Attributes:
         ops: the operations.
-        time: their times in nanoseconds (int64).
+        time: their times in nanoseconds (int64); -1 where the file has none.
         process: their processes; ``NEMESIS_CODE`` for the nemesis (int64).
         type: the codes of their types (int64).
         start: the position of the first span in the file.
@@ -55,12 +56,13 @@ class Format(Protocol):
 
     Attributes:
         title: what users call it: ``Jepsen's EDN``.
-        foreign: whether other tools write it. Then times may decrease, because the order in the file is the order of
-            time, and entries of the nemesis need no pairs.
+        foreign: whether other tools write it. Then times may decrease, and entries of the nemesis need no pairs.
+        dialect: what the entries of such a file have shown; None if its format leaves nothing open.
     """
 
     title: str
     foreign: bool
+    dialect: Dialect | None
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
         """Read the operations from the byte ``start`` on.
@@ -240,6 +242,7 @@ class JsonLines:
 
     title = "JSON lines"
     foreign = False
+    dialect: Dialect | None = None
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
         """See ``Format``. An incomplete last line becomes a warning."""

@@ -40,6 +40,8 @@ class History:
     Attributes:
         n: the number of entries.
         time: nanoseconds since the start of the run (int64); never decreases.
+        times: the times in the file if they do decrease (int64), with -1 where it has none; otherwise None.
+        dialect: how a file of another tool names its clients and gives its times.
         process: the number of the process (int64); ``NEMESIS_CODE`` for the nemesis.
         type: 0 invoke, 1 ok, 2 fail, 3 info (int8).
         f: the name of the operation as a position in ``f_names`` (int32).
@@ -66,8 +68,12 @@ class History:
         self.f_names, self.f = _join_f(chunks)
         self.type: Codes = np.concatenate([chunk.columns.pop("type") for chunk in chunks], dtype=np.int8)
         self.time = _join(chunks, "time")
+        self.times: Longs | None = None
+        self.dialect = form.dialect
         if form.foreign:
-            np.maximum.accumulate(self.time, out=self.time)
+            given = self.time
+            self.time = np.maximum.accumulate(np.maximum(given, 0))
+            self.times = given if ((given >= 0) & (given < self.time)).any() else None
         self.process = _join(chunks, "process")
         lengths = _join(chunks, "length")
         self._span = _ends(lengths)

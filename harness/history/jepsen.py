@@ -9,6 +9,7 @@ from typing import Any, Final
 import numpy as np
 
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import END, Closed, EdnError, Unfinished, closes_collection, read_value, skip
 from quorumquake.harness.history.edn_fast import FastLines, is_plain
 from quorumquake.harness.history.edn_ops import parse_op
@@ -34,18 +35,18 @@ class Edn:
     title = "Jepsen's EDN"
     foreign = True
 
-    def __init__(self, *, alone: bool = False) -> None:
-        """If ``alone``, the history has only completions."""
-        self._alone = alone
+    def __init__(self, dialect: Dialect | None = None) -> None:
+        self._dialect = dialect or Dialect()
+        self.dialect: Dialect | None = self._dialect
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
         """See ``Format``."""
         del time
-        return _Reader(source, start, first, alone=self._alone).blocks()
+        return _Reader(source, start, first, self._dialect).blocks()
 
     def op(self, text: bytes, index: int) -> Op:
         """See ``Format``."""
-        return parse_op(text, index, alone=self._alone)
+        return parse_op(text, index, self._dialect)
 
     def lead(self, text: bytes) -> int:
         """See ``Format``."""
@@ -59,10 +60,10 @@ class _Reader:
     others are parsed token by token. The result is the same.
     """
 
-    def __init__(self, source: Source, start: int, first: int, *, alone: bool) -> None:
+    def __init__(self, source: Source, start: int, first: int, dialect: Dialect) -> None:
         self._source = source
         self._at = start  # the position of the next span
-        self._assembler = Assembler(source, first, alone=alone)
+        self._assembler = Assembler(source, first, dialect)
         self._fast = FastLines()
         self._parsed_slowly = 0  # the number of operations parsed one by one
         self._parsed_fast = 0  # the number of operations parsed by ``FastLines``

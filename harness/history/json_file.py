@@ -12,6 +12,7 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import without_halves
 from quorumquake.harness.history.entries import HALVES, Assembler, FullOp, PartialOp, complete, parse_map
 from quorumquake.harness.history.format import Block, JsonLines, Malformed, describe_error
@@ -36,15 +37,14 @@ class JsonFile(JsonLines):
 
     title = "JSON"
 
-    def __init__(self, *, alone: bool = False) -> None:
-        """If ``alone``, the history has only completions."""
-        self.foreign = alone
-        self._alone = alone
-        self._clients: dict[str, int] = {}
+    def __init__(self, dialect: Dialect) -> None:
+        self.foreign = dialect.alone
+        self._dialect = dialect
+        self.dialect: Dialect | None = dialect
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
         """See ``Format``. An incomplete last operation becomes a warning."""
-        assembler = Assembler(source, first, alone=self._alone, clients=self._clients)
+        assembler = Assembler(source, first, self._dialect)
         reader = _Reader(source, start)
         while (parsed := reader.next()) is not None:
             raws, ends = parsed
@@ -70,7 +70,7 @@ class JsonFile(JsonLines):
             raw = _SOME_KEYS.decode(text)
         except _UNREADABLE:
             raw = _parse(text, None)
-        return complete(raw, index, alone=self._alone, clients=self._clients)
+        return complete(raw, index, self._dialect)
 
     def lead(self, text: bytes) -> int:
         """See ``Format``."""

@@ -7,11 +7,10 @@ accepted, because a killed harness leaves one.
 from __future__ import annotations
 
 import codecs
-import itertools
 import re
 import zlib
 from array import array
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,6 +19,8 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import EncodesMany, RowEncoder
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import Chunk, ChunkHeader, encode, make_chunk, read_chunks, split_columns
+from quorumquake.harness.history.dialect import Dialect
+from quorumquake.harness.history.entries import NO_INVOCATIONS
 from quorumquake.harness.history.format import Block, Format, history_error, ints, validated
 from quorumquake.harness.history.garbage import no_garbage_collection
 from quorumquake.harness.history.jepsen import Edn
@@ -37,7 +38,10 @@ _EDN: Final = re.compile(
     rb"[\s,]*+(?:;|\{[\s,]*+:|#[A-Za-z_:]|[\[(][\s,]*+(?:;|\{[\s,]*+(?::|\Z)|#[A-Za-z_:]|[\])]|\Z))"
 )
 _JSON: Final = re.compile(rb"\s*(?:\[\s*)?\{")
-_INVOCATION: Final = b"invoke"
+_NUMBERED: Final = re.compile(rb'process"?[\s:,]+"?\d')
+# The word as a value, not as the name of a field such as ``invoked_at``.
+_INVOCATION: Final = re.compile(rb'invoke(?![\w-]|"\s*:)')
+_OVERLAP: Final = 32  # bytes of two blocks that are searched together
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 # Errors that an encoder may raise for a value of another workload.
@@ -54,26 +58,31 @@ def format_of(source: Source) -> Format:
         return SpreadsheetRows()
     sample = source.read(0, _SAMPLE)
     if TextLog.matches(sample):
-        return TextLog()
+        return TextLog(Dialect(has_numbers=True))
     if _EDN.match(sample):
-        return Edn(alone=_has_only_completions(source, sample))
+        return Edn(_dialect_of(source, sample))
     text = sample.lstrip()
     if text and not _JSON.match(text):
         raise history_error(source, len(sample) - len(text), _unknown_format(text))
-    return JsonFile(alone=_has_only_completions(source, sample))
+    return JsonFile(_dialect_of(source, sample))
+
+
+def _dialect_of(source: Source, sample: bytes) -> Dialect:
+    alone = _has_only_completions(source, sample)
+    return Dialect(alone=alone, has_numbers=_NUMBERED.search(sample) is not None, ignored=source.ignored_fields)
 
 
 def _has_only_completions(source: Source, sample: bytes) -> bool:
     """Whether no entry is an invocation, although the file has entries."""
-    if _INVOCATION in sample.lower() or not sample.strip():
+    if _INVOCATION.search(sample.lower()) or not sample.strip():
         return False
-    end = b""  # of the block before, where the word may begin
+    end = sample[-_OVERLAP:].lower()  # of the block before, where the word may begin
     for block in source.blocks(len(sample), source.size):
         text = end + bytes(block).lower()
-        if _INVOCATION in text:
+        if _INVOCATION.search(text):
             return False
-        end = text[-len(_INVOCATION) :]
-    source.assume("no invocations")
+        end = text[-_OVERLAP:]
+    source.assume(NO_INVOCATIONS)
     return True
 
 
@@ -113,19 +122,20 @@ def read(source: Source, form: Format, encoder: RowEncoder, columns: Path | None
     return chunks
 
 
-def first_ops(source: Source, count: int) -> list[Op]:
-    """Return the first operations, at most ``count``, to detect the kind of a history.
+def each_op(source: Source) -> Iterator[Op]:
+    """Yield the operations, to detect the kind of a history. The file is read only as far as they are taken.
 
     Raises:
         UsageError: they are not a history, or there are none.
     """
-    warnings = len(source.warnings)
-    blocks = validated(source, format_of(source).blocks(source))
-    found = list(itertools.islice((op for block in blocks for op in block.ops), count))
-    if not found:
+    warnings, is_empty = len(source.warnings), True
+    for block in validated(source, format_of(source).blocks(source)):
+        del source.warnings[warnings:]  # ``read`` adds them again
+        is_empty = False
+        yield from block.ops
+    del source.warnings[warnings:]
+    if is_empty:
         raise UsageError(f"{source.name} has no operations")
-    del source.warnings[warnings:]  # ``read`` adds them again
-    return found
 
 
 # Cached columns.

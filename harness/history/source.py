@@ -15,7 +15,7 @@ import stat
 import tempfile
 import weakref
 import zlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -41,6 +41,7 @@ class Source:
         self.warnings = warnings
         self.assumed: list[str] = []  # what the file does not say, see ``harness.core.verdict.Reading``
         self.needed: list[str] = []  # those of them on which a valid verdict depends
+        self.ignored_fields: Collection[str] = ()  # see ``--ignore-fields``
         self.size = os.fstat(fd).st_size - self._skipped
 
     @staticmethod

@@ -1,7 +1,8 @@
 """Reads the text that Jepsen prints: ``history.txt``, ``jepsen.log`` and the logs of its oldest tests.
 
 An operation is ``PROCESS :type :f VALUE ERROR``, separated by tabs. In a log the time and the name of the logger come
-before it, and other messages between operations. There are neither indices nor usable times.
+before it, and other messages between operations. There are no indices, and the time of a log only shows whether its
+lines are in order.
 """
 
 from __future__ import annotations
@@ -12,15 +13,18 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from quorumquake.harness.core.op import FAIL, INFO, Op
+from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import END, Closed, EdnError, Unfinished, read_value
-from quorumquake.harness.history.entries import complete, parse_map
+from quorumquake.harness.history.entries import NO_TIMES, complete, parse_map
 from quorumquake.harness.history.format import Block, IncompleteLine, parse_lines
+from quorumquake.harness.history.other_fields import Moment
 from quorumquake.harness.history.source import Source
 
 _LEVEL: Final = rb"(?:[^\t\n]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\s"
 _LOGGED: Final = rb"(?:" + _LEVEL + rb"[^\t\n]*?jepsen[\w.$]{0,200}+(?:\s+-|:)\s+)?"
 _ENTRY: Final = re.compile(_LOGGED + rb"(:?\w[^\s:]*)\s+(:(?:invoke|ok|fail|info))\s+(:\S+)(\t|\s)\s*(.*)", re.DOTALL)
 _MESSAGE: Final = re.compile(_LEVEL + rb"(?!.*\t:)", re.DOTALL)
+_STAMP: Final = re.compile(rb"(?:[A-Z]+ +\[)?(\d{4})-(\d\d)-(\d\d)[ T](\d\d):(\d\d):(\d\d)[,.](\d{3})")
 _MISSHAPEN: Final = "not a line of Jepsen's log: PROCESS, :type, :f and a value, separated by tabs"
 
 
@@ -34,7 +38,9 @@ class TextLog:
     title = "Jepsen's text log"
     foreign = True
 
-    def __init__(self) -> None:
+    def __init__(self, dialect: Dialect) -> None:
+        self._dialect = dialect
+        self.dialect: Dialect | None = dialect
         self._may_continue = False  # the next line may continue an error or a message
 
     @staticmethod
@@ -46,16 +52,19 @@ class TextLog:
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
         """See ``Format``. An incomplete last line becomes a warning."""
         del time
-        source.assume("order of the file instead of times")
+        source.assume(NO_TIMES)
         indices = itertools.count(first)
 
         def parse(line: bytes) -> Op | None:
             try:
-                return None if self._is_other(line, source) else self.op(line, next(indices))
+                op = None if self._is_other(line, source) else self.op(line, next(indices))
             except ValueError:
                 if line.endswith(b"\n"):
                     raise
                 raise IncompleteLine from None
+            if op is not None and (stamp := _STAMP.match(line)):
+                self._dialect.fields.moments[op.index] = Moment("log", int(b"".join(stamp.groups())))
+            return op
 
         for text in source.line_blocks(start):
             yield from parse_lines(source, text, start, parse)
@@ -93,7 +102,7 @@ class TextLog:
             fields |= {"value": _only_value(value), "error": _error(error)}
         else:
             fields["error" if entry_type == INFO and value.startswith(b":") else "value"] = _only_value(value)
-        return complete(parse_map(fields), index)
+        return complete(parse_map(fields), index, self._dialect)
 
     def lead(self, text: bytes) -> int:
         """See ``Format``. The operation is in the last line of its span."""

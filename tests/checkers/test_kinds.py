@@ -79,7 +79,7 @@ def test_the_kind_of_small_histories_is_detected(kind, ops):
 
 def test_an_ambiguous_history_needs_kind():
     for ops in ([], [Op(0, 0, NEMESIS, INFO, "kill", {"id": 1})]):
-        with pytest.raises(UsageError, match="the first operations of it are not those of clients"):
+        with pytest.raises(UsageError, match="it has no operations of clients"):
             detect_kind(ops, "it")
     for ops, done in (([op("dance", 1)], "'dance'"), ([op("write", 1), op("enqueue", 2)], "'enqueue', 'write'")):
         with pytest.raises(UsageError, match=f"it, with {done}, is of no known kind: .* --kind: list-append, "):
@@ -106,6 +106,22 @@ def test_only_the_first_operations_are_examined():
     ops = iter([op("write", 1)] * SAMPLE + [op("dance", 1)])
     assert detect_kind(ops).name == "register"
     assert next(ops).f == "dance"
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "kind"),
+    [
+        (op("add", 1), op("read", [1, 2, 3]), "set"),
+        (op("add", 1), op("read", 7), "counter"),
+        (op("add", ["k", 1]), op("read", ["k", [1]]), "set"),
+        (op("read", None), op("write", 1), "register"),
+        (op("txn", [["r", 1, None]]), op("txn", [["append", 1, 1]]), "list-append"),
+        (op("txn", [["r", 1, None]]), op("txn", [["r", 1, 5]]), "rw-register"),
+        (Op(0, 0, NEMESIS, INFO, "start"), op("write", 1), "register"),
+    ],
+)
+def test_the_kind_may_show_late(first, last, kind):
+    assert detect_kind([first] * 3 * SAMPLE + [last]).name == kind
 
 
 def test_a_bank_history_is_detected_and_judged():

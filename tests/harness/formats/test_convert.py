@@ -58,10 +58,10 @@ def test_foreign_histories_are_converted_to_json_lines(tmp_path, name):
     assert list(History.load(tmp_path / "a.jsonl").ops()) == list(History.load(source).ops())
 
 
-def test_decreasing_times_are_corrected(tmp_path):
+def test_decreasing_times_are_kept(tmp_path):
     text = b"{:type :invoke :process 0 :f :a :time 5}\n{:type :ok :process 0 :f :a :time 3}\n"
     convert(Source.of(text, "it"), str(tmp_path / "a.jsonl"))
-    assert [op.time for op in History.load(tmp_path / "a.jsonl").ops()] == [5, 5]
+    assert [op.time for op in History.load(tmp_path / "a.jsonl").ops()] == [5, 3]
 
 
 @pytest.mark.parametrize("name", ["a", "a.json", "a.gz", "a.edn.bz2", "edn", ".edn"])

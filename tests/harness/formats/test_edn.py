@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history import jepsen as edn_history
+from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import END, EdnError, Unfinished, read_value
 from quorumquake.harness.history.edn_ops import edn_line, parse_op
 from quorumquake.harness.history.format import JsonLines, Malformed
@@ -222,7 +223,7 @@ def settle(raw):
     from quorumquake.harness.history.edn_ops import complete
 
     try:
-        return complete(raw, 4)
+        return complete(raw, 4, Dialect())
     except ValueError as error:
         return str(error)
 

@@ -14,7 +14,7 @@ from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE
 from quorumquake.harness.history.edn_ops import edn_line
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.reader import first_ops
+from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
 from tests.harness.formats.edn_texts import edn_histories
@@ -59,10 +59,10 @@ def test_the_whole_corpus_is_read(path):
 @pytest.mark.parametrize("path", [FORMATS / "no-processes.edn", FORMATS / "register.log"])
 def test_the_first_operations_can_be_read_alone(path):
     source = Source.open(path)
-    assert first_ops(source, 3) == list(History.load(path).ops())[:3]
-    assert len(first_ops(source, 10**6)) == History.load(source).n
+    assert list(each_op(source))[:3] == list(History.load(path).ops())[:3]
+    assert len(list(each_op(source))) == History.load(source).n
     with pytest.raises(UsageError, match="line 1"):
-        first_ops(Source.of(b"{:a 1}", "it"), 1)
+        next(each_op(Source.of(b"{:a 1}", "it")))
 
 
 def test_the_corpus_exists():

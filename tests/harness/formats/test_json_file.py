@@ -80,11 +80,12 @@ def test_numbers_may_be_texts_or_have_a_point():
     assert list(history.ops()) == [Op(0, 0, 7, "invoke", "a"), Op(1, 0, 7, "ok", "a")]
 
 
-def test_clients_with_names_cannot_be_mixed_with_numbers():
-    text = '{"type":"invoke","f":"a","process":"ann"}\n{"type":"invoke","f":"a","process":%s}\n'
-    assert load(text % '"ben"').process.tolist() == [0, 1]
-    with pytest.raises(UsageError, match="line 2: its process has a number, and others have names"):
-        load(text % 1)
+def test_clients_with_names_never_share_a_number_with_others():
+    text = '{"type":"invoke","f":"read","process":"ann"}\n%s{"type":"invoke","f":"read","process":%s}\n'
+    assert load(text % ("", '"ben"')).process.tolist() == [0, 1]
+    assert load(text % ("", 0)).process.tolist() == [1_000_000, 0]
+    with pytest.raises(UsageError, match="its process has a number, and others have names"):
+        load(text % (" " * 70_000, 0))
 
 
 def test_times_that_go_back_and_gaps_in_the_indices():
