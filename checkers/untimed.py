@@ -32,7 +32,9 @@ def judgeable(models: Sequence[str]) -> tuple[str, ...]:
 class Untimed:
     """Runs another checker, and takes back what it found by real time alone."""
 
-    def __init__(self, checker: Checker) -> None:
+    def __init__(self, checker: Checker, models: Sequence[str]) -> None:
+        """``models`` are those that the checker decides."""
+        self._models = models
         self.name = checker.name
         self._checker = checker
 
@@ -43,7 +45,10 @@ class Untimed:
             context.report(_without_time(verdict, context.models))
 
         # The checker must not settle a doubt by a model that it cannot judge here.
-        own = msgspec.structs.replace(context, report=report, models=judgeable(context.models))
+        asked = judgeable(context.models)
+        own = msgspec.structs.replace(
+            context, report=report, models=asked if {*asked} <= {*self._models} else context.models
+        )
         return _without_time(self._checker.check(history, own), context.models)
 
 
@@ -52,19 +57,24 @@ def _without_time(verdict: Verdict, asked: Sequence[str]) -> Verdict:
     open_ones = [model for model in models if model in _TIMED and not _is_refuted(model, models)]
     models |= dict.fromkeys(open_ones, "unknown")
     counts = {name: count for name, count in verdict.counts.items() if _holds_in_any_order(name)}
-    if asked and models:
+    if verdict.valid is False and _IN_ANY_ORDER.intersection(counts):
+        valid = False
+    elif asked and (models or _TIMED.intersection(asked)):
         valid = answer(models, asked)
     else:
         valid = "unknown" if verdict.valid is False and not counts else verdict.valid
-    strongest = min(open_ones, key=lambda model: len(stronger(model)), default="")
+    wanted = [model for model in open_ones if model in asked] or open_ones
+    strongest = min(wanted, key=lambda model: len(stronger(model)), default="")
     unjudged = strongest or "anomalies that depend on the order of operations"
+    phrase = f"{unjudged} cannot be judged without invocations"
     return msgspec.structs.replace(
         verdict,
+        note=verdict.note or (f"{phrase}: record them, or a start and an end" if valid == "unknown" else ""),
         valid=valid,
         models=models,
         counts=counts,
         anomalies=[anomaly for anomaly in verdict.anomalies if anomaly.name in counts],
-        assumed=[*verdict.assumed, f"{unjudged} cannot be judged without invocations"],
+        assumed=[*verdict.assumed, phrase],
     )
 
 

@@ -107,7 +107,7 @@ def judge_file(
     if history.implied.any():
         asked = tuple(models) or judgeable(asked)
         about.asked = list(asked)
-        checkers = [Untimed(checker) for checker in checkers]
+        checkers = [Untimed(checker, chosen.models) for checker in checkers]
     about.reading = readings.reading
     about.warnings += [*history.warnings, *missing_checks(history, checkers)]
     if initial is UNSET and is_in_run(Path(source.name)):

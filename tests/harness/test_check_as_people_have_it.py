@@ -136,6 +136,18 @@ def test_a_read_without_an_invocation_may_have_begun_before_the_write(check, mod
     assert check(text, "--model", model, "--initial", value)[1]["anomalies"] == []
 
 
+def test_a_bank_without_invocations_is_not_strictly_serializable(check):
+    lines = [
+        ("read", {"a": 5, "b": 5}),
+        ("transfer", {"from": "a", "to": "b", "amount": 1}),
+        ("read", {"a": 4, "b": 6}),
+    ]
+    text = "\n".join(json.dumps({"type": "ok", "f": f, "value": value, "process": 0}) for f, value in lines)
+    code, result = check(text, "--model", "strict-serializable")
+    assert code == ExitCode.UNKNOWN
+    assert "without invocations" in result["verdicts"][0]["note"]
+
+
 def test_anomalies_in_any_order_are_found_without_invocations(check):
     code, result = check(CYCLE)
     assert (code, result["models"]["strict-serializable"]) == (ExitCode.ANOMALY, False)
