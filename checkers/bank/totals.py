@@ -71,6 +71,8 @@ class SameTotal:
         valid = False if evidence.counts else rest
         broken = {model for name in evidence.counts for model in rules_out(name)}
         models: dict[str, Validity] = {} if valid is False else dict.fromkeys(asked, valid)
+        if valid and len(asked) < len(context.models):  # without invocations, a weaker model replaces the strict one
+            models[STRICT_SERIALIZABLE] = "unknown"
         bounded = f"{limits.unsearched:,} of {len(at):,} reads were compared only with bounds of their balances"
         return Verdict(
             self.name,

@@ -20,7 +20,6 @@ from quorumquake.checkers.collections.final_reads import (
     MAY_LAG,
     NO_FINAL_READ,
     NOT_READ,
-    eventually,
     final_reads,
     unread_adds,
 )
@@ -80,7 +79,7 @@ class Counter:
             valid,
             evidence.anomalies,
             dict(evidence.counts),
-            models={EVENTUAL: eventually(history, valid)} if is_eventual else {},
+            models={EVENTUAL: valid} if is_eventual else {},
             details=details,
             note="" if evidence.counts else note,
             rest=rest,

@@ -6,12 +6,11 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import Calls, is_marked_final, is_untimed
+from quorumquake.checkers.arrays import Calls, is_marked_final
 from quorumquake.checkers.collections.by_key import whole_history
 from quorumquake.checkers.register.eventual import end_of_faults
 from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.interfaces import HistoryLike
-from quorumquake.harness.core.verdict import Validity
 from quorumquake.harness.history.columns import OK_CODE
 
 NOT_READ: Final = "no read succeeded after an add, so all adds may be lost: end the test with a read"
@@ -49,8 +48,3 @@ def final_reads(history: HistoryLike, adds: Calls, reads: Calls) -> FinalReads:
         last_of_process = dict(zip(history.process[reads.invoked[late]].tolist(), late.tolist(), strict=True))
         certain[late[-1:]] = likely[list(last_of_process.values())] = True
     return FinalReads(certain, likely)
-
-
-def eventually(history: HistoryLike, valid: Validity) -> Validity:
-    """Return the answer for eventual consistency. Without invocations an anomaly may be an effect of the order."""
-    return "unknown" if valid is False and is_untimed(whole_history(history)) else valid

@@ -26,7 +26,6 @@ from quorumquake.checkers.collections.final_reads import (
     MAY_LAG,
     NO_FINAL_READ,
     NOT_READ,
-    eventually,
     final_reads,
     unread_adds,
 )
@@ -94,7 +93,7 @@ class SetElements:
                 evidence.add_all("lost", missing, partial(explain.lost, at))
                 owed[missing], lost[missing] = False, True
             note = MAY_LAG if (lacks & final.likely).any() else "" if final.certain.any() else NO_FINAL_READ
-            models[EVENTUAL] = eventually(history, False if evidence.counts else "unknown" if note else True)
+            models[EVENTUAL] = False if evidence.counts else "unknown" if note else True
 
         later_reads = len(reads.invoked) - np.searchsorted(reads.invoked, known, side="right")
         found = np.bincount(read[reads.invoked[owner] > known[read]], minlength=total)

@@ -104,6 +104,7 @@ def test_a_correct_bank_has_no_anomaly(seed, operations, accounts, choices):
 @pytest.mark.parametrize(
     ("limit", "module"), [("_STARTS", reconciliation), ("_STEPS", reconciliation), ("_CELLS", books)]
 )
+@pytest.mark.long
 def test_limits_raise_no_false_alarm(monkeypatch, limit, module):
     monkeypatch.setattr(module, limit, -700 if module is books else 1)
     for seed in range(5):
@@ -205,7 +206,9 @@ def test_the_headline_says_what_was_not_checked(tmp_path, part, models, words):
 @pytest.mark.parametrize(("last", "code"), [(PAID, 0), (START, 3), (moved(START, PAY, 2), 1)])
 def test_without_invocations_a_read_may_come_before_its_transfer(tmp_path, last, code):
     world = reading(START).do(2, "transfer", request("a", "a", 1)).do(1, "read", None, PAID).do(0, "transfer", PAY)
-    assert stored(tmp_path, [op for op in reading(last, world=world).ops if op.type == "ok"]).exit_code == code
+    ops = [op for op in reading(last, world=world).ops if op.type == "ok"]
+    assert stored(tmp_path, ops).exit_code == code
+    assert stored(tmp_path, ops, "strict-serializable").exit_code == (code or 3)
 
 
 @pytest.mark.parametrize(("last", "code"), [(PAID, 0), (START, 1)])
