@@ -15,9 +15,9 @@ from typing import Final, Literal
 
 import numpy as np
 
+from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.overlap import operations_overlapped, transactions_overlapped
 from quorumquake.checkers.stats import clients_work, outcomes
-from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import NEMESIS, READ, WORKLOAD_ERROR
 from quorumquake.harness.core.time import SECOND
@@ -83,8 +83,8 @@ class Coverage:
             for phase, count, least in (("main", main, least_main), ("final", final, self._final))
             if count < least
         ]
-        if final >= self._final > 0:
-            reasons += [f"no {f} succeeded in the final phase" for f in _unfinished(history, begin, ok)]
+        if final >= self._final > 0 and (reason := _unfinished(history, begin)):
+            reasons.append(reason)
         reasons += [
             f"no verified fault of {name} ({counts['tried']} tried)"
             for name, counts in seen.items()
@@ -163,12 +163,23 @@ def _least_for(history: HistoryLike, begin_of_final: int, limit_ns: float) -> in
     return int(min(times[-1] - times[0], limit_ns)) * LEAST_PER_S // SECOND if len(times) else 0
 
 
-def _unfinished(history: HistoryLike, begin_of_final: int, ok: Mask) -> list[str]:
-    """Return which of these never succeeded in the final phase: its reads, and the operation at which it gave up."""
-    names = history.f[begin_of_final:]
-    tried = names[(clients_work(history) & (history.type == INVOKE_CODE))[begin_of_final:]].tolist()
-    never = sorted(set(tried).difference(names[ok[begin_of_final:]].tolist()))
-    return [history.f_names[f] for f in never if f == tried[-1] or history.f_names[f] == READ]
+def _unfinished(history: HistoryLike, begin_of_final: int) -> str:
+    """Return why the final phase proves too little although some of its operations succeeded; empty if it does not.
+
+    It repeats each operation until it succeeds. So if it gave up, it ends with attempts at one that never did.
+    """
+    calls = calls_of(history)
+    calls = calls.where(clients_work(history)[calls.invoked] & (calls.invoked >= begin_of_final))
+    ops, is_ok = [history.op(at) for at in calls.invoked.tolist()], (calls.outcome == OK_CODE).tolist()
+    reads = [ok for op, ok in zip(ops, is_ok, strict=True) if op.f == READ]
+    if reads and not any(reads):
+        return "no read succeeded in the final phase"
+    last = ops[-1]
+    attempts = [ok for op, ok in zip(ops, is_ok, strict=True) if (op.f, op.value) == (last.f, last.value)]
+    if len(attempts) > 1 and not any(attempts):
+        index = history.number(last.index)
+        return f"the final phase gave up its {last.f} (index {index}) after {len(attempts)} attempts"
+    return ""
 
 
 def _begin_of_final_phase(history: HistoryLike) -> int:

@@ -141,23 +141,23 @@ def test_a_requested_mode_that_never_happened_makes_the_run_unknown(bank):
 
 
 @pytest.mark.parametrize(
-    ("final", "never"),
+    ("final", "note"),
     [
-        ("flush:ok read:fail read:fail", "read"),
-        ("write:ok read:fail write:ok", "read"),
-        ("flush:ok audit:fail", "audit"),
-        ("read:fail read:ok read:fail", ""),
-        ("collect:fail read:ok", ""),  # the phase went on without it
+        ("flush:1:ok read:1:fail", "no read succeeded in the final phase"),
+        ("write:1:ok read:1:fail write:2:ok", "no read succeeded in the final phase"),
+        ("flush:1:ok audit:1:fail audit:1:fail", "the final phase gave up its audit (index 6) after 2 attempts"),
+        ("read:1:ok read:2:fail read:2:fail", "the final phase gave up its read (index 6) after 2 attempts"),
+        ("read:1:fail read:1:ok read:1:fail", ""),
+        ("read:1:ok read:2:fail", ""),  # nothing had to repeat it
+        ("collect:1:fail collect:1:fail read:1:ok", ""),  # the phase went on without it
     ],
 )
-def test_other_successes_do_not_make_up_for_final_reads_that_failed(final, never):
+def test_other_successes_do_not_make_up_for_final_reads_that_failed(final, note):
     writer = Writer().do(0, "read")
-    for process, (f, outcome) in enumerate(each.split(":") for each in final.split()):
-        writer.do(process, f, {"final": True}, kind=outcome)
+    for f, key, outcome in (each.split(":") for each in final.split()):
+        writer.do(0, f, {"key": key, "final": True}, kind=outcome)
     verdict = Coverage(1, 1).check(History.from_ops(writer.ops, PlainEncoder()), CheckContext())
-    assert (verdict.valid, verdict.note) == (
-        ("unknown", f"no {never} succeeded in the final phase") if never else (True, "")
-    )
+    assert (verdict.valid, verdict.note) == ("unknown" if note else True, note)
 
 
 def test_readbacks_do_not_count_as_operations(bank):
