@@ -41,7 +41,7 @@ def components(size: int, parts: Sequence[Edges], *, by_networkx: bool = False) 
 class Digraph:
     """A graph without parallel edges: those of vertex v lead to ``indices[indptr[v] : indptr[v + 1]]``."""
 
-    def __init__(self, indptr: Ints, indices: Ints, *, by_networkx: bool = False) -> None:
+    def __init__(self, indptr: Integers, indices: Integers, *, by_networkx: bool = False) -> None:
         self.indptr = indptr
         self.indices = indices
         self._size = len(indptr) - 1

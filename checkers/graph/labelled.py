@@ -46,8 +46,8 @@ def labelled_graph(history: History, case: Case, invocation: Integers, *, is_tim
         op = history.op(position if end < 0 else end)
         graph.add_node(name, process=op.process, type=INFO if end < 0 else op.type, f=op.f, value=op.value)
     for label, (source, target) in edges.items():
-        pairs = sorted(set(zip(source.tolist(), target.tolist(), strict=True)))
-        graph.add_edges_from((node[a], node[b], label, {"label": label}) for a, b in pairs)
+        for a, b in sorted(set(zip(source.tolist(), target.tolist(), strict=True))):
+            graph.add_edge(node[a], node[b], key=label, label=label)
     return graph
 
 
