@@ -29,6 +29,7 @@ def dependency_graph(
     *,
     initial: Any = UNSET,
     columns: Mapping[str, str] | None = None,
+    order: str | None = None,
 ) -> nx.MultiDiGraph:
     """Return the dependencies between the transactions of a history, as far as they are certain.
 
@@ -43,6 +44,7 @@ def dependency_graph(
         kind: ``bank``, ``list-append`` or ``rw-register``; None: detect it from the operations.
         initial: the value of registers before the first write, None for nil; by default as for ``judge_file``.
         columns: the names of a spreadsheet's columns by their meaning, as in ``--columns``.
+        order: ``lines`` or ``times``: which of them says what happened first; None: an edge must hold for both.
 
     Raises:
         UsageError: it is not a history of one of these kinds.
@@ -60,7 +62,14 @@ def dependency_graph(
         raise UsageError(f"initial is for rw-register histories, and this is a {chosen.name} history")
     if initial is UNSET and is_in_run(Path(source.name)):
         initial = None
-    loaded = Readings(History.load(source, chosen.encoder()), None, ()).history
     checker: Any = chosen.checkers()[0]
-    case, invocation = checker.case_of(loaded, CheckContext(initial=initial))
-    return labelled_graph(loaded, case, invocation, is_timed=not loaded.implied.any())
+
+    def graph_of(read: History) -> nx.MultiDiGraph:
+        case, invocation = checker.case_of(read, CheckContext(initial=initial))
+        return labelled_graph(read, case, invocation, is_timed=not read.implied.any())
+
+    readings = Readings(History.load(source, chosen.encoder()), order, ())
+    graph = graph_of(readings.history)
+    if (other := readings.excusing()) is not None:
+        graph.remove_edges_from(set(graph.edges(keys=True)).difference(graph_of(other).edges(keys=True)))
+    return graph

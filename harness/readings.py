@@ -119,6 +119,11 @@ class Readings:
             needed += assumed[-1:] if dialect.alone else []  # other tools have more fields, but also invocations
         return msgspec.structs.replace(reading, assumed=assumed, needed=needed)
 
+    def excusing(self) -> History | None:
+        """Return the history in another order that may explain anomalies away; None if there is none."""
+        other = self._other
+        return Reordered(self._file, other.order, invoked=self._invoked) if other and other.excuses else None
+
     def provisional(self, results: Results) -> Results:
         """Return intermediate results without the verdict if another reading may still excuse its anomalies."""
         if not (self._other and self._other.excuses) and not any(doubt.excuses for doubt in self._doubts):

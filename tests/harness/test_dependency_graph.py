@@ -81,6 +81,19 @@ def test_a_file_without_invocations_has_no_real_time_and_keeps_its_indices(tmp_p
     assert set(qq.dependency_graph(load(file)).edges) == {(20, 10, "rw"), (10, 30, "wr"), (20, 30, "process")}
 
 
+@pytest.mark.parametrize(("order", "in_time"), [(None, set()), ("times", set()), ("lines", {(0, 2, "realtime")})])
+def test_lines_that_contradict_their_times_prove_no_order(tmp_path, order, in_time):
+    append, read = [["append", "x", 1]], [["r", "x", []]]
+    entries = [(10, "invoke", 0, append), (40, "ok", 0, append), (20, "invoke", 1, read), (30, "ok", 1, read)]
+    lines = [
+        {"index": index, "time": time, "type": type_, "process": process, "f": "txn", "value": value}
+        for index, (time, type_, process, value) in enumerate(entries)
+    ]
+    file = tmp_path / "history.json"
+    file.write_text(json.dumps(lines))
+    assert set(qq.dependency_graph(file, order=order).edges) == {(2, 0, "rw"), *in_time}
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("workload", ["bank", "append", "rw-register"])
 def test_the_graph_of_a_run_agrees_with_its_check(tmp_path, workload):
