@@ -130,8 +130,9 @@ def _require_time(spec: RunSpec, kinds: Sequence[str], topology: Topology) -> No
     """Raise a UsageError if the run is too short to have a fault of each kind: it could not end as valid."""
     shortest_s = shortest_limit_ns(kinds, topology) / SECOND
     if kinds and spec.time_limit_s < shortest_s:
+        what = f"{len(kinds)} kinds of faults" if len(kinds) > 1 else f"the fault {kinds[0]}"
         raise UsageError(
-            f"--time-limit {spec.time_limit_s:g}s is too short for {len(kinds)} kinds of faults: "
+            f"--time-limit {spec.time_limit_s:g}s is too short for {what}: "
             f"use at least {shortest_s:g}s, or fewer faults with --nemesis"
         )
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.checkers.upgrade_steps import Step
-from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.verdict import Results
@@ -168,7 +168,10 @@ def _read_results(folder: RunFolder, known: Known) -> Results:
     """Read the results of a run. One with an anomaly is judged again if ``known`` says what is accepted."""
     results = read_results(folder)
     if known is not None and results.exit_code == ExitCode.ANOMALY:
+        failure = results.failure
         results, _ = judge_run(folder, interrupted=results.interrupted, known=known)
+        if failure:  # the history does not show it, and the anomaly has hidden its exit code
+            results.failure, results.exit_code = failure, worst_code([results.exit_code, ExitCode.ENVIRONMENT])
     return results
 
 

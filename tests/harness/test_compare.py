@@ -124,6 +124,9 @@ def test_a_new_anomaly_is_worse_at_once(compare, sets, tmp_path):
     _, text, _ = compare(sets / "old", tmp_path / "new", "--known", tmp_path / "known.toml")
     assert "a new anomaly" not in text
     assert "tikv#1 (lost-update): 0 runs of A, 1 of B" in text
+    folder.results.write_text(json.dumps(json.loads(folder.results.read_text()) | {"failure": "the disk is full"}))
+    code, _, errors = compare(sets / "old", tmp_path / "new", "--known", tmp_path / "known.toml")
+    assert (code, "no run of a test has ended" in errors) == (ExitCode.USAGE, True)  # the anomaly had hidden this
 
 
 def test_what_cannot_be_compared_is_one_sentence(compare, sets, tmp_path):
