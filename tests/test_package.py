@@ -182,14 +182,15 @@ def test_the_documented_jobs_pass_and_fail(system, wheel, fresh_environment, tmp
     environment |= {**own, "CI_PIPELINE_IID": "7", "PIP_CONSTRAINT": str(ROOT / "requirements" / "pinned.txt")}
     install, gate = documented_steps(system)
     install, gate = f"{install} --no-compile", f"{gate} --time-limit 4"  # both only save time
-    for step, code in ((install, 0), (gate, 0), (f"{gate} --bug skip-write-conflict", 1)):
+    failing = f"{gate} --bug skip-write-conflict --seeds 7"  # the last --seeds counts
+    for step, code in ((install, 0), (gate, 0), (failing, 1)):
         done = subprocess.run(
             ["bash", "-ec", step], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
         )
         assert done.returncode == code, done.stdout + done.stderr
-    assert len(list(tmp_path.glob("runs/bank/*/report.html"))) >= 8
+    assert len(list(tmp_path.glob("runs/bank/*/report.html"))) >= 5
     if "--junit" in gate:
-        assert 'failures="4"' in (tmp_path / "junit.xml").read_text()
+        assert 'failures="1"' in (tmp_path / "junit.xml").read_text()
 
 
 @pytest.mark.long

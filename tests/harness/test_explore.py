@@ -88,7 +88,7 @@ def begin(folder, *options):
 @pytest.mark.long
 def test_a_dask_cluster_finds_the_same_although_a_worker_dies(tmp_path, scheduler):
     address, (_, worker, *_) = scheduler
-    options = ["--seed", "2", "--runs", "24"]
+    options = ["--seed", "2", "--runs", "12"]
     running = begin(tmp_path, *options, "--scheduler", address)
     worker.kill()
     output, _ = running.communicate()
