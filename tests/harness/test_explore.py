@@ -70,9 +70,8 @@ def scheduler(tmp_path):
         process.wait()
 
 
-def begin(folder, *options):
-    """Start a search, and return when it has carried out some runs."""
-    running = subprocess.Popen(
+def start(folder, *options):
+    return subprocess.Popen(
         [*EXPLORE, *options],
         cwd=folder,
         stdout=subprocess.PIPE,
@@ -80,6 +79,11 @@ def begin(folder, *options):
         text=True,
         start_new_session=True,
     )
+
+
+def begin(folder, *options):
+    """Start a search, and return when it has carried out some runs."""
+    running = start(folder, *options)
     while "runs a second" not in running.stderr.readline():
         assert running.poll() is None
     return running
@@ -89,7 +93,14 @@ def begin(folder, *options):
 def test_a_dask_cluster_finds_the_same_although_a_worker_dies(tmp_path, scheduler):
     address, (_, worker, *_) = scheduler
     options = ["--seed", "2", "--runs", "12"]
-    running = begin(tmp_path, *options, "--scheduler", address)
+    from distributed import Client
+
+    with Client(address, set_as_default=False) as client:
+        client.wait_for_workers(2)
+        running = start(tmp_path, *options, "--scheduler", address)
+        while not all(client.processing().values()):  # until each worker has a run
+            assert running.poll() is None
+            time.sleep(0.1)
     worker.kill()
     output, _ = running.communicate()
     assert (running.returncode, json.loads(output)) == explore(tmp_path, *options)[:2]

@@ -5,7 +5,7 @@ import pytest
 from tests import properties
 from tests.cluster.sim import chaos
 
-SEEDS = range(4, 4 + 10 * properties.SEEDS)  # with 13, an operation finds the cluster unavailable
+SEEDS = range(14 * properties.SEEDS)  # with 13, an operation finds the cluster unavailable
 one_worker = pytest.mark.xdist_group("chaos-runs")  # otherwise each worker repeats all runs
 
 
