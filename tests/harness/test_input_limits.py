@@ -282,7 +282,7 @@ def test_an_open_quotation_does_not_hide_operations():
 
 def test_a_huge_exponent_is_no_number():
     assert load(f"{HEADER}\n1,write,1e{'9' * 30},1,2\n").op(0).value == f"1e{'9' * 30}"
-    with pytest.raises(UsageError, match="unlike the other times"):
+    with pytest.raises(UsageError, match="is not a time"):
         load(f"{HEADER}\n1,write,1,1,1e{'9' * 30}\n")
 
 

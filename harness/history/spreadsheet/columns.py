@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import repeat
 from typing import Final, NamedTuple
 
 from quorumquake.harness.core.errors import UsageError, similar_name, unknown_name
 from quorumquake.harness.core.op import INVOKE
-from quorumquake.harness.history.spreadsheet.choices import SETTINGS
-from quorumquake.harness.history.spreadsheet.words import INCREMENTS, READS, is_operation, is_outcome, plain
+from quorumquake.harness.history.spreadsheet.words import INCREMENTS, RETURNS, is_operation, is_outcome, plain
 
 # The usual names of each column, without spaces and punctuation. The first one is what ``--columns`` calls it.
 _NAMES: Final = {
@@ -49,6 +47,10 @@ _EITHER: Final = {
     "to": ("to", "end"),
     **dict.fromkeys(("time", "timestamp", "ts", "date", "datetime", "at", "when"), ("start", "end")),
 }
+# What ``--columns`` takes besides names of columns.
+SETTINGS: Final = {"order": ("times", "rows"), "missing": ("absent", "fail"), "unclear": ("info", "ok"),
+                   "values": ("numbers", "text"), "writes": ("plain", "cas"), "commit": ("later", "last-row"),
+                   "sums": ("ignored",)}  # fmt: skip
 _UNITS: Final = {
     "s": "s sec secs second seconds",
     "ms": "ms msec msecs milli millis millisecond milliseconds",
@@ -90,21 +92,17 @@ class CellError(TableError):
 
     def __init__(self, column: Column, at: int, reason: str) -> None:
         super().__init__(reason)
-        self.column = column
-        self.at = at
+        self.column, self.at = column, at
 
 
 def meanings(name: str) -> tuple[str, ...]:
     """Return what a column with this name may mean; empty if the name is not known."""
     words = [word.lower() for word in _WORD.findall(name)]
-    for kept in (words, [word for word in words if word not in _OF_TIMES and word not in UNIT_OF]):
-        joined = "".join(kept)
-        if joined in _ROLE_OF:
-            return (_ROLE_OF[joined],)
-        if joined in _EITHER:
-            return _EITHER[joined]
-    without_unit = "".join(word for word in words if word not in UNIT_OF)
-    return _EITHER.get(without_unit, ())
+    without_unit = [word for word in words if word not in UNIT_OF]
+    for kept in (words, [word for word in without_unit if word not in _OF_TIMES], without_unit):
+        if (joined := "".join(kept)) in _ROLE_OF or joined in _EITHER:
+            return _EITHER.get(joined) or (_ROLE_OF[joined],)
+    return ()
 
 
 def _unit(name: str) -> str:
@@ -131,12 +129,12 @@ def assign(
         raise TableError(f"the column {both[0].name!r} has invocations and completions, and {needs}")
     chosen = _chosen(numbered, given)
     found = {role: column for role, column in chosen.items() if column}
-    late = ("from", "to", "start", "end", "duration", "outcome", "output")
-    for role, several in [("operation", 0), ("operation", 1), *zip(ROLES, repeat(0)), *zip(late, repeat(1))]:
+    late = ("from", "to", "start", "end", "duration", "outcome", "output")  # also from names with several meanings
+    passes = [("operation", False), ("operation", True), *((role, False) for role in ROLES)]
+    for role, several in [*passes, *((role, True) for role in late)]:
         if role not in found and role not in chosen and _is_used(role, found):
-            own = [(each, meanings(each.name)) for each in _left(columns, found)]
-            own = [each for each, may in own if role in may and (len(may) > 1) == several]
-            own = [each for each in own if not several or _allows(role, each, found)]
+            own = [each for each in _left(columns, found) if role in meanings(each.name)]
+            own = [each for each in own if not meanings(each.name)[1:] or (several and _allows(role, each, found))]
             own = [each for each in own if plain(each.name) == role] or own
             if own[1:]:
                 raise TableError(f"the columns {_list(own)} may all be the {role}: choose with --columns {role}=NAME")
@@ -154,17 +152,14 @@ def assign(
 
 
 def _left(columns: Sequence[Column], found: Mapping[str, Column]) -> list[Column]:
-    taken = {column.label for column in found.values()}
-    return [column for column in columns if column.label not in taken]
+    return [column for column in columns if all(column.label != taken.label for taken in found.values())]
 
 
 def _chosen(numbered: Mapping[str, Column], given: Mapping[str, str]) -> dict[str, Column | None]:
     """Return the columns that the user names. None says that the table has no such column."""
     by_name = {**numbered, **{column.name.casefold(): column for column in reversed(list(numbered.values()))}}
     chosen: dict[str, Column | None] = {}
-    for meaning, name in given.items():
-        if meaning in SETTINGS:
-            continue
+    for meaning, name in (pair for pair in given.items() if pair[0] not in SETTINGS):
         role = meaning if meaning in ROLES else _ROLE_OF.get(plain(meaning)) or next(iter(meanings(meaning)), "")
         if not role:
             raise unknown_name("column in --columns", meaning, [*ROLES, *SETTINGS])
@@ -179,9 +174,8 @@ def _chosen(numbered: Mapping[str, Column], given: Mapping[str, str]) -> dict[st
 
 def as_option(found: Mapping[str, Column], given: Mapping[str, str]) -> str:
     """Return the value of ``--columns`` that reads the table in the same way."""
-    pairs = []
-    for role, column in ((role, found[role]) for role in ROLES if role in found):
-        pairs.append(f"{role}{f'_{column.unit}' if column.unit and role in _CLOCK else ''}={column.label}")
+    units = {role: f"_{column.unit}" for role, column in found.items() if column.unit and role in _CLOCK}
+    pairs = [f"{role}{units.get(role, '')}={found[role].label}" for role in ROLES if role in found]
     return ",".join([*pairs, *(f"{key}={name}" for key, name in given.items() if key in SETTINGS or not name)])
 
 
@@ -218,7 +212,7 @@ def _allows(role: str, column: Column, found: Mapping[str, Column]) -> bool:
 def has_results(column: Column, found: Mapping[str, Column]) -> bool:
     """Whether the column has what reads returned. It has not if it has only outcomes, and another one has results."""
     names = found["operation"].cells if "operation" in found else ()
-    reads = [at for at, name in enumerate(names) if plain(name) in READS or plain(name) in ("dequeue", "drain")]
+    reads = [at for at, name in enumerate(names) if plain(name) in RETURNS]
     texts = {column.cells[at] for at in reads} - {""}
     others = [found[role] for role in ("value", "output") if role in found and found[role].label != column.label]
     elsewhere = any(other.cells[at] for other in others for at in reads) or "ok" in map(plain, texts)

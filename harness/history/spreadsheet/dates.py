@@ -24,13 +24,11 @@ _CLOCK: Final = re.compile(
     r"(?P<h>\d{1,2}):?(?P<m>\d\d)(?::?(?P<s>\d\d)(?:[.,:](?P<fraction>\d+))?)?(?:\s*(?P<half>[AaPp])\.?[Mm]\.?)?"
     r"\s*(?P<zone>[A-Z]{1,5}|(?:UTC|GMT)?[+-]\d\d(?::?\d\d)?)?(?:\s*\[(?P<place>[\w/]+)\])?"
 )
-_MINUTES: Final = re.compile(r"(?P<m>\d{1,2}):(?P<s>\d\d)[.,](?P<fraction>\d+)")  # what Excel shows instead of a time
+_MINUTES: Final = re.compile(r"\d{1,2}:\d\d[.,]\d+")  # what Excel shows instead of a time
 _ORDERS: Final = {"year, month, day": (0, 1, 2), "day, month, year": (2, 1, 0), "month, day, year": (2, 0, 1)}
 # Hours ahead of UTC. Names that several zones share, such as CST and IST, are not here.
 _ZONES: Final = {"": 0, "Z": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3,
                  "MSK": 3, "JST": 9, "KST": 9, "EDT": -4, "EST": -5, "MDT": -6, "MST": -7, "PDT": -7}  # fmt: skip
-
-
 _Date = tuple[str, str, str, str]  # three numbers, and what separates them
 
 
@@ -63,39 +61,28 @@ _Times = Sequence[tuple[Cell, _Parsed]]
 
 def _parse(text: str) -> _Parsed | None:
     """Parse a time; return None if it is none."""
-    if named := _NAMED_DATE.match(text):
-        month = (named["m"] or named["m2"])[:3].lower()
-        if month not in _MONTHS:
-            return None
-        day = named["d"] or named["d2"]
-        text = f"{named['y']}-{_MONTHS.index(month) + 1:02}-{day} {text[named.end() :]}".rstrip()
-    date = None
+    if (named := _NAMED_DATE.match(text)) and (month := (named["m"] or named["m2"])[:3].lower()) in _MONTHS:
+        text = f"{named['y']}-{_MONTHS.index(month) + 1:02}-{named['d'] or named['d2']} {text[named.end() :]}".rstrip()
+    date, period = None, _DAY
     if match := _DATE.match(text):
         date = (match[1], match[3], match[4], match[2]) if match[1] else (match[5], match[6], match[7], "-")
         text = text[match.end() :].lstrip("T ,")
         if not text:
             return _Parsed(date, 0, _DAY, "", _DAY)
-    elif minutes := _MINUTES.fullmatch(text):
-        return _on_clock(None, 0, minutes, _HOUR)
+    elif _MINUTES.fullmatch(text):
+        text, period = f"0:{'0' * (text[1] == ':')}{text}", _HOUR
     clock = _CLOCK.fullmatch(text)
     if clock is None:
         return None
-    hours = int(clock["h"])
-    if clock["half"]:
-        if not 1 <= hours <= 12:
-            return None
-        hours = hours % 12 + (12 if clock["half"] in "Pp" else 0)
-    return _on_clock(date, hours, clock, _DAY)
-
-
-def _on_clock(date: _Date | None, hours: int, clock: re.Match[str], period: int) -> _Parsed | None:
-    minutes, seconds, fraction = int(clock["m"]), int(clock["s"] or 0), (clock["fraction"] or "")[:12]
-    if hours > 23 or minutes > 59 or seconds > 60:
+    hours, minutes, seconds = (int(clock[part] or 0) for part in "hms")
+    if hours not in (range(1, 13) if clock["half"] else range(24)) or minutes > 59 or seconds > 60:
         return None
-    whole = (hours * 60 + minutes) * 60 + seconds
+    if clock["half"]:
+        hours = hours % 12 + (12 if clock["half"] in "Pp" else 0)
+    fraction = (clock["fraction"] or "")[:12]
+    time = ((hours * 60 + minutes) * 60 + seconds) * SECOND + int(fraction.ljust(12, "0"))
     step = SECOND // 10 ** len(fraction) if clock["s"] else 60 * SECOND
-    zone = clock.groupdict().get("zone") or clock.groupdict().get("place") or ""
-    return _Parsed(date, whole * SECOND + int(fraction.ljust(12, "0")), step, zone, period)
+    return _Parsed(date, time, step, clock["zone"] or clock["place"] or "", period)
 
 
 def read_dates(columns: Sequence[Column], *, trusted: bool) -> list[Moments]:
@@ -105,14 +92,14 @@ def read_dates(columns: Sequence[Column], *, trusted: bool) -> list[Moments]:
         if (time := _parse(cell[2])) is None:
             raise CellError(*cell[:2], f"{cell[2]!r} is not a time")
         times.append((cell, time))
-        _check_form(cell, time, times[0][1])
-    day_of = functools.cache(functools.partial(_day, order=_date_order(times)))
-    found = []
+        if (bool(time.date), *time[3:]) != (bool(times[0][1].date), *times[0][1][3:]):
+            _check_form(cell, time, times[0][1])
+    order, found = _date_order(times), []
     for column in columns:
         at: list[int | None] = [None] * len(column.cells)
         own = [(cell[1], time) for cell, time in times if cell[0] is column]
         for place, time in own:
-            at[place] = (day_of(time.date) * _DAY if time.date else 0) + time.clock - (_offset(time.zone) or 0)
+            at[place] = (_day(time.date, order) * _DAY if time.date else 0) + time.clock - (_offset(time.zone) or 0)
         found.append(with_resolution(Moments(at, min((time.step for _, time in own), default=SECOND))))
     if times and not trusted:
         _check_turns(times)
@@ -121,14 +108,10 @@ def read_dates(columns: Sequence[Column], *, trusted: bool) -> list[Moments]:
 
 def _check_form(cell: Cell, time: _Parsed, first: _Parsed) -> None:
     """Raise a CellError if a time cannot be compared with the first one."""
-    for what, here, there in (
-        ("date", time.date is None, first.date is None),
-        ("time zone", not time.zone, not first.zone),
-        ("hour", time.period != _DAY, first.period != _DAY),
-    ):
-        if here != there:
-            who = ("no", "others have one") if here else ("a", "others have none")
-            raise CellError(*cell[:2], f"{cell[2]!r} has {who[0]} {what}, and {who[1]}")
+    has = [{"date": bool(t.date), "time zone": bool(t.zone), "hour": t.period == _DAY} for t in (time, first)]
+    for what in (what for what in has[0] if has[0][what] != has[1][what]):
+        who = ("a", "none") if has[0][what] else ("no", "one")
+        raise CellError(*cell[:2], f"{cell[2]!r} has {who[0]} {what}, and others have {who[1]}")
     if time.zone != first.zone and (names := [zone for zone in (time.zone, first.zone) if _offset(zone) is None]):
         raise CellError(*cell[:2], f"the time zone {names[0]} is not known: write the offset, such as +01:00")
 
@@ -141,23 +124,18 @@ def _offset(zone: str) -> int | None:
     return _ZONES[zone] * _HOUR if zone in _ZONES else None
 
 
+@functools.lru_cache
 def _day(date: _Date, order: tuple[int, int, int]) -> int:
-    year, month, day = (int(date[part]) for part in order)
-    return dt.date(year + (2000 if year < 100 else 0), month, day).toordinal()
-
-
-def _possible(date: _Date, order: tuple[int, int, int]) -> bool:
-    """Whether the numbers are a date in this order."""
+    """Return the number of the day; 0 if the numbers are no date in this order."""
     lengths = [len(part) for part in date[:3]]
-    if lengths[order[0]] not in ((4,) if 4 in lengths else (2,)):
-        return False
-    if date[3] == "." and order != (2, 1, 0) and lengths[0] != 4:
-        return False  # with points, the day comes first
+    day_first = date[3] == "." and lengths[0] != 4
+    if lengths[order[0]] != (4 if 4 in lengths else 2) or (day_first and order != (2, 1, 0)):
+        return 0
+    year, month, day = (int(date[part]) for part in order)
     try:
-        _day(date, order)
+        return dt.date(year + (2000 if year < 100 else 0), month, day).toordinal()
     except ValueError:
-        return False
-    return True
+        return 0
 
 
 def _date_order(times: _Times) -> tuple[int, int, int]:
@@ -166,7 +144,7 @@ def _date_order(times: _Times) -> tuple[int, int, int]:
     orders = _ORDERS
     for cell, time in times:
         if time.date and places.setdefault(time.date, cell) is cell:
-            orders = {name: order for name, order in orders.items() if _possible(time.date, order)}
+            orders = {name: order for name, order in orders.items() if _day(time.date, order)}
             if not orders:
                 raise CellError(*cell[:2], f"{cell[2]!r} has no date that fits the others")
     for date, (column, at, text) in places.items():

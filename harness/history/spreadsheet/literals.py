@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ast
+import contextlib
+import json
 import re
 from collections.abc import Iterable
 from decimal import Decimal
@@ -52,29 +54,23 @@ def _signs(cells: Iterable[Cell]) -> dict[str, Cell]:
     """Return a number that needs each decimal sign, one that ``either`` changes, and one that has ``none``."""
     seen: dict[str, Cell] = {}
     for cell in cells:
-        fits = ".," if cell[2].isdecimal() else [sign for sign in ".," if read_number(cell[2], sign) is not None]
-        if fits:
+        if cell[2].isdecimal():
+            seen["none"] = cell
+        elif fits := [sign for sign in ".," if read_number(cell[2], sign) is not None]:
             seen.setdefault(fits[0] if len(fits) == 1 else "either" if re.search("[.,]", cell[2]) else "none", cell)
     return seen
 
 
 def structured(text: str) -> Any:
-    """Return a value in JSON, as Python prints it, or in EDN; the text itself if it is none of them.
-
-    Beyond a limit on input, raise a ValueError.
-    """
+    """Return a value in JSON, Python or EDN, or else the text. Raise a ValueError beyond a limit on input."""
     if is_too_deep(text.encode()):
         raise ValueError(TOO_DEEP)
-    try:
+    with contextlib.suppress(msgspec.DecodeError, RecursionError):
         return msgspec.json.decode(text)
-    except (msgspec.DecodeError, RecursionError):
-        pass
     if len(text) > LITERAL.most:
         raise ValueError(f"the value is not JSON and is longer than {LITERAL}")
-    try:
-        return _plain(ast.literal_eval(text))
-    except (ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
-        pass
+    with contextlib.suppress(ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
+        return json.loads(json.dumps(ast.literal_eval(text), default=sorted))  # sets become sorted lists
     try:
         value, end = read_value(text.encode() + b" ")
         rest, _ = read_value(text.encode() + b" ", end)
@@ -83,12 +79,3 @@ def structured(text: str) -> Any:
     except (EdnError, Unfinished):
         return text
     return text if isinstance(value, Closed) or rest is not END else value
-
-
-def _plain(value: Any) -> Any:
-    """Return the JSON value for a value of Python."""
-    if isinstance(value, dict):
-        return {str(key): _plain(each) for key, each in value.items()}
-    if isinstance(value, set | frozenset):
-        return sorted(map(_plain, value), key=lambda each: (str(type(each)), each))
-    return [_plain(each) for each in value] if isinstance(value, list | tuple) else value

@@ -25,12 +25,9 @@ class Span(NamedTuple):
 
 
 class Order:
-    """The events of some operations in order.
+    """The events of some operations in order. ``step`` is the resolution of their starts.
 
-    Args:
-        spans: the operations, in the order of their rows.
-        step: the resolution of ``start``.
-        by_rows: a process whose operations follow each other as their rows do. One order can show that for only one.
+    The operations of the process ``by_rows`` follow each other as their rows do. One order can show that for only one.
     """
 
     def __init__(self, spans: Sequence[Span], step: int, by_rows: int | None = None) -> None:

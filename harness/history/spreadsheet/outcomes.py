@@ -3,138 +3,116 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
-from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.choices import Choices
+from quorumquake.harness.history.spreadsheet import words
 from quorumquake.harness.history.spreadsheet.columns import CellError, Column
-from quorumquake.harness.history.spreadsheet.words import CAS, DELETES, NULLS, READS, is_missing, outcome_of, plain
+from quorumquake.harness.history.spreadsheet.sheet import Sheet
+from quorumquake.harness.history.spreadsheet.words import CAS, DELETES, is_missing, outcome_of, plain
 
-_NO_ERROR: Final = NULLS | {"", "0", "no", "false", "-", "ok"}
-_MESSAGE: Final = re.compile(r"(?i)\berr\b|error|exception|fail|time.?out|timed.out|refused|reset|unavailable")
+_NO_ERROR: Final = words.NULLS | {"", "0", "no", "false", "-", "ok"}
 _BETWEEN: Final = re.compile(r"""[][(),;|/\s"']+|->|=>|→""")
-_COUNTING: Final = frozenset(("add", "increment", "incr", "inc"))
+_COUNTING: Final = words.INCREMENTS | {"add"}
 
 
 class Outcomes:
-    """The outcomes of all rows.
+    """The outcomes of all rows. ``results`` has what reads returned."""
 
-    Args:
-        columns: the columns by meaning.
-        names: the operations, in lower case.
-        results: the column of what reads returned.
-        choices: gets the cells that may be an outcome or a value.
-    """
-
-    def __init__(self, columns: Mapping[str, Column], names: Sequence[str], results: Column, choices: Choices) -> None:
-        self._columns, self._names, self._results, self._choices = columns, names, results, choices
-        changes = [at for at, name in enumerate(names) if name not in READS and name not in ("dequeue", "drain")]
-        written = {self._cell(role, at) for role in ("value", "expected") for at in changes}
-        written |= {part for at in changes if names[at] in CAS for part in _BETWEEN.split(self._cell("value", at))}
-        self._written = written
-        answers = {self._cell("output", at) for at in changes if results is columns.get("output")} - written
-        self._mixed = any(outcome_of(text) for text in answers)  # the column of results also has outcomes
-        self._has_statuses = bool(answers & {"200", "201", "204"})
-        self._unusual: dict[str, None] = {}
-        self._unclear: list[tuple[int, Column]] = []
+    def __init__(self, sheet: Sheet, results: Column) -> None:
+        self._sheet, self._results, self._output = sheet, results, sheet["output"]
+        changes = [at for at, name in enumerate(sheet.names) if name not in words.RETURNS]
+        self._written = {sheet[role].cells[at] for role in ("value", "expected") for at in changes}
+        for at in (at for at in changes if sheet.names[at] in CAS):
+            self._written.update(_BETWEEN.split(sheet["value"].cells[at]))
+        answers = {self._output.cells[at] for at in changes} - self._written
+        self._mixed = results is self._output and any(map(outcome_of, answers))  # results stand beside outcomes
+        self._has_statuses = "outcome" not in sheet and bool(answers & {"200", "201", "204"})
+        self._unclear: dict[int, Column] = {}
         self.absent: set[int] = set()  # the reads that found no key
 
-    def _cell(self, role: str, at: int) -> str:
-        return self._columns[role].cells[at] if role in self._columns else ""
-
-    def read(self, is_open: Sequence[bool], rows: Sequence[int], source: Source) -> list[OpType]:
-        """Return the outcomes. ``is_open`` says which operations have no end; ``source`` gets what was assumed."""
+    def read(self, is_open: Sequence[bool]) -> list[OpType]:
+        """Return the outcomes. ``is_open`` says which operations have no end."""
+        sheet = self._sheet
         found: list[OpType] = [INFO if one else self._outcome(at) for at, one in enumerate(is_open)]
-        if not self._columns.keys() & {"outcome", "error"}:
-            source.assume("ok for each operation with an end")
-        if words := [repr(text) if text else "empty cells" for text in self._unusual]:
-            others = " and others" if words[5:] else ""
-            source.assume(f"unknown outcome for {' and '.join(words[:5])}{others}", needed=True)
+        stated = dict.fromkeys(text for text, one in zip(sheet["outcome"].cells, is_open, strict=True) if not one)
+        if "outcome" not in sheet and "error" not in sheet:
+            sheet.assume("ok for each operation with an end")
+        unusual = [text for text in stated if text not in ("0", "1") and not outcome_of(text)]
+        if unusual and "outcome" in sheet:
+            sheet.assume(f"unknown outcome for {words.listed(unusual)}", needed=True)
         if self.absent:
-            source.assume("a key that is not found is absent")
-        if self._unclear:
-            at, column = self._unclear[0]
-            cell = f"{column.cells[at]!r:.60} in row {rows[at]}, column {column.name!r}"
-            if self._choices.choose("unclear", f"{cell}, may mean that the operation did not succeed") == INFO:
-                for at, _ in self._unclear:
-                    found[at] = INFO
+            sheet.assume("a key that is not found is absent")
+        for at, column in list(self._unclear.items())[:1]:
+            cell = f"{column.cells[at]!r:.60} in row {sheet.rows[at]}, column {column.name!r}"
+            if sheet.choose("unclear", f"{cell}, may mean that the operation did not succeed") == INFO:
+                return [INFO if at in self._unclear else outcome for at, outcome in enumerate(found)]
         return found
 
     def _outcome(self, at: int) -> OpType:
-        name, status, error = self._names[at], self._cell("outcome", at), self._cell("error", at)
-        returns = name in READS or name == "dequeue"
-        stated, erred = self._stated(at), error.lower() not in _NO_ERROR
-        if returns and (is_missing(status) or is_missing(error)):
+        name, status, error = self._sheet.names[at], self._sheet["outcome"].cells[at], self._sheet["error"].cells[at]
+        stated, erred, output = self._stated(at), error.lower() not in _NO_ERROR, self._output.cells[at]
+        aside = output if name in words.RETURNS and self._results is not self._output else ""
+        if name in words.RETURNS and (is_missing(status) or is_missing(error) or is_missing(aside)):
             return self._not_found(at)
         if stated not in (OK, None) or (erred and stated is None):
             return stated or INFO
+        if outcome_of(aside) not in (OK, None):
+            return INFO
         if erred or status.startswith("202"):  # 202 means "accepted, but not yet carried out"
-            self._unclear.append((at, self._columns["error" if erred else "outcome"]))
-        if returns:
+            self._unclear[at] = self._sheet["error" if erred else "outcome"]
+        if name in words.RETURNS:
             return self._of_read(at, stated=stated is not None)
-        has_result = name in ("drain", "generate", "timestamp", "ts", "txn", "transaction")
-        return OK if has_result else self._of_change(at, stated=stated is not None)
+        return OK if not output or (name in words.IDS and output.isdecimal()) else self._of_change(at, name, output)
 
     def _stated(self, at: int) -> OpType | None:
         """Return what the column of outcomes says; None if there is none."""
-        if (column := self._columns.get("outcome")) is None:
-            return None
+        column = self._sheet["outcome"]
         text = column.cells[at]
-        if text in ("0", "1"):
-            if plain(column.name) not in ("ok", "success", "succeeded", "successful"):
-                reason = f"{text!r} can mean success or failure: write ok, fail (nothing happened) or info (unknown)"
-                raise CellError(column, at, reason)
-            return OK if text == "1" else INFO
-        if outcome_of(text) is None:
-            self._unusual[text] = None
-        return outcome_of(text) or INFO
+        if text in ("0", "1") and plain(column.name) not in ("ok", "success", "succeeded", "successful"):
+            reason = f"{text!r} can mean success or failure: write ok, fail (nothing happened) or info (unknown)"
+            raise CellError(column, at, reason)
+        return None if "outcome" not in self._sheet else OK if text == "1" else outcome_of(text) or INFO
 
     def _not_found(self, at: int) -> OpType:
-        if self._choices.given.get("missing") == "fail" or "from" in self._columns:
+        if self._sheet.given.get("missing") == "fail" or "from" in self._sheet:
             return FAIL
         self.absent.add(at)
         return OK
 
     def _of_read(self, at: int, *, stated: bool) -> OpType:
         """Return the outcome of a read, whose result is a value unless the table shows that it may be an error."""
-        text, is_output = self._results.cells[at], self._results is self._columns.get("output")
-        outcome, is_written = outcome_of(text), text in self._written
-        if not text or text[0] in '[{("' or outcome == OK or plain(text) in ("false", "no"):
+        text = self._results.cells[at]
+        if (outcome := outcome_of(text)) in (OK, None) or plain(text) in ("false", "no"):
             return OK
-        if text.isdecimal():
-            is_unclear = outcome is not None and self._has_statuses and not stated and not is_written
-        elif is_missing(text) and not is_written:
+        is_failure = plain(text) in words.FAILURES
+        if text in self._written or text.isdecimal():
+            is_unclear = self._mixed and (is_failure if text in self._written else self._has_statuses)
+        elif is_missing(text):
             return self._not_found(at)
-        elif stated or is_written:
-            is_unclear = outcome is not None and self._mixed and not stated and plain(text) != "pending"
-        elif outcome and is_output and plain(text) != "pending":
-            return outcome
+        elif is_failure and self._results is self._output and not stated:
+            return outcome or INFO
         else:
-            is_unclear = outcome is not None or bool(_MESSAGE.search(text))
-        if is_unclear:
-            self._unclear.append((at, self._results))
+            is_unclear = True
+        if is_unclear and not stated:
+            self._unclear[at] = self._results
         return OK
 
-    def _of_change(self, at: int, *, stated: bool) -> OpType:
+    def _of_change(self, at: int, name: str, text: str) -> OpType:
         """Return the outcome of a change, which may have returned an outcome, a value, a count or a version."""
-        name, text = self._names[at], self._cell("output", at)
-        outcome, is_written = outcome_of(text), text in self._written
-        if text.lower() in ("", "0", "1") and name not in (*CAS, "acquire"):
-            is_unclear = text == "0" and not is_written and name not in DELETES | _COUNTING
-        elif plain(text) in ("false", "no", "0") and not is_written:
+        outcome = None if text in self._written or (text.isdecimal() and name in _COUNTING) else outcome_of(text)
+        is_no = text not in self._written and plain(text) in ("false", "no", "0")
+        if is_no and (text != "0" or name in CAS or name == "acquire"):
             return OK if name in DELETES else INFO if name in ("add", "insert") else FAIL
-        elif outcome not in (OK, None) and not is_written and not text.isdecimal():
-            return outcome or INFO
-        elif name in CAS:
-            is_unclear = outcome != OK and text not in ("", self._cell("expected", at)) and (text != "1" or is_written)
-        elif text.isdecimal():
-            if outcome not in (OK, None) and self._has_statuses and not stated and name not in _COUNTING:
-                return INFO
-            is_unclear = text[0] in "45" and outcome is not None and not (stated or is_written or name in _COUNTING)
+        if outcome not in (OK, None) and (self._has_statuses or not text.isdecimal()):
+            return INFO if text.isdecimal() else outcome or INFO
+        if name in CAS:
+            is_yes = outcome_of(text) == OK or (text == "1" and text not in self._written)
+            is_unclear = not is_yes and text not in ("", self._sheet["expected"].cells[at])
         else:
-            is_unclear = not is_written and bool(_MESSAGE.search(text))
+            may_be_status = outcome is not None and text[0] in "45" and "outcome" not in self._sheet
+            is_unclear = may_be_status or (is_no and name not in DELETES | _COUNTING)
         if is_unclear:
-            self._unclear.append((at, self._columns["output"]))
+            self._unclear[at] = self._output
         return OK

@@ -6,7 +6,6 @@ import itertools
 import math
 import os
 import re
-import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -19,15 +18,15 @@ from quorumquake.harness.core.verdict import Validity
 from quorumquake.harness.history.format import JsonLines
 from quorumquake.harness.history.garbage import no_garbage_collection
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet import doubts
-from quorumquake.harness.history.spreadsheet.choices import SETTINGS, Choices, Doubt
-from quorumquake.harness.history.spreadsheet.columns import CellError, Column, TableError, as_option, assign
+from quorumquake.harness.history.spreadsheet.columns import SETTINGS, CellError, TableError, as_option, assign
 from quorumquake.harness.history.spreadsheet.dates import SECOND
+from quorumquake.harness.history.spreadsheet.groups import Call, doubt_sums, join_transactions
 from quorumquake.harness.history.spreadsheet.order import Order, Span, renumber
 from quorumquake.harness.history.spreadsheet.rows import Table, decode, find_table, read_rows
+from quorumquake.harness.history.spreadsheet.sheet import Doubt, Sheet
 from quorumquake.harness.history.spreadsheet.times import SIZES, read_clock
-from quorumquake.harness.history.spreadsheet.transactions import join
-from quorumquake.harness.history.spreadsheet.values import Entry, Values
+from quorumquake.harness.history.spreadsheet.values import Values
+from quorumquake.harness.history.spreadsheet.words import listed
 
 _SAMPLE: Final = 1 << 16  # bytes in which the header must be
 _WORKBOOK: Final = (b"[Content_Types].xml", b"opendocument.spreadsheet", b"xl/workbook")
@@ -43,18 +42,17 @@ class Spreadsheet(Source):
     """The operations of a spreadsheet as JSON lines. Both entries of an operation have the number of its row."""
 
     def __init__(self, original: Source, table: Table, given: Mapping[str, str]) -> None:
-        self._original, self._table, choices = original, table, Choices(given)
         try:
             with no_garbage_collection():
-                content, self._rows, self.columns = _convert(original, table, choices)
+                sheet = _read_sheet(original, table, given)
+                content, self._rows = _convert(sheet)
         except TableError as error:
             raise UsageError(f"{original.name} is not a history: {error}") from None
-        with tempfile.TemporaryFile() as file:
-            file.write(content)
-            file.flush()
-            super().__init__(os.dup(file.fileno()), original.name, original.warnings)
+        lines = Source.of(content, original.name)
+        super().__init__(os.dup(lines.fileno()), original.name, original.warnings)
         self.assumed, self.needed = original.assumed, original.needed
-        self._given, self.doubts = given, choices.doubts
+        self.columns, self.doubts = as_option(sheet, given), sheet.doubts
+        self._original, self._table, self._given = original, table, given
         self._positions: dict[int, int] = {}
 
     def confirm(self, valid: Validity, judge: Callable[[Source], Validity]) -> None:
@@ -82,8 +80,7 @@ class Spreadsheet(Source):
 
     def position(self, row: int) -> int | None:
         """Return the position of the invocation in this row; None if there is none."""
-        if not self._positions:
-            self._positions = {row: at for at, row in reversed(list(enumerate(self._rows)))}
+        self._positions = self._positions or {row: at for at, row in reversed(list(enumerate(self._rows)))}
         return self._positions.get(row)
 
     def sha256(self) -> str:
@@ -98,13 +95,7 @@ class SpreadsheetRows(JsonLines):
 
 
 def as_json_lines(source: Source, columns: Mapping[str, str] | None = None) -> Source:
-    """Return the operations of a spreadsheet as JSON lines, and any other file as it is.
-
-    ``columns`` is from ``--columns``. ``source`` gets what was assumed.
-
-    Raises:
-        UsageError: a cell or a column cannot be read, or only in two ways.
-    """
+    """Return a spreadsheet as JSON lines, and any other file as it is. ``columns`` is from ``--columns``."""
     if isinstance(source, Spreadsheet):
         return source
     sample, given = source.read(0, _SAMPLE), columns or {}
@@ -119,29 +110,33 @@ def as_json_lines(source: Source, columns: Mapping[str, str] | None = None) -> S
     return source if table is None else Spreadsheet(source, table, given)
 
 
-def _convert(source: Source, table: Table, choices: Choices) -> tuple[bytes, list[int], str]:
-    """Return the history as JSON lines, the row of each line, and the value of ``--columns`` that reads it so."""
-    columns, unused, rows = _read_columns(source, table, choices.given)
+def _convert(sheet: Sheet) -> tuple[bytes, list[int]]:
+    """Return the history as JSON lines, and the row of each line."""
     try:
-        spans, step = _read_spans(columns, source, choices)
-        entries = Values(columns, choices).entries([span.end is None for span in spans], rows, source)
+        spans, step = _read_spans(sheet)
+        entries = Values(sheet, [span.end is None for span in spans]).entries()
         spans = [span._replace(unknown=entry.type == INFO) for span, entry in zip(spans, entries, strict=True)]
-        choices.doubts += doubts.of_columns(columns, unused, choices.given)
-        if "output" in columns and "sums" not in choices.given:
-            choices.doubts += doubts.of_sums(columns["output"], entries, spans, rows)
-        if "transaction" in columns and (joined := join(columns, entries, spans, step, choices)):
-            rows, entries, spans = [rows[each[0]] for each in joined], [e[1] for e in joined], [e[2] for e in joined]
+        doubt_sums(sheet, entries, spans)
+        calls = join_transactions(sheet, entries, spans, step)
     except CellError as error:
-        raise TableError(f"row {rows[error.at]}, column {error.column.name!r}: {error}") from None
-    events, process = _order(spans, step, rows, source, choices)
-    lines = [rows[max(event, ~event)] for event in events]
-    return _write(entries, spans, events, process, rows), lines, as_option(columns, choices.given)
+        raise TableError(f"row {sheet.rows[error.at]}, column {error.column.name!r}: {error}") from None
+    events, process = _order(sheet, calls, step)
+    first, time, lines = min(span.start for span in spans), 0, []
+    for index, event in enumerate(events):
+        at, ends = max(event, ~event), event < 0
+        row, entry, span = calls[at]
+        time = max(time, (span.end if ends and span.end is not None else span.start) - first)
+        value, kind, error = (entry.answered, entry.type, entry.error or None) if ends else (entry.asked, INVOKE, None)
+        op = Op(index, time // SIZES["ns"], process[at], kind, entry.f, value, error, None, {"row": row})
+        try:
+            lines.append(msgspec.json.encode(op))
+        except (TypeError, ValueError, OverflowError, RecursionError) as error:
+            raise TableError(f"row {row}: a value has no JSON: {error}") from None
+    return b"\n".join([*lines, b""]), [calls[max(event, ~event)][0] for event in events]
 
 
-def _read_columns(
-    source: Source, table: Table, given: Mapping[str, str]
-) -> tuple[dict[str, Column], list[Column], list[int]]:
-    """Return the columns by meaning, some without one, and the numbers of the rows that have operations."""
+def _read_sheet(source: Source, table: Table, given: Mapping[str, str]) -> Sheet:
+    """Return the rows that have operations, without sums and remarks."""
     header, rows = read_rows(source, table)
     columns, unused = assign(header, lambda at: [row[at] if at < len(row) else "" for row in rows.values()], given)
     numbers, kept, operation = list(rows), [], columns["operation"]
@@ -150,8 +145,7 @@ def _read_columns(
             row = numbers[column.cells.index(longest)]
             raise TableError(f"row {row}, column {column.name!r}: the cell is longer than {NAME}")
     if unused:
-        names = " and ".join(repr(column.name) for column in unused[:5]) + (" and others" if unused[5:] else "")
-        source.assume(f"without the column{'s' if unused[1:] else ''} {names}", needed=True)
+        source.assume(f"without the column{'s' if unused[1:] else ''} {listed([c.name for c in unused])}", needed=True)
     named = [columns[role].cells for role in ("process", "operation", "outcome") if role in columns]
     for at, (number, row) in enumerate(rows.items()):
         label = next(filter(None, row))
@@ -165,35 +159,36 @@ def _read_columns(
     if not kept:
         raise TableError("it has no operations")
     columns = {role: column._replace(cells=[column.cells[at] for at in kept]) for role, column in columns.items()}
-    unused = [column._replace(cells=[column.cells[at] for at in kept]) for column in unused[:20]]
-    return columns, unused, [numbers[at] for at in kept]
+    sheet = Sheet(columns, [numbers[at] for at in kept], given, source)
+    sheet.doubt_columns([column._replace(cells=[column.cells[at] for at in kept]) for column in unused])
+    return sheet
 
 
-def _read_spans(columns: Mapping[str, Column], source: Source, choices: Choices) -> tuple[list[Span], int]:
+def _read_spans(sheet: Sheet) -> tuple[list[Span], int]:
     """Return when the operations took place, and the resolution of their start."""
-    processes = _processes(columns, source)
-    starts, ends = read_clock(columns, processes, choices)
-    where, spans = columns.get("start") or columns["end"], []
+    processes = _processes(sheet)
+    starts, ends = read_clock(sheet, processes)
+    where, spans = sheet.get("start") or sheet["end"], []
     for at, (process, start, end) in enumerate(zip(processes, starts.at, ends.at, strict=True)):
         if start is None:
             raise CellError(where, at, "the time is missing")
         if end is not None and end + ends.step <= start:
-            raise CellError(columns.get("end") or where, at, "the operation ended before it began")
+            raise CellError(sheet.get("end") or where, at, "the operation ended before it began")
         if abs(start - (starts.at[0] or 0)) > _LONGEST or (end or 0) - start > _LONGEST:
             raise CellError(where, at, "the time is centuries away from the others")
         spans.append(Span(process, start, end, math.inf if end is None else end + ends.step, unknown=False))
-    if (step := max(starts.step, ends.step)) >= SECOND and choices.given.get("order") != "rows":
+    if (step := max(starts.step, ends.step)) >= SECOND and sheet.given.get("order") != "rows":
         tick = "day" if step > 3600 * SECOND else "minute" if step >= 60 * SECOND else "second"
-        source.assume(f"operations within one {tick} are concurrent", needed=True)
+        sheet.assume(f"operations within one {tick} are concurrent", needed=True)
     return spans, starts.step
 
 
-def _processes(columns: Mapping[str, Column], source: Source) -> list[int]:
+def _processes(sheet: Sheet) -> list[int]:
     """Return the process numbers: those in the names, if all names differ only in their number."""
-    column = columns.get("process")
+    column = sheet.get("process")
     if column is None:
-        source.assume("a process for each operation", needed=True)
-        return list(range(len(columns["operation"].cells)))
+        sheet.assume("a process for each operation", needed=True)
+        return list(range(len(sheet["operation"].cells)))
     if "" in column.cells:
         raise CellError(column, column.cells.index(""), "the process is missing")
     names = set(column.cells)
@@ -204,48 +199,26 @@ def _processes(columns: Mapping[str, Column], source: Source) -> list[int]:
     return [numbers[name] for name in column.cells]
 
 
-def _order(
-    spans: Sequence[Span], step: int, rows: Sequence[int], source: Source, choices: Choices
-) -> tuple[list[int], list[int]]:
+def _order(sheet: Sheet, calls: Sequence[Call], step: int) -> tuple[list[int], list[int]]:
     """Return the events in order, see ``Order``, and the process of each operation."""
-    answer = choices.given.get("order", "")
+    spans = [span for _, _, span in calls]
+    answer = sheet.given.get("order", "")
     if answer == "rows":
         return [event for at in range(len(spans)) for event in (at, ~at)], [span.process for span in spans]
     order = Order(spans, step, int(answer) if answer.isdecimal() else None)
     if not answer:
-        question = (
-            "its times are too coarse to order the operations: record finer ones, or say --columns order=rows if each "
-            "row began after the row above had ended, or else order=times"
-        )
+        question = "its times do not order the operations: record finer ones, or say --columns order=times, "
+        question += "or order=rows if each row began after the row above had ended"
         pairs = itertools.pairwise(sorted(spans, key=lambda span: span.process))
         shuffled = {a.process for a, b in pairs if a.process == b.process and b.after <= a.start}
         others = list(map(str, sorted(order.open_order - shuffled)[:_MOST_BY_ROWS]))
         others += ["rows"] * (len({time for span in spans for time in (span.start, span.end)} - {None}) == 1)
-        choices.doubts += [Doubt(question, {"order": other}, (True,)) for other in others]
+        sheet.doubts += [Doubt(question, {"order": other}, (True,)) for other in others]
     process, moved = renumber(spans, order.events)
-    for overlaps, why in enumerate(
-        ("whose order in their process the times do not show", "that began while their process had another one")
-    ):
+    reasons = ("whose order in their process the times do not show", "that began while their process had another one")
+    for overlaps, why in enumerate(reasons):
         if found := [at for at in moved if (spans[at].process in order.overlapping) == overlaps]:
             operations = "1 operation" if len(found) == 1 else f"{len(found):,} operations"
-            where = f"(the first is in row {rows[min(found)]})"
-            source.assume(f"other processes for {operations} {why} {where}", needed=True)
+            where = f"(the first is in row {calls[min(found)][0]})"
+            sheet.assume(f"other processes for {operations} {why} {where}", needed=True)
     return order.events, process
-
-
-def _write(
-    entries: Sequence[Entry], spans: Sequence[Span], events: Sequence[int], process: Sequence[int], rows: Sequence[int]
-) -> bytes:
-    """Return the history as JSON lines."""
-    first, time, lines = min(span.start for span in spans), 0, []
-    for index, event in enumerate(events):
-        at, ends = max(event, ~event), event < 0
-        entry, span = entries[at], spans[at]
-        time = max(time, (span.end if ends and span.end is not None else span.start) - first)
-        value, kind, error = (entry.answered, entry.type, entry.error or None) if ends else (entry.asked, INVOKE, None)
-        op = Op(index, time // SIZES["ns"], process[at], kind, entry.f, value, error, None, {"row": rows[at]})
-        try:
-            lines.append(msgspec.json.encode(op))
-        except (TypeError, ValueError, OverflowError, RecursionError) as error:
-            raise TableError(f"row {rows[at]}: a value has no JSON: {error}") from None
-    return b"\n".join([*lines, b""])

@@ -6,9 +6,9 @@ import codecs
 import csv
 import itertools
 import re
-import unicodedata
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Final
+from unicodedata import normalize
 
 from quorumquake.harness.core.input_limits import LINE, NAME, SHEET_COLUMNS, SHEET_LINES
 from quorumquake.harness.history.source import Source
@@ -18,23 +18,17 @@ from quorumquake.harness.history.spreadsheet.words import is_operation
 _SEPARATORS: Final = ",;\t|"
 _TOP: Final = 50  # rows among which the header must be
 _RULE: Final = re.compile(r"[-+:=_ ]*")  # a line below the header, as in Markdown
-_FULL_WIDTH: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}
+_FULL_WIDTH: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}  # to plain letters and digits
 _LINE: Final = re.compile(r"[^\r\n]*+(?:\r\n?|\n)|[^\r\n]++")
 
-
-class Table(NamedTuple):
-    """A table in a file: what separates its cells, and the row with the names of the columns, from 0."""
-
-    separator: str
-    header: int
+Table = tuple[str, int]  # what separates the cells, and the row with the names of the columns, from 0
 
 
 class Rows:
     """The rows of a text, without blanks around the cells."""
 
     def __init__(self, text: str, separator: str) -> None:
-        self._text = text
-        self._separator = separator
+        self._text, self._separator = text, separator
         self.is_in_quotes = False  # the text ends inside quotation marks, so its rest is the last cell
 
     def __iter__(self) -> Iterator[list[str]]:
@@ -51,17 +45,13 @@ class Rows:
             for row in csv.reader(lines(), delimiter=self._separator, skipinitialspace=True):
                 self.is_in_quotes = has_ended  # only an open quotation makes the reader ask for one more line
                 count += 1
-                yield [cell if cell.isascii() else _as_typed(cell) for cell in map(str.strip, row)]
+                cells = map(str.strip, row)
+                yield [cell if cell.isascii() else normalize("NFC", cell).translate(_FULL_WIDTH) for cell in cells]
         except csv.Error as error:
             too_long = f"a cell is longer than {LINE}: does it lack its closing quotation mark?"
             raise TableError(f"row {count + 1}: {too_long if 'field limit' in str(error) else error}") from None
         finally:
             csv.field_size_limit(limit)
-
-
-def _as_typed(text: str) -> str:
-    """Return the text with composed accents, and with plain letters and digits instead of full-width ones."""
-    return unicodedata.normalize("NFC", text).translate(_FULL_WIDTH)
 
 
 def decode(data: bytes, source: Source | None = None) -> str:
@@ -93,22 +83,17 @@ def find_table(sample: str, given: Sequence[str]) -> Table | None:
             known = {meanings(name) for name in row if name and name[0] != ":" and len(name) < 50} - {()}
             count = len(known) + 2 * len(named & {name.casefold() for name in row})
             if count > most and len(row) > 2:
-                best, most = Table(separator, at), count
+                best, most = (separator, at), count
         if best is None and _has_operations(top):
-            best = Table(separator, next(at for at, row in enumerate(top) if all(row[:3])))
+            best = (separator, next(at for at, row in enumerate(top) if all(row[:3])))
     return best
 
 
 def _has_operations(rows: Sequence[Sequence[str]]) -> bool:
     """Whether rows of the same length have names of operations, so that only the names of the columns are unknown."""
     full = [row for row in rows if len(row) > 3 and all(row[:3])]
-    return (
-        len(full) > 1
-        and len({len(row) for row in full}) == 1
-        and not any(map(is_operation, full[0]))
-        and any(any(map(is_operation, row)) for row in full)
-        and not any(cell.startswith((":", "{", "[")) for row in full for cell in row[:3])
-    )
+    is_table = len({len(row) for row in full}) == 1 and not any(cell[0] in ":{[" for row in full for cell in row[:3])
+    return is_table and not any(map(is_operation, full[0])) and any(any(map(is_operation, row)) for row in full)
 
 
 def _check_lines(source: Source) -> None:
@@ -128,9 +113,10 @@ def read_rows(source: Source, table: Table) -> tuple[list[str], dict[int, list[s
     """Return the header, and the rows with data by their number. A column without a name is called ``#3``."""
     _check_lines(source)
     text = decode(source.read(0, source.size), source)
-    reader = Rows(text, table.separator)
+    separator, top = table
+    reader = Rows(text, separator)
     remaining = enumerate(reader, start=1)
-    *above, (end, header) = itertools.islice(remaining, table.header + 1)
+    *above, (end, header) = itertools.islice(remaining, top + 1)
     if any(len(row) == len(header) and any(map(is_operation, row)) and all(row[:3]) for _, row in above):
         raise TableError(f"it has operations above row {end}, which has the names of the columns")
     rows: dict[int, list[str]] = {}
@@ -141,12 +127,12 @@ def read_rows(source: Source, table: Table) -> tuple[list[str], dict[int, list[s
             rows[end] = row
     if reader.is_in_quotes and re.search(r"[\r\n]", last[-1]):  # the lines in this cell may be operations
         raise TableError(f"row {end}: a cell lacks its closing quotation mark")
-    if not text.endswith(("\n", "\r")) and end > table.header + 2 and len(last) < len(header) == len(before):
+    if not text.endswith(("\n", "\r")) and end > top + 2 and len(last) < len(header) == len(before):
         source.warn_of_incomplete_line()
         rows.pop(end, None)
     for number, row in rows.items():
         if any(row[len(header) :]):
-            quote = f"put cells with {table.separator!r} into quotes"
+            quote = f"put cells with {separator!r} into quotes"
             raise TableError(f"row {number} has {len(row)} cells and the header {len(header)}: {quote}")
     filled = {at for row in rows.values() for at, cell in enumerate(row) if cell} if "" in header else ()
     header = [name or (f"#{at + 1}" if at in filled else "") for at, name in enumerate(header)]

@@ -4,34 +4,35 @@ from __future__ import annotations
 
 import itertools
 import statistics
-from collections.abc import Mapping, Sequence
-from decimal import Decimal
+from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.harness.history.spreadsheet.choices import Choices, Doubt
 from quorumquake.harness.history.spreadsheet.columns import UNIT_OF, Cell, CellError, Column, cells_of
 from quorumquake.harness.history.spreadsheet.dates import SECOND, Moments, read_dates, with_resolution
 from quorumquake.harness.history.spreadsheet.literals import decimal_sign, read_number
+from quorumquake.harness.history.spreadsheet.sheet import Doubt, Sheet
 
 SIZES: Final = {"s": SECOND, "ms": 10**9, "us": 10**6, "ns": 10**3}
-_SINCE_1970: Final = range(1_262_304_000, 2_208_988_800)  # seconds since 1970 in the years 2010 to 2039
+_SINCE_1970: Final = range(1_262_304_000 * SECOND, 2_208_988_800 * SECOND)  # the years 2010 to 2039
 _MOST_DIGITS: Final = 20
 _NO_TIME: Final = frozenset(("null", "nil", "none", "nan", "nat", "n/a", "na", "-"))
 _LEAST_ROOM: Final = 0.5  # 1 if a process calls without a pause; less is allowed for rounding
+_CLOSE: Final = 20  # with more room, the pauses say nothing about the unit
 
 
-def read_clock(columns: Mapping[str, Column], processes: Sequence[int], choices: Choices) -> tuple[Moments, Moments]:
+def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[Moments, Moments]:
     """Return when the operations began and ended."""
-    used = {role: columns[role] for role in [role for role in ("start", "end", "duration") if role in columns][:2]}
+    used = {role: sheet[role] for role in [role for role in ("start", "end", "duration") if role in sheet][:2]}
     for role, column in used.items():
         cells = ["" if text.lower() in _NO_TIME else text for text in column.cells]
-        if "date" in columns and role != "duration":
-            cells = [text and f"{day} {text}" for day, text in zip(columns["date"].cells, cells, strict=True)]
+        if "date" in sheet and role != "duration":
+            cells = [text and f"{day} {text}" for day, text in zip(sheet["date"].cells, cells, strict=True)]
         used[role] = column._replace(cells=cells)
     sign = decimal_sign(cells_of(*used.values()), ordered=True)
     duration = used.pop("duration", None)
     clock = list(used.values())
-    numeric = _are_numbers(clock, sign)
+    forms = [text.isdecimal() or read_number(text, sign) is not None for _, _, text in cells_of(*clock)]
+    numeric = 2 * sum(forms) >= len(forms)
     epochs = [_unit_since_1970(column, sign) if numeric else "" for column in clock]
     units = [column.unit or epoch for column, epoch in zip(clock, epochs, strict=True)]
     whole = all(text.isdecimal() for _, _, text in cells_of(*clock))
@@ -40,22 +41,27 @@ def read_clock(columns: Mapping[str, Column], processes: Sequence[int], choices:
         times = [_scaled(column, sign, own or unit) for column, own in zip(clock, units, strict=True)]
         times = [with_resolution(each) if any(epochs) else each for each in times]
     else:
-        times = read_dates(clock, trusted="order" in choices.given)
+        times = read_dates(clock, trusted="order" in sheet.given)
     if duration is None:
         return times[0], times[1]
     (role,), (column,), (known,) = used, clock, times
     shares_unit = whole and not epochs[0] and all(text.isdecimal() for _, _, text in cells_of(duration))
     took = _scaled(duration, sign, duration.unit or (unit if shares_unit else ""), what="duration")
     if shares_unit and not duration.unit:
-        _doubt_shared_unit(role, column._replace(unit=unit), duration, _room(known, took, processes), choices)
+        _doubt_shared_unit(role, column._replace(unit=unit), duration, _room(known, took, processes), sheet)
     elif numeric and not units[0]:
         # Without a process that calls twice, the whole history must be longer than one call.
-        room = _room(known, took, processes) or _room(known, took, [0] * len(processes), span=True)
-        fit = [each for each, size in SIZES.items() if not room or room * size / SIZES[unit] >= _LEAST_ROOM]
-        first, *others = dict.fromkeys([(duration.unit or "ms") if whole else "s", *fit])
-        question = f"the unit of the column {column.name!r} is open: say it as in --columns {role}_ms={column.label}"
-        choices.doubts += [Doubt(question, {f"{role}_{other}": column.label}) for other in others]
-        known = _scaled(column, sign, first)
+        own = _room(known, took, processes)
+        room = (own or _room(known, took, [0] * len(processes), span=True)) / SIZES[unit]
+        unit = (duration.unit or "ms") if whole else "s"
+        known = _scaled(column, sign, unit)
+        sheet.assume(f"the column {column.name!r} in {unit}", needed=True)
+        # Many calls that follow each other closely, on a clock that is finer than they are, confirm the unit.
+        is_fine = statistics.median(each or 0 for each in took.at) >= 5 * known.step and len(processes) >= 10
+        if not (own and is_fine and 1 <= room * SIZES[unit] <= _CLOSE):
+            question = f"the unit of {column.name!r} is open: say it as in --columns {role}_ms={column.label}"
+            fit = [each for each, size in SIZES.items() if each != unit and not 0 < room * size < _LEAST_ROOM]
+            sheet.doubts += [Doubt(question, {f"{role}_{each}": column.label}) for each in fit]
     pairs = list(zip(known.at, took.at, strict=True))
     if role == "start":
         return known, Moments([None if d is None or t is None else t + d for t, d in pairs], known.step + took.step)
@@ -72,49 +78,40 @@ def _room(times: Moments, took: Moments, processes: Sequence[int], *, span: bool
     return statistics.median(rooms or [0])
 
 
-def _doubt_shared_unit(role: str, clock: Column, duration: Column, room: float, choices: Choices) -> None:
+def _doubt_shared_unit(role: str, clock: Column, duration: Column, room: float, sheet: Sheet) -> None:
     """Doubt that the durations have the unit of the clock if the processes have far too little or too much time."""
     option = f"{role}_ms={clock.label},duration_ms={duration.label}"
     question = f"the unit of the column {duration.name!r} is open: say it as in --columns {option}"
     if 0 < room < _LEAST_ROOM:
-        choices.doubts.append(Doubt(question, None, (True,)))
+        sheet.doubts.append(Doubt(question, None, (True,)))
     for unit, size in SIZES.items():
         if size > SIZES[clock.unit] and room * SIZES[clock.unit] / size >= _LEAST_ROOM:
             units = {f"{role}_{clock.unit}": clock.label, f"duration_{unit}": duration.label}
-            choices.doubts.append(Doubt(question, units))
-
-
-def _are_numbers(columns: Sequence[Column], sign: str) -> bool:
-    """Whether all times are numbers. Raise a CellError if only some are."""
-    forms: dict[bool, list[Cell]] = {True: [], False: []}
-    for cell in cells_of(*columns):
-        forms[cell[2].isdecimal() or read_number(cell[2], sign) is not None].append(cell)
-    if fewer := min(forms.values(), key=len):
-        (column, at, text), article = fewer[0], "a" if fewer is forms[True] else "no"
-        raise CellError(column, at, f"{text!r} is {article} number, unlike the other times")
-    return not forms[False]
+            sheet.doubts.append(Doubt(question, units))
 
 
 def _unit_since_1970(column: Column, sign: str) -> str:
     """Return the unit in which all numbers are times since 1970; empty if there is none."""
     units: dict[str, Cell] = {}
-    for cell in cells_of(column):
-        number = int(read_number(cell[2], sign) or 0)
-        unit = next((unit for unit, size in SIZES.items() if number * size // SECOND in _SINCE_1970), "")
-        if not unit:
+    for cell in {(len(cell[2]), cell[2][:4]): cell for cell in cells_of(column)}.values():  # one of each magnitude
+        number = int(cell[2][:30] if cell[2].isdecimal() else read_number(cell[2], sign) or 0)
+        units.setdefault(next((unit for unit, size in SIZES.items() if number * size in _SINCE_1970), ""), cell)
+        if "" in units:
             return ""
-        units.setdefault(unit, cell)
-    if len(units) > 1:
-        (first, _), (other, cell) = list(units.items())[:2]
-        raise CellError(*cell[:2], f"{cell[2]!r} counts {other} since 1970, and other rows count {first}")
+    for other, cell in list(units.items())[1:]:
+        raise CellError(*cell[:2], f"{cell[2]!r} counts {other} since 1970, and other rows count {next(iter(units))}")
     return next(iter(units), "")
 
 
 def _scaled(column: Column, sign: str, unit: str, what: str = "time") -> Moments:
     """Read numbers in this unit. A cell such as ``12.5 ms`` has a unit of its own."""
     at: list[int | None] = [None] * len(column.cells)
-    steps: set[Decimal] = set()
+    steps: set[int] = set()
     for _, place, text in cells_of(column):
+        if unit and text.isdecimal() and len(text) <= _MOST_DIGITS:  # the usual case
+            at[place] = int(text) * SIZES[unit]
+            steps.add(SIZES[unit])
+            continue
         digits = text.rstrip("abcdefghijklmnopqrstuvwxyzµμ")
         own = UNIT_OF.get(text[len(digits) :], "")
         number = read_number(digits.rstrip() if own else text, sign)
@@ -122,9 +119,9 @@ def _scaled(column: Column, sign: str, unit: str, what: str = "time") -> Moments
             raise CellError(column, place, f"{text!r} is not a {what}")
         if not (own or unit):
             raise CellError(column, place, f"{text!r} has no unit: say it as in --columns duration_ms={column.label}")
-        exponent = 0 if text.isdecimal() else int(number.as_tuple().exponent)
+        exponent = int(number.as_tuple().exponent)
         if exponent > 0 and what == "time":
             raise CellError(column, place, f"{text!r} has lost its last digits: save the column with all digits")
-        steps.add(Decimal(SIZES[own or unit]).scaleb(exponent))
+        steps.add(SIZES[own or unit] * 10 ** max(exponent, 0) // 10 ** max(-exponent, 0))
         at[place] = int(number * SIZES[own or unit])
-    return Moments(at, max(int(min(steps, default=1)), 1))
+    return Moments(at, max(min(steps, default=1), 1))

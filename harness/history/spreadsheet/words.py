@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
@@ -18,15 +19,19 @@ WRITES: Final = _set("write w put set update store upsert")
 DELETES: Final = _set("delete del remove")
 CAS: Final = _set("cas compareandset compareandswap compareexchange")
 INCREMENTS: Final = _set("increment incr inc")
-_OTHERS: Final = "append insert add transfer txn transaction enqueue dequeue drain generate timestamp acquire release"
-_OPERATIONS: Final = READS | WRITES | DELETES | CAS | INCREMENTS | _set(_OTHERS)
+RETURNS: Final = READS | {"dequeue", "drain"}  # these return what others wrote
+IDS: Final = _set("generate timestamp ts")
+BOUNDS: Final = _set("begin start commit rollback abort")  # of transactions
+_OTHERS: Final = _set("append insert add transfer txn transaction enqueue generate timestamp acquire release")
+_OPERATIONS: Final = RETURNS | WRITES | DELETES | CAS | INCREMENTS | _OTHERS
 NULLS: Final = _set(r"null nil none <nil> (nil) (null) <null> \n undefined")
 
-_OK: Final = _set("ok okay success succeeded successful true yes committed done completed applied passed") | _set(
-    "ack acked acknowledged created stored found hit"
-)
+_OK: Final = _set("ok okay success succeeded successful true yes committed done completed applied passed")
+_ALSO_OK: Final = _set("ack acked acknowledged created stored found hit")
 _FAIL: Final = _set("fail failed failure aborted abort rejected refused rolledback declined")
 _INFO: Final = _set("info error timeout timedout unknown indeterminate false no exception pending")
+FAILURES: Final = (_FAIL | _INFO) - {"pending", "false", "no"}  # these three may well be values
+_MESSAGE: Final = re.compile(r"(?i)\berr\b|error|exception|fail|time.?out|timed.out|refused|reset|unavailable")
 _MISSING: Final = _set("notfound keynotfound nosuchkey nokey missing absent miss empty 404 404notfound 410 410gone")
 _HTTP: Final = re.compile(r"([1-5]\d\d)(?:\s.*)?")
 # After any other status, such as 408, 409 or 499, the service may still carry out the request.
@@ -59,5 +64,12 @@ def outcome_of(text: str) -> OpType | None:
     """Return the outcome that the text names, if any. "error" and "false" do not prove that nothing happened."""
     if match := _HTTP.fullmatch(text):
         return OK if text[0] == "2" else FAIL if int(match[1]) in _REFUSED else INFO
-    word = plain(text)
-    return OK if word in _OK else FAIL if word in _FAIL else INFO if word in _INFO or word in _MISSING else None
+    if (word := plain(text)).isdecimal():
+        return None
+    is_unknown = word in _INFO or word in _MISSING or (_MESSAGE.search(text) and text[0] not in '[{("')
+    return OK if word in _OK or word in _ALSO_OK else FAIL if word in _FAIL else INFO if is_unknown else None
+
+
+def listed(texts: Sequence[str]) -> str:
+    """Return the first texts for a message."""
+    return " and ".join(repr(text) if text else "empty cells" for text in texts[:5]) + " and others" * (len(texts) > 5)

@@ -210,7 +210,7 @@ def test_the_histories_have_both_verdicts(tmp_path):
         (["2026-12-24T10:00Z", "2026-12-24 10:01"], ["", ""], "row 3, column 'start'", "no time zone"),
         (["2026-12-24 10:00 IST", "2026-12-24 10:01 UTC"], ["", ""], "row 3, column 'start'", "IST"),
         (["2026-12-24 10:00", "10:01"], ["", ""], "row 3, column 'start'", "no date"),
-        (["2026-12-24 10:00", "17"], ["2026-12-24 10:01", ""], "row 3, column 'start'", "is a number"),
+        (["2026-12-24 10:00", "17"], ["2026-12-24 10:01", ""], "row 3, column 'start'", "not a time"),
         (["1.7981E+12", "1.7981E+12"], ["", ""], "row 2, column 'start'", "lost its last digits"),
         (["2026-02-30 10:00", "2026-02-28 10:00"], ["", ""], "row 2, column 'start'", "no date that fits"),
         (["soon", "10:00"], ["", ""], "row 2, column 'start'", "not a time"),

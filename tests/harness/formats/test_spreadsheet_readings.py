@@ -46,6 +46,8 @@ CASES = {
     "a change returns the old value": (in_turn(RESULT, "write,error,", "write,b,error", "read,,error"), False),
     "a read fails": (in_turn(RESULT, "write,1,ok", "read,,timeout", "read,,1"), True),
     "results have only outcomes": (in_turn(RESULT, "write,1,ok", "write,2,ok", "read,1,ok"), False),
+    "results have messages": (in_turn(RESULT, "write,1,ok", "read,,connection reset", "read,1,ok"), True),
+    "an output has only failures": (in_turn("op,value,output", "write,1,", "read,,timeout", "read,1,"), True),
     "results repeat the status": (in_turn(f"{RESULT},status", "write,1,ok,200", "read,1,ok,200"), True),
     "a word that nobody wrote": (in_turn(VALUE, "write,1", "read,error"), {"unclear=info": True, "unclear=ok": False}),
     "a message": (in_turn(RESULT, "write,1,ok", "read,,ERR reset"), {"unclear=info": True, "unclear=ok": False}),
@@ -134,6 +136,10 @@ CASES = {
     "the unit decides": (
         timed("start,latency_ms", "1,write,1,100,50", "2,read,null,120,5", "1,read,1,200,5"),
         {"start_ms=start": True},
+    ),
+    "close calls confirm the unit": (
+        timed("start,latency_ms", *(f"1,write,{n},{n * 60},50" for n in range(10)), "2,read,8,550,20"),
+        True,
     ),
     "durations in a smaller unit": (
         timed("start,latency", "1,write,1,100,5000", "1,write,2,400,5000", "2,read,1,900,5000"),
