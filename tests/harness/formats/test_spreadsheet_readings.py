@@ -204,8 +204,7 @@ def test_a_status_404_may_be_a_failure():
 
 def test_a_timeout_does_not_end_a_session(tmp_path):
     text = in_turn("client,op,value,status", "1,write,1,ok", "1,read,,timeout", "1,read,null,ok")
-    _, history = judge_file(Source.of(text.encode(), "it"))
-    assert {op.process for op in history.ops()} == {1}
+    assert judge(text, models=["read-your-writes"]).valid is False
     convert(Source.of(text.encode(), "it"), str(tmp_path / "it.jsonl"))
     assert judge_file(tmp_path / "it.jsonl")[0].valid is False
 
