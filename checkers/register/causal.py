@@ -1,4 +1,4 @@
-"""Decides causal consistency (CC) and the four session guarantees of registers.
+"""Decides causal consistency (CC) of registers.
 
 This needs histories in which each observed value has one writer. An operation comes causally before another one if its
 process ran it earlier, or if the other one observed its value, or by a chain of such steps. An operation of unknown
@@ -13,33 +13,18 @@ verifying causal consistency*, POPL 2017):
 - WriteCORead: an operation observed w1 although another write to the key comes causally between w1 and the operation.
 
 For the last two it is enough to look at the latest write of each process that comes before the operation.
-
-A session guarantee says what a read must reflect (Terry and others, *Session guarantees for weakly consistent
-replicated data*, 1994, in the wording of Jepsen):
-
-- read your writes: the earlier writes of its process;
-- monotonic reads: the earlier reads of its process;
-- monotonic writes: if its process has read w, all writes that the writer of w did before w;
-- writes follow reads: if its process has read w, everything that the writer of w had read before w.
-
-A read breaks a guarantee if a write that it must reflect comes causally after the write that it saw. Causal consistency
-implies all four guarantees. Each is checked on its own, because a history may keep one and break another. (Viotti and
-Vukolić, *Consistency in non-transactional distributed storage systems*, 2016, also demand a single order of all writes,
-which CC does not.) A successful cas first reads and then writes.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, last_where
-from quorumquake.checkers.models import MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES, WRITES_FOLLOW_READS
+from quorumquake.checkers.arrays import last_where
 from quorumquake.checkers.register.columns import NO_WRITER, READ, WRITE, Operations, Sources
-from quorumquake.harness.core.arrays import Ints, Longs, Mask
+from quorumquake.harness.core.arrays import Longs, Mask
 
 _CELLS: Final = 1 << 27  # of the vector clocks: half a gigabyte
 _STEPS_BETWEEN_CLOCK_READS: Final = 1 << 14
@@ -273,130 +258,3 @@ def causal_misses(ops: Operations, found: Sources, clocks: Clocks, deadline: flo
 def older(clocks: Clocks, written: Longs, write: Longs) -> Mask:
     """Whether each value of ``written`` comes before another write to its key; an initial value always does."""
     return (written < 0) | ((written != write) & clocks.before(np.maximum(written, 0), write))
-
-
-def session_misses(ops: Operations, found: Sources, clocks: Clocks, deadline: float) -> dict[str, Misses]:
-    """Find the operations that break each guarantee.
-
-    For monotonic reads and writes follow reads, ``missed`` is not the write that had to be reflected but an operation
-    that observed it.
-
-    Raises:
-        TooMuch: the deadline has passed.
-    """
-    return _SessionCheck(ops, found, clocks, deadline).all()
-
-
-class _SessionCheck:
-    def __init__(self, ops: Operations, found: Sources, clocks: Clocks, deadline: float) -> None:
-        self._ops, self._clocks, self._deadline = ops, clocks, deadline
-        self._place = place = clocks.place
-        self._reads = Latest(ops, place, observers(ops, found))
-        self._writes = Latest(ops, place, np.flatnonzero(ops.access != READ))
-        # The observers, sorted by process, key and position.
-        self._observers = self._reads.sorted
-        self._writer = place.writer[self._observers]
-        self._reflected = self._reflected_so_far()
-
-    def all(self) -> dict[str, Misses]:
-        return {
-            READ_YOUR_WRITES: self._own_writes(),
-            MONOTONIC_READS: self._own_reads(),
-            MONOTONIC_WRITES: self._of_others(self._writes_before, with_writer=False),
-            WRITES_FOLLOW_READS: self._of_others(self._reads_before, with_writer=True),
-        }
-
-    def _in_time(self) -> None:
-        if time.process_time() > self._deadline:
-            raise TooMuch
-
-    def _misses(self, wrong: Longs, missed: Longs) -> Misses:
-        return Misses(self._observers[wrong], self._writer[wrong], missed)
-
-    def _reflected_so_far(self) -> Ints:
-        """For each observer and each process, count the operations that come before a write observed so far.
-
-        "So far" includes the observer and the earlier operations of its process on the key. The last column says
-        whether any write was observed.
-        """
-        place, own = self._place, self._observers
-        written = np.maximum(self._writer, 0)
-        real = self._writer >= 0
-        group = place.process[own] * len(self._ops.initial) + self._ops.key[own]
-        table = np.empty((len(own), place.processes + 1), np.int32)
-        for process in range(place.processes):
-            self._in_time()
-            count = self._clocks.at(written, process) - (place.process[written] == process)
-            table[:, process] = _running_max(group, np.where(real, count, 0))
-        table[:, -1] = _running_max(group, real.astype(np.int64))
-        return table
-
-    def _stands_before(self, at: Longs) -> Mask:
-        """Whether the value of each observer comes before a write that the observer at position ``at`` had seen."""
-        written = np.maximum(self._writer, 0)
-        column = np.where(self._writer >= 0, self._place.process[written], self._place.processes)
-        needed = np.where(self._writer >= 0, self._place.turn[written], 1)
-        return (at >= 0) & (self._reflected[np.maximum(at, 0), column] >= needed)
-
-    def _own_writes(self) -> Misses:
-        place, own = self._place, self._observers
-        at = self._writes.find(place.session[own], self._ops.key[own], place.earlier[own])
-        write = self._writes.operation(at)
-        wrong = np.flatnonzero((at >= 0) & older(self._clocks, self._writer, write))
-        return self._misses(wrong, write[wrong])
-
-    def _own_reads(self) -> Misses:
-        place, own = self._place, self._observers
-        at = self._reads.find(place.session[own], self._ops.key[own], place.earlier[own])
-        wrong = np.flatnonzero(self._stands_before(at))
-        return self._misses(wrong, own[at[wrong]])
-
-    def _of_others(self, missed_by: Callable[[int, Longs], tuple[Longs, Longs]], *, with_writer: bool) -> Misses:
-        """For each process, find how far its writes had been read, and what the observer had to reflect therefore.
-
-        ``missed_by`` gets the number of its operations before such a write, or ``with_writer`` up to it.
-        """
-        place, own = self._place, self._observers
-        by_session = np.lexsort((own, place.session[own]))
-        groups = place.session[own[by_session]]
-        written = np.maximum(self._writer, 0)
-        counts = (self._writer >= 0) & ~place.branches[own]  # what a branch has read binds no later operation
-        session, earlier = np.where(counts, place.session[written], -1), place.earlier[written]
-        line, turn = np.where(counts, place.process[written], -1), place.turn[written]
-        missed = np.full(len(own), -1, np.int64)
-        for process in range(place.processes):
-            self._in_time()
-            read = np.where(session == process, earlier, 0)
-            if with_writer:
-                read = np.where(line == process, turn, read)
-            until = np.empty(len(own), np.int64)
-            until[by_session] = _before(groups, _running_max(groups, read[by_session]))
-            wrong, what = missed_by(process, until)
-            missed[wrong] = np.where(missed[wrong] < 0, what, missed[wrong])
-        wrong = np.flatnonzero(missed >= 0)
-        return self._misses(wrong, missed[wrong])
-
-    def _writes_before(self, process: int, until: Longs) -> tuple[Longs, Longs]:
-        at = self._writes.find(process, self._ops.key[self._observers], until)
-        write = self._writes.operation(at)
-        wrong = np.flatnonzero((at >= 0) & older(self._clocks, self._writer, write))
-        return wrong, write[wrong]
-
-    def _reads_before(self, process: int, until: Longs) -> tuple[Longs, Longs]:
-        at = self._reads.find(process, self._ops.key[self._observers], until)
-        wrong = np.flatnonzero(self._stands_before(at))
-        return wrong, self._observers[at[wrong]]
-
-
-def _running_max(group: Longs, values: Longs) -> Longs:
-    """The running maximum of non-negative values within each group."""
-    stride = int(values.max(initial=0)) + 1
-    base = np.cumsum(first_of_each(group)) * stride
-    return np.maximum.accumulate(base + values) - base
-
-
-def _before(group: Longs, values: Longs) -> Longs:
-    """The previous value in the same group; 0 for the first."""
-    shifted = np.zeros(len(values), np.int64)
-    shifted[1:] = np.where(group[1:] == group[:-1], values[:-1], 0)
-    return shifted

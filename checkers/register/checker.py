@@ -33,7 +33,7 @@ from quorumquake.checkers.models import (
     answer,
     closed,
 )
-from quorumquake.checkers.register.causal import Clocks, Place, TooMuch, causal_misses, in_order, places, session_misses
+from quorumquake.checkers.register.causal import Clocks, Place, TooMuch, causal_misses, in_order, places
 from quorumquake.checkers.register.columns import (
     NO_WRITER,
     REGISTER_F,
@@ -47,6 +47,7 @@ from quorumquake.checkers.register.eventual import eventual
 from quorumquake.checkers.register.explain import Narrator
 from quorumquake.checkers.register.initial import begin_with, beginning_of, code_in
 from quorumquake.checkers.register.linearizability import linearizability
+from quorumquake.checkers.register.sessions import session_misses
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Validity, Verdict
 from quorumquake.harness.history.interning import NIL
