@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
@@ -58,6 +59,7 @@ def check(targets: Sequence[str], options: CheckOptions) -> ExitCode:
             if outcome.output:
                 separator = "\n" if options.format != "json" and number < len(targets) else ""
                 show(outcome.output.rstrip("\n") + separator)
+                sys.stdout.flush()  # the next child process would inherit the text, and print it again
             codes.append(ExitCode(outcome.code))
             if ended == "interrupted":
                 codes.append(ExitCode.INTERRUPTED)

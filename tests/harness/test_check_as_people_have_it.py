@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 
 import pytest
 
@@ -111,6 +113,14 @@ def test_the_result_says_what_was_read(tmp_path, capsys):
     assert "register history, 1 operation, JSON, order of the file instead of times" in capsys.readouterr().out
     assert invoke(["report", str(file)]) == ExitCode.VALID
     assert "register history, 1 operation, JSON, order of the file" in (tmp_path / "file.html").read_text()
+
+
+@pytest.mark.long
+def test_each_of_several_results_goes_into_a_pipe_once(tmp_path):
+    (tmp_path / "file").write_text(LINES)
+    command = [sys.executable, "-m", "quorumquake", "check", "file", "file"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert done.stdout.count("file: register history") == 2
 
 
 # Without invocations.
