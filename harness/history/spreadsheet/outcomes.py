@@ -22,6 +22,8 @@ class Outcomes:
 
     def __init__(self, sheet: Sheet, results: Column) -> None:
         self._sheet, self._results, self._output = sheet, results, sheet["output"]
+        if "outcome" in sheet:  # pandas writes 200.0 in a column with empty cells
+            sheet["outcome"] = sheet["outcome"]._replace(cells=[s.removesuffix(".0") for s in sheet["outcome"].cells])
         changes = [at for at, name in enumerate(sheet.names) if name not in words.RETURNS]
         self._written = {sheet[role].cells[at] for role in ("value", "expected") for at in changes}
         for at in (at for at in changes if sheet.names[at] in CAS):

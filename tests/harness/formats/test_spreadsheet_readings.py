@@ -59,6 +59,7 @@ CASES = {
     "an anomaly under both": (in_turn(VALUE, "write,1", "read,error", "write,2", "read,1"), False),
     "not found": (in_turn(STATUS, "put,x,1,200", "get,x,no such page,404 Not Found"), False),
     "not found, rightly": (in_turn(STATUS, "get,x,,404", "put,x,1,201", "delete,x,,204", "get,x,,NOT_FOUND"), True),
+    "statuses as floats": (in_turn(STATUS, "put,x,1,200.0", "get,x,,404.0"), False),
     "not found as error": (in_turn("op,value,error", "put,1,", "get,,key not found"), False),
     "no leader is found": (in_turn("op,value,error", "put,1,", "get,,leader not found", "get,1,"), True),
     "no counter is found": (in_turn(STATUS, "get,x,,404", "incr,x,,200", "get,x,1,200"), True),
