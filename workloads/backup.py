@@ -9,11 +9,12 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
+from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import TIMESTAMPS, Store, Txn
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.rng import Stream
-from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import planted, read_share
 from quorumquake.workloads.parts.client import Keyspace, Reads, TxnClient
@@ -109,6 +110,7 @@ def _describe(pairs: Pairs) -> dict[str, Any]:
 def find_wrong_backups(total: int, history: History) -> Iterator[Finding]:
     """Find backups that do not show one moment, and copies that differ from their backup."""
     yield from find_lost_keys(history)
+    mixed = _mixed_copies(history)
     for op in history.ops(OK_CODE):
         if op.f == "read" and op.value != total:
             yield "wrong-total", [op.index], f"the accounts had {op.value} together, not {total}"
@@ -117,6 +119,26 @@ def find_wrong_backups(total: int, history: History) -> Iterator[Finding]:
             if saved["total"] != total:
                 text = f"the backup at timestamp {op.value['ts']} has {saved['total']} in all accounts, not {total}"
                 yield "wrong-backup", [op.index], text
-            if saved != restored:
+            if saved["accounts"] != restored["accounts"] or (saved != restored and op.index not in mixed):
                 text = f"the backup at timestamp {op.value['ts']} was restored as {restored}, but it was {saved}"
                 yield "wrong-restore", [op.index], text
+
+
+def _mixed_copies(history: History) -> set[int]:
+    """Return the completions of backups whose copy may have pages of another backup with other data.
+
+    All attempts at the final backup restore below one prefix. They can save different data, because a transfer of
+    unknown outcome may commit between them.
+    """
+    may_change = bool((calls_of(history, "transfer").outcome == INFO_CODE).any())
+    calls = calls_of(history, "backup")
+    attempts: dict[int, list[tuple[int, int, Any]]] = {}  # by prefix: the invocation, the completion, what was saved
+    for invoked, completed, outcome in zip(*calls.where(calls.outcome != FAIL_CODE), strict=True):
+        saved = history.op(int(completed)).value["saved"] if outcome == OK_CODE else None
+        attempts.setdefault(history.op(int(invoked)).value, []).append((int(invoked), int(completed), saved))
+    return {
+        completed
+        for rivals in (attempts.values() if may_change else ())
+        for _, completed, saved in rivals
+        if any(began < completed and other != saved for began, _, other in rivals)
+    }

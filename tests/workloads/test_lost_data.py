@@ -109,3 +109,26 @@ def test_a_change_on_all_replicas(outcome, is_there, anomalies, change, changed)
 def test_an_absent_account_is_lost_unless_the_read_may_be_older_than_the_set_up(name, read):
     assert found(name, ("read", None, read, "ok", FINAL)) == {"lost-key"}
     assert found(name, ("stale-read", None, read, "ok")) == set()
+
+
+def backup(number, saved, restored, outcome="ok", accounts=2):
+    one, other = ({"accounts": 2, "total": 200, "sha256": each} for each in (saved, restored))
+    result = {"ts": 1, "saved": one, "restored": other | {"accounts": accounts}}
+    return "backup", number, result if outcome == "ok" else None, outcome
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_wrong"),
+    [
+        ([transfer("info"), backup(0, "b", "b"), backup(0, "a", "mixed")], False),
+        ([transfer("info"), backup(0, "", "", "info"), backup(0, "a", "mixed")], False),
+        ([transfer("ok"), backup(0, "", "", "info"), backup(0, "a", "mixed")], True),
+        ([transfer("info"), backup(0, "", "", "fail"), backup(0, "a", "mixed")], True),
+        ([transfer("info"), backup(0, "a", "a"), backup(0, "a", "mixed")], True),
+        ([transfer("info"), backup(1, "b", "b"), backup(0, "a", "mixed")], True),
+        ([transfer("info"), backup(0, "a", "mixed"), backup(0, "b", "b")], True),
+        ([transfer("info"), backup(0, "b", "b"), backup(0, "a", "mixed", accounts=1)], True),
+    ],
+)
+def test_a_copy_may_differ_only_if_another_backup_restored_other_data_there(steps, is_wrong):
+    assert found("backup", *steps, accounts=2) == ({"wrong-restore"} if is_wrong else set())
