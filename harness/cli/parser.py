@@ -205,8 +205,9 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 def guarantees(typed: dict[str, Any]) -> ExitCode:
     """Test the promises of a payment system.
 
-    Each promise is a workload that runs under faults; at a URL without them. The result is a table that says which
-    promises hold.
+    Each promise is a workload that runs under faults. The result is a table that says which promises hold.
+
+    A cluster at a URL has no faults by default. A promise that speaks of a fault is then not tested.
     """
     from quorumquake.harness.campaigns.guarantees import guarantees as test_guarantees  # noqa: PLC0415 (as in _commands)
 
