@@ -13,6 +13,7 @@ BENCHMARKS = Path(__file__).resolve().parent.parent / "benchmarks"
 NEEDS_A_CLUSTER = {"bench_client_go", "bench_sql", "bench_throughput"}
 SMALL = {
     "bench_check": ["200"],
+    "bench_cycles": ["200"],
     "bench_many_runs": ["1", "21", "1"],
     "bench_peers": ["--alone", "200"],
     "bench_reading": ["200"],

@@ -12,7 +12,7 @@ from quorumquake.checkers.upgrade_steps import Step
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.judge_run import judge_run
 from quorumquake.harness.known_file import read_known
@@ -171,7 +171,7 @@ def _read_results(folder: RunFolder, known: Known) -> Results:
         failure = results.failure
         results, _ = judge_run(folder, interrupted=results.interrupted, known=known)
         if failure:  # the history does not show it, and the anomaly has hidden its exit code
-            results.failure, results.exit_code = failure, worst_code([results.exit_code, ExitCode.ENVIRONMENT])
+            results.failure, results.exit_code = failure, worst_code([code_of(results.valid), ExitCode.ENVIRONMENT])
     return results
 
 

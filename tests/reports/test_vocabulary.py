@@ -15,7 +15,7 @@ def test_every_anomaly_has_a_heading_and_a_sentence(name):
     assert heading[0].isupper()
     assert sentence[0].isupper()
     assert sentence.endswith(".")
-    if rules_out(name) and name != "wrong-total":
+    if rules_out(name) and "totals" not in ANOMALIES[name].checkers:  # that checker judges only banks
         assert not re.search(r"\b(accounts?|transfers?|money)\b", sentence)
 
 

@@ -24,6 +24,7 @@ from tests.properties import examples
 CORPUS = Path(__file__).resolve().parents[2] / "corpus"
 FORMATS = CORPUS / "formats"
 FILES = sorted(path for path in CORPUS.rglob("*") if path.suffix in {".edn", ".log", ".txt"})
+FILES = [path for path in FILES if path.parent.name != "verdicts"]  # not all of these have a line for each entry
 SMALL = [path for path in FILES if "elle-verdicts" not in path.parts]
 
 
