@@ -63,6 +63,11 @@ def unlisted_checkers(results):
     return {(name, checker) for name, checker in reported if checker not in ANOMALIES[name].checkers.split(", ")}
 
 
+def checkers_pass(results):
+    """Whether all but `coverage` say valid. The slower the machine, the more operations a real fault interrupts."""
+    return {verdict.valid for verdict in results.verdicts if verdict.checker != "coverage"} == {True}
+
+
 @pytest.fixture
 def judged(tmp_path):
     """Call with options of ``quorumquake run``, or a schedule of your own; get the results and the history."""

@@ -11,6 +11,7 @@ from quorumquake.cluster.external import ExternalCluster
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.plan import obstacle
 from quorumquake.harness.registry import WORKLOADS
+from tests.conftest import checkers_pass
 from tests.forked import quorumquake
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("workloads")]
@@ -42,7 +43,7 @@ def test_every_workload_is_valid_on_the_stand_in(workload, client, standin, tmp_
 def test_connections_to_the_stores_are_cut_during_commits(standin, judged):
     options = {"cluster": standin.url, "client": "client-go", "time_limit": 12, "nemesis_interval": 2, "seed": 1}
     results, history = judged(workload="append", nemesis="connection-cut", **options)
-    assert results.valid is True
+    assert checkers_pass(results), results.verdicts
     assert any(fault.verified and fault.measured.get("connections_cut") for fault in faults_of(history))
     answered = {store for op in history.ops() for store, _ in (op.ext or {}).get("read_sources", ())}
     cluster = ExternalCluster(standin.url)

@@ -14,6 +14,7 @@ from quorumquake.harness.core.option_types import ISOLATION_LEVELS
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.registry import WORKLOADS
+from tests.conftest import checkers_pass
 from tests.sql.fixtures import running
 from tests.sql.servers import SERVERS, Mariadb, query
 
@@ -95,11 +96,11 @@ def test_cut_connections_leave_unknown_outcomes_of_both_kinds(sql_server, judged
     options = {"nemesis": "connection-cut", "nemesis_interval": 0.5, "rate": 300, "seed": 1}
     for seconds in (8, 20, 60):  # on a busy machine, a short run may show too little
         results, history = judged(workload="set", cluster=sql_server.url, time_limit=seconds, **options)
-        if results.valid != "unknown":
+        assert checkers_pass(results), results.verdicts
+        unknown = {op.value for op in history.ops() if (op.type, op.f) == ("info", "add")}
+        stored = {*[op.value for op in history.ops() if (op.type, op.f) == ("ok", "read")][-1]}
+        if unknown & stored and unknown - stored:
             break
-    assert results.valid is True, results.verdicts
-    unknown = {op.value for op in history.ops() if (op.type, op.f) == ("info", "add")}
-    stored = {*[op.value for op in history.ops() if (op.type, op.f) == ("ok", "read")][-1]}
     assert unknown & stored
     assert unknown - stored
 
@@ -108,9 +109,7 @@ def test_cut_connections_leave_unknown_outcomes_of_both_kinds(sql_server, judged
 def test_rows_are_judged_although_clients_are_killed(sql_server, judged):
     options = {"nemesis": "client-kill", "nemesis_interval": 1, "time_limit": 5, "rate": 200, "seed": 1}
     results, history = judged(workload="ingest", cluster=sql_server.url, **options)
-    # The slower the machine, the larger the share of operations that the kills interrupt. So `stats` may be unknown.
-    valid = {verdict.checker: verdict.valid for verdict in results.verdicts}
-    assert (valid["rows"], results.anomalies()) == (True, []), results.verdicts
+    assert checkers_pass(results), results.verdicts
     assert any(fault.verified for fault in faults_of(history))
 
 
