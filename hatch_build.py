@@ -78,7 +78,7 @@ class ClientGoHook(BuildHookInterface):
     def _import_build(self) -> ModuleType:
         """Return the module that builds client-go. It imports only the standard library, so it is at hand here."""
         sys.path.insert(0, self.root)
-        from quorumquake.cluster.clients.client_go import build  # noqa: PLC0415 (found by the line above)
+        from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415 (found by the line above)
 
         return build
 

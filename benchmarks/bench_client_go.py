@@ -19,7 +19,7 @@ from pathlib import Path
 import side_by_side
 from side_by_side import PROCESSES, SLICE_S, WARM_UP_S, read_share, run_benchmark
 
-from quorumquake.cluster.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_go import build
 
 LOOP = Path(__file__).with_name("bare_append") / "main.go"
 

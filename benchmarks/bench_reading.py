@@ -25,7 +25,7 @@ from verdicts import confirm
 
 from quorumquake.checkers.register.columns import RegisterEncoder
 from quorumquake.checkers.txn.columns import ListAppendEncoder
-from quorumquake.cluster.clients.client_go.build import build_program, is_available
+from quorumquake.cluster.tikv.clients.client_go.build import build_program, is_available
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history import reader
 from quorumquake.harness.history.edn_ops import edn_line

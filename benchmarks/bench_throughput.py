@@ -33,7 +33,7 @@ import side_by_side
 import uvloop
 from side_by_side import PROCESSES, SLICE_S, WARM_UP_S, read_share, run_benchmark
 
-from quorumquake.cluster.clients.tikv_client import load_extension
+from quorumquake.cluster.tikv.clients.tikv_client import load_extension
 from quorumquake.harness.workers.pool import PER_WORKER
 
 ACCOUNTS = 64

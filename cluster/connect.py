@@ -7,8 +7,8 @@ from contextvars import ContextVar
 from typing import Final
 
 from quorumquake.cluster.api import Store
-from quorumquake.cluster.clients import library
-from quorumquake.cluster.pd_api import parse_pd_url
+from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.pd_api import parse_pd_url
 
 SIMULATED: Final[ContextVar[Callable[[], Store] | None]] = ContextVar("SIMULATED", default=None)
 """In a service that runs in the simulation: opens a client of the simulated cluster."""

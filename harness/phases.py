@@ -14,9 +14,9 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import Any, Final
 
-from quorumquake.cluster.clients.library import prepare_library
 from quorumquake.cluster.exit_watch import watching_exits
 from quorumquake.cluster.leader_watch import watching_leaders
+from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.generators import (
     any_of,

@@ -12,13 +12,13 @@ import msgspec
 
 from quorumquake.checkers.models import require_known
 from quorumquake.cluster.api import Capability, Cluster
-from quorumquake.cluster.clients.library import LibraryChoice, choose_library, describe_library
-from quorumquake.cluster.external import ExternalCluster
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import SERVICE, RemoteService, ServiceCluster
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sql.cluster import SqlCluster
+from quorumquake.cluster.tikv.clients.library import LibraryChoice, choose_library, describe_library
+from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
 from quorumquake.harness.core.given_options import read_options, run_fields, use_replacements
 from quorumquake.harness.core.interfaces import HasModes, StreamsChecks, Workload

@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.cluster.clients.library import CLIENT_GO, LibraryChoice
+from quorumquake.cluster.tikv.clients.library import CLIENT_GO, LibraryChoice
 from quorumquake.harness.core.signals import STOPPING
 from quorumquake.harness.execution import record_run
 from quorumquake.harness.history.run_folder import RunFolder

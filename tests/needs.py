@@ -9,9 +9,9 @@ from typing import NoReturn
 
 import pytest
 
-from quorumquake.cluster.clients import tikv_client
-from quorumquake.cluster.clients.client_go import build
-from quorumquake.cluster.docker.netns import is_privileged
+from quorumquake.cluster.linux.netns import is_privileged
+from quorumquake.cluster.tikv.clients import tikv_client
+from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 SKIP_NOTHING = "QUORUMQUAKE_SKIP_NOTHING"  # .ci/run sets it, after it has installed everything

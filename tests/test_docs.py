@@ -12,11 +12,11 @@ import pytest
 from quorumquake.checkers import models
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.checkers.stats import Stats
-from quorumquake.cluster.external import ExternalCluster
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sim import client_locks, client_rpc, network, node, pd, peer
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
+from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness import phases
 from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.cli.parser import VARIED, cli, invoke

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 
-from quorumquake.cluster.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.harness.core.go_program import program_name
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -52,8 +52,8 @@ def test_the_wheel_adds_one_top_level_package(wheel):
 
 def test_the_wheel_has_what_client_go_is_built_of(wheel):
     names = zipfile.ZipFile(wheel).namelist()
-    assert "quorumquake/cluster/clients/client_go/program/main.go" in names
-    for source in (ROOT / "cluster" / "clients" / "client_go").rglob("*.*"):
+    assert "quorumquake/cluster/tikv/clients/client_go/program/main.go" in names
+    for source in (ROOT / "cluster" / "tikv" / "clients" / "client_go").rglob("*.*"):
         if source.parent.name in ("program", "columns", "gosigar"):
             assert f"quorumquake/{source.relative_to(ROOT)}" in names
 
@@ -96,7 +96,7 @@ def test_the_wheel_for_a_platform_has_its_program_and_tag(name, tag, platform, t
     hook.initialize("standard", data)
     [(program, place)] = data["force_include"].items()
     assert data["tag"] == tag
-    assert place == f"quorumquake/cluster/clients/client_go/built/{program_name(*platform)}"
+    assert place == f"quorumquake/cluster/tikv/clients/client_go/built/{program_name(*platform)}"
     hook.finalize("standard", data, "")
     assert not Path(program).exists()
 

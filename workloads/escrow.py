@@ -9,7 +9,7 @@ from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import LOGICAL_BITS
-from quorumquake.cluster.errors import Aborted
+from quorumquake.cluster.api.errors import Aborted
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Stream

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import Store
-from quorumquake.cluster.errors import Undetermined
+from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream

@@ -12,9 +12,9 @@ import msgspec
 
 from quorumquake.checkers.invariants import Finding, Invariant, Undecided
 from quorumquake.cluster.api import PLACE_REPLICAS, Store
-from quorumquake.cluster.errors import UnavailableBeforeCommit
-from quorumquake.cluster.pd_api import PdApi, PdError, until
-from quorumquake.cluster.placement import (
+from quorumquake.cluster.api.errors import UnavailableBeforeCommit
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.placement import (
     Placed,
     find_replicas,
     is_spread,

@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.recovery import WINDOW_S, find_slow_recovery, recovery_times
-from quorumquake.cluster.errors import StoreError
+from quorumquake.cluster.api.errors import StoreError
 from quorumquake.harness.core.generators import (
     NextOp,
     Wrapper,

@@ -23,8 +23,6 @@ from quorumquake.cluster.api import (
     OnStep,
     ignore_step,
 )
-from quorumquake.cluster.clients import library
-from quorumquake.cluster.docker.clock.clocks import ProcessClocks
 from quorumquake.cluster.docker.engine import Engine
 from quorumquake.cluster.docker.exits import ExitWatch
 from quorumquake.cluster.docker.faults import DockerFaults
@@ -32,17 +30,19 @@ from quorumquake.cluster.docker.healing import HARMLESS_MS, TRUE_MS, Healing
 from quorumquake.cluster.docker.helper import runner_for
 from quorumquake.cluster.docker.images import ensure_images, image_id
 from quorumquake.cluster.docker.layout import Layout
-from quorumquake.cluster.docker.netns import HostRunner, is_privileged
-from quorumquake.cluster.docker.network import NodeNetworks
 from quorumquake.cluster.docker.nodes import Nodes
 from quorumquake.cluster.docker.objects import create_network, find_cluster, new_name, remove_cluster
 from quorumquake.cluster.docker.ownership import lock_cluster, own_identity
-from quorumquake.cluster.docker.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
 from quorumquake.cluster.docker.restarts import Restarts
-from quorumquake.cluster.docker.upgrade import NodeUpgrades
-from quorumquake.cluster.docker.versions import check_tags
-from quorumquake.cluster.pd_api import PdApi, PdError
-from quorumquake.cluster.placement import ZONES
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks
+from quorumquake.cluster.linux.netns import HostRunner, is_privileged
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.placement import ZONES
+from quorumquake.cluster.tikv.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
+from quorumquake.cluster.tikv.upgrade import NodeUpgrades
+from quorumquake.cluster.tikv.versions import check_tags
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.options import DockerOptions
 from quorumquake.harness.core.time import RealClock

@@ -7,13 +7,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from quorumquake.cluster.api import Cut, Degradation, Evidence
-from quorumquake.cluster.docker.clock.clocks import ProcessClocks
-from quorumquake.cluster.docker.network import NodeNetworks
 from quorumquake.cluster.docker.node import DockerNode, ServerState, Status
 from quorumquake.cluster.docker.nodes import Nodes
-from quorumquake.cluster.docker.pd_operations import PdFaults
 from quorumquake.cluster.docker.restarts import Restarts
-from quorumquake.cluster.pd_api import PdApi, until
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.cluster.tikv.pd_api import PdApi, until
+from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.harness.core.time import MILLISECOND
 
 TSO_S: Final = 3.0  # for the TSO to follow the clock of PD's leader; 0.1 s is enough on an idle machine

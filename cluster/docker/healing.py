@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorumquake.cluster.docker.clock.clocks import ProcessClocks, has_true_clocks
-from quorumquake.cluster.docker.network import NodeNetworks
 from quorumquake.cluster.docker.node import DockerNode
 from quorumquake.cluster.docker.nodes import Nodes
 from quorumquake.cluster.docker.restarts import Restarts
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks, has_true_clocks
+from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 TRUE_MS: Final = 1.0  # a clock that is off by less counts as true

@@ -23,7 +23,9 @@ import docker.errors
 from quorumquake.cluster.docker.engine import Engine
 from quorumquake.cluster.docker.images import PAUSE_IMAGE, ensure_pause_image
 from quorumquake.cluster.docker.layout import CLUSTER, HELPER_PART, NODE, PART
-from quorumquake.cluster.docker.netns import (
+from quorumquake.cluster.docker.node import remove_container
+from quorumquake.cluster.docker.ownership import temporary_folder
+from quorumquake.cluster.linux.netns import (
     COMMAND_S,
     NOT_INSTALLED,
     CommandResult,
@@ -34,8 +36,6 @@ from quorumquake.cluster.docker.netns import (
     is_privileged,
     no_own_namespace,
 )
-from quorumquake.cluster.docker.node import remove_container
-from quorumquake.cluster.docker.ownership import temporary_folder
 from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 

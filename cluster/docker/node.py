@@ -19,8 +19,8 @@ from quorumquake.cluster.docker.engine import Engine
 from quorumquake.cluster.docker.exits import OrderedStops
 from quorumquake.cluster.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, tar_archive
 from quorumquake.cluster.docker.layout import CONFIG, NETWORK_PART, SERVER_PART, VOLUME, Layout, NodeSpec
-from quorumquake.cluster.docker.netns import NetNode
-from quorumquake.cluster.pd_api import PdApi, until
+from quorumquake.cluster.linux.netns import NetNode
+from quorumquake.cluster.tikv.pd_api import PdApi, until
 from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 

@@ -16,10 +16,10 @@ from quorumquake.cluster.api import Evidence, Role
 from quorumquake.cluster.docker.engine import Engine
 from quorumquake.cluster.docker.exits import OrderedStops
 from quorumquake.cluster.docker.layout import Layout
-from quorumquake.cluster.docker.membership import drain_store, wait_for_store
 from quorumquake.cluster.docker.node import DockerNode
 from quorumquake.cluster.docker.ownership import temporary_folder
-from quorumquake.cluster.pd_api import PdApi
+from quorumquake.cluster.tikv.membership import drain_store, wait_for_store
+from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
 from quorumquake.harness.core.options import DockerOptions
@@ -143,7 +143,7 @@ def config_of(options: DockerOptions, role: Role) -> bytes:
                 return read_limited(file, Path(own), TOML_SIZE)
         except OSError as error:
             raise EnvironmentFailure(f"cannot read {own}: {error.strerror}") from None
-    content = importlib.resources.files("quorumquake.cluster.docker").joinpath("config", f"{role}.toml").read_bytes()
+    content = importlib.resources.files("quorumquake.cluster.tikv").joinpath("config", f"{role}.toml").read_bytes()
     if role == "pd":
         replicas = REPLICAS if options.kv >= REPLICAS else 1
         content += f"\n[replication]\nmax-replicas = {replicas}\n".encode()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, ReadSource
-from quorumquake.cluster.errors import KeyExists
+from quorumquake.cluster.api.errors import KeyExists
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import PessimisticLocks, collect_garbage
 from quorumquake.cluster.sim.client_rpc import Connection

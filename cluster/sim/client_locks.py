@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from math import isqrt
 from typing import Any, Final
 
-from quorumquake.cluster.errors import Aborted, RolledBack
+from quorumquake.cluster.api.errors import Aborted, RolledBack
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_rpc import LOCK_ON_LOCK, LOCK_ON_READ, Budget, Cause, Connection
 from quorumquake.cluster.sim.states import ASYNC_FINISHED, LOCK_COMMITTED, LOCK_ROLLED_BACK

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 from msgspec import Struct
 
-from quorumquake.cluster.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.network import Network, RpcError
 from quorumquake.cluster.sim.node import SimNode

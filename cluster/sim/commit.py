@@ -27,7 +27,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorumquake.cluster.api import CommitMode
-from quorumquake.cluster.errors import Aborted, KeyExists, RolledBack, Undetermined, WriteConflict
+from quorumquake.cluster.api.errors import Aborted, KeyExists, RolledBack, Undetermined, WriteConflict
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import PessimisticLocks, commit_ttl_ms, is_expired, resolve_locks
 from quorumquake.cluster.sim.client_rpc import LOCK_ON_PREWRITE, Budget, Connection

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
 from quorumquake.cluster.api import Evidence, UnsupportedFaults
-from quorumquake.cluster.errors import UnavailableBeforeCommit
+from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_rpc import Budget, PdClient, Rpc
 from quorumquake.cluster.sim.network import Network

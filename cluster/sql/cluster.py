@@ -13,13 +13,13 @@ import msgspec
 
 from quorumquake.cluster import api
 from quorumquake.cluster.api import Capability, OnStep, ignore_step
-from quorumquake.cluster.errors import StoreError
-from quorumquake.cluster.external import ExternalCluster
+from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sql.claims import claims_of, name_server
 from quorumquake.cluster.sql.dialects import TABLE
 from quorumquake.cluster.sql.drivers import DRIVERS, Connection, SqlError, connect, tcp_address
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, SqlStore, dialect_of
+from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.database_url import DatabaseUrl
 from quorumquake.harness.core.errors import EnvironmentFailure
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import ClassVar, Final, NamedTuple
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
-from quorumquake.cluster.errors import Aborted, Deadlock, LockTimeout, WriteConflict
+from quorumquake.cluster.api.errors import Aborted, Deadlock, LockTimeout, WriteConflict
 from quorumquake.cluster.sql.claims import SERIALIZABLE
 from quorumquake.cluster.sql.drivers import Connection
 

@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from quorumquake.cluster.api import LOGICAL_BITS, CommitMode, Locks, ReadFrom, Txn
-from quorumquake.cluster.errors import RefusedByServer, UnavailableBeforeCommit
+from quorumquake.cluster.api.errors import RefusedByServer, UnavailableBeforeCommit
 from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql import claims
 from quorumquake.cluster.sql.dialects import Begin, Dialect, Mysql, Postgresql

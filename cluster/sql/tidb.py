@@ -8,7 +8,7 @@ from typing import ClassVar, Final
 import msgspec
 
 from quorumquake.cluster.api import LOGICAL_BITS, CommitMode
-from quorumquake.cluster.errors import WriteConflict
+from quorumquake.cluster.api.errors import WriteConflict
 from quorumquake.cluster.sql.claims import REPEATABLE_READ
 from quorumquake.cluster.sql.dialects import Begin, Mysql
 from quorumquake.cluster.sql.drivers import Connection

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 from quorumquake.cluster.api import CommitMode, ReadSource
-from quorumquake.cluster.errors import Aborted, KeyExists, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.api.errors import Aborted, KeyExists, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.sql.dialects import Begin, Dialect
 from quorumquake.cluster.sql.drivers import Connection, Rows, SqlError
 

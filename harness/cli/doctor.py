@@ -76,7 +76,7 @@ def _libraries() -> Iterator[Diagnosis]:
 
 
 def _tikv_client() -> Iterator[Diagnosis]:
-    from quorumquake.cluster.clients.tikv_client import PINNED, client_version  # noqa: PLC0415
+    from quorumquake.cluster.tikv.clients.tikv_client import PINNED, client_version  # noqa: PLC0415
 
     version, remedy = client_version(), install_hint(f"tikv-client=={PINNED}")
     if version == PINNED:
@@ -91,7 +91,7 @@ def _tikv_client() -> Iterator[Diagnosis]:
 
 
 def _client_go() -> Iterator[Diagnosis]:
-    from quorumquake.cluster.clients.client_go import build  # noqa: PLC0415
+    from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415
 
     version = build.client_version()
     if build.built_program().exists():

@@ -1,6 +1,6 @@
 """Finds the Go program of quorumquake: in the installed wheel, or in the user's cache folder.
 
-It runs client-go for a real cluster, and reads long histories. ``cluster.clients.client_go.build`` builds it.
+It runs client-go for a real cluster, and reads long histories. ``cluster.tikv.clients.client_go.build`` builds it.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-_FOLDER: Final = Path(__file__).parents[2] / "cluster" / "clients" / "client_go"
+_FOLDER: Final = Path(__file__).parents[2] / "cluster" / "tikv" / "clients" / "client_go"
 SOURCES: Final = _FOLDER / "program"
 PACKAGED: Final = _FOLDER / "built"  # a folder that only the wheels for a platform have
 

@@ -12,8 +12,8 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.cluster.clients.library import DEFAULT
 from quorumquake.cluster.sql.store import Session
+from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op, TimedOp
 

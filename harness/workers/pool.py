@@ -18,8 +18,8 @@ from typing import Any, Final, cast
 import msgspec
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.clients.library import DEFAULT
 from quorumquake.cluster.sql.store import Session
+from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Workload

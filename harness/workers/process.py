@@ -20,9 +20,9 @@ from typing import Any, Final, NoReturn, cast
 import msgspec
 import uvloop
 
-from quorumquake.cluster.clients.library import OpenStore, store_opener
-from quorumquake.cluster.probe import probe
 from quorumquake.cluster.sql.store import SqlStore
+from quorumquake.cluster.tikv.clients.library import OpenStore, store_opener
+from quorumquake.cluster.tikv.probe import probe
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
 from quorumquake.harness.core.frames import Frames, frame
 from quorumquake.harness.core.interfaces import Client, Workload

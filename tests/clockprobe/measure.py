@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from quorumquake.cluster.docker.clock.clocks import ProcessClocks
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks
 from quorumquake.harness.core.time import SECOND
 from tests.clockprobe.programs import Program, built, can_build
 

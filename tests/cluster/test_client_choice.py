@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.clients import library, tikv_client
-from quorumquake.cluster.clients.client_go import build
+from quorumquake.cluster.tikv.clients import library, tikv_client
+from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.plan import make_spec, used_client

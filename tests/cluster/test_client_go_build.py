@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.harness.core import go_program
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.needs import need_go
@@ -63,7 +63,7 @@ def test_the_program_is_built_once_and_kept(only_go, monkeypatch):
 
 def test_several_processes_build_it_only_once(only_go):
     log = only_go("1.99.0")
-    script = "from quorumquake.cluster.clients.client_go.build import build_program; print(build_program())"
+    script = "from quorumquake.cluster.tikv.clients.client_go.build import build_program; print(build_program())"
     processes = [subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True) for _ in range(3)]
     paths = {process.communicate()[0] for process in processes}
     assert [process.returncode for process in processes] == [0, 0, 0]

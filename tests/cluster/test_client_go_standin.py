@@ -16,10 +16,10 @@ from typing import Any, cast
 import pytest
 
 from quorumquake.cluster.api import LOGICAL_BITS
-from quorumquake.cluster.clients.client_go import build
-from quorumquake.cluster.clients.client_go.store import GoStore
-from quorumquake.cluster.errors import Aborted, RefusedByServer, UnavailableBeforeCommit, Undetermined
-from quorumquake.cluster.external import ExternalCluster
+from quorumquake.cluster.api.errors import Aborted, RefusedByServer, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.tikv.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_go.store import GoStore
+from quorumquake.cluster.tikv.external import ExternalCluster
 from tests.cluster.test_tikv_standin import (
     read_when_it_works,
     write,
@@ -237,7 +237,7 @@ def test_when_client_go_dies_only_a_commit_is_undetermined(standin):
 
 LEAVE_BEHIND = """
 import asyncio, sys
-from quorumquake.cluster.clients.library import store_opener
+from quorumquake.cluster.tikv.clients.library import store_opener
 
 async def main():
     store = store_opener("client-go", sys.argv[1:])()

@@ -6,8 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.cluster.clients.tikv_client import connection_is_lost, error_before_commit, error_of_commit, shorten
-from quorumquake.cluster.errors import (
+from quorumquake.cluster.api.errors import (
     Aborted,
     KeyExists,
     LockTimeout,
@@ -15,6 +14,12 @@ from quorumquake.cluster.errors import (
     UnavailableBeforeCommit,
     Undetermined,
     WriteConflict,
+)
+from quorumquake.cluster.tikv.clients.tikv_client import (
+    connection_is_lost,
+    error_before_commit,
+    error_of_commit,
+    shorten,
 )
 from quorumquake.harness.history.locks import find_lock
 

@@ -12,9 +12,9 @@ from collections import Counter
 
 import pytest
 
-from quorumquake.cluster.clients.tikv_client import TikvStore
-from quorumquake.cluster.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
-from quorumquake.cluster.external import ExternalCluster
+from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.tikv.clients.tikv_client import TikvStore
+from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.history.locks import find_lock
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("tikv-client"), pytest.mark.tikv_client]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.external import ExternalCluster
+from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.plan import obstacle
 from quorumquake.harness.registry import WORKLOADS

@@ -8,7 +8,7 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.pd_api import PdApi, parse_pd_url
+from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
 from tests.contract.worlds import ClientWorld, SimWorld, SqlWorld, StandInWorld
 from tests.sql.servers import SERVERS
 

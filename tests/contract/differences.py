@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorumquake.cluster.errors import Aborted, LockTimeout, WriteConflict
+from quorumquake.cluster.api.errors import Aborted, LockTimeout, WriteConflict
 
 DIFFERENCES: Final[dict[str, dict[str, Any]]] = {
     # tikv-client does not retry the lock at a newer timestamp.

@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 
-from quorumquake.cluster.clients.library import store_opener
+from quorumquake.cluster.tikv.clients.library import store_opener
 
 
 async def main(client: str, how: str, addresses: str, words: list[str]) -> None:

@@ -10,7 +10,7 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.errors import Aborted, KeyExists, LockTimeout, StoreError, WriteConflict
+from quorumquake.cluster.api.errors import Aborted, KeyExists, LockTimeout, StoreError, WriteConflict
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.sim.clients import in_latest, read_now, write
 from tests.contract.differences import expected

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import Any
 
 from quorumquake.cluster.api import Cluster
-from quorumquake.cluster.docker.pd_operations import PdFaults
-from quorumquake.cluster.docker.readiness import split_at
-from quorumquake.cluster.errors import StoreError
-from quorumquake.cluster.external import ExternalCluster
-from quorumquake.cluster.pd_api import PdApi, PdError
+from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.cluster.tikv.readiness import split_at
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.sql.fixtures import on_database

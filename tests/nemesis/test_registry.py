@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorumquake.cluster.api import ASPECTS, CUT_CONNECTIONS, KILL_CLIENT, Capability, Faults
-from quorumquake.cluster.external import ExternalCluster
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.nemesis.registry import FAULTS, NEMESES, beyond_assumptions, expand, select

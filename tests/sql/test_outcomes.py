@@ -8,7 +8,7 @@ import uuid
 import pytest
 
 from quorumquake.cluster.api import LOGICAL_BITS
-from quorumquake.cluster.errors import (
+from quorumquake.cluster.api.errors import (
     Aborted,
     Deadlock,
     LockTimeout,

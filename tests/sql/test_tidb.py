@@ -6,7 +6,7 @@ import dataclasses
 import pytest
 
 from quorumquake.checkers.kinds import RW_REGISTER
-from quorumquake.cluster.errors import Undetermined, WriteConflict
+from quorumquake.cluster.api.errors import Undetermined, WriteConflict
 from quorumquake.cluster.sql import store as sql_store
 from quorumquake.cluster.sql.drivers import SqlError
 from quorumquake.harness.core.op import INVOKE, OK, Op

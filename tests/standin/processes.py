@@ -21,8 +21,8 @@ from typing import Any
 
 import pytest
 
-from quorumquake.cluster.clients.library import DEFAULT
-from quorumquake.cluster.external import ExternalCluster
+from quorumquake.cluster.tikv.clients.library import DEFAULT
+from quorumquake.cluster.tikv.external import ExternalCluster
 from tests.processes import stands_still
 
 READY_S = 90

@@ -6,7 +6,7 @@ A workload that never touches a key, such as ``tso``, has only timestamps as its
 import asyncio
 
 from quorumquake.cluster.api import LOGICAL_BITS
-from quorumquake.cluster.errors import UnavailableBeforeCommit, WriteConflict
+from quorumquake.cluster.api.errors import UnavailableBeforeCommit, WriteConflict
 from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.phases import Watcher

@@ -7,7 +7,7 @@ from collections import Counter
 import msgspec
 import pytest
 
-from quorumquake.cluster.errors import Undetermined
+from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.generators import any_of, clients, on_nemesis, phases, stagger, time_limit

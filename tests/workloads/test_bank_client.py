@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.errors import RolledBack, Unavailable, UnavailableBeforeCommit, Undetermined, WriteConflict
+from quorumquake.cluster.api.errors import RolledBack, Unavailable, UnavailableBeforeCommit, Undetermined, WriteConflict
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.virtual_time import VirtualLoop
 from quorumquake.workloads.parts.bank_client import BankClient

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.cluster.errors import Undetermined, WriteConflict
+from quorumquake.cluster.api.errors import Undetermined, WriteConflict
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams

@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.invariants import Invariant
+from quorumquake.cluster.api.store_abilities import ReplicaRead
 from quorumquake.cluster.sim.mvcc import WRITE
 from quorumquake.cluster.sim.region_machine import RegionMachine, WriteEntry
-from quorumquake.cluster.store_abilities import ReplicaRead
 from quorumquake.harness.core.generator_simulation import perfect, simulate
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, INVOKE, LEAD_FROM, OK, Op

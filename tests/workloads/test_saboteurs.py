@@ -9,8 +9,8 @@ from unittest import mock
 import pytest
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.cluster.placement import Placed
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.cluster.tikv.placement import Placed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.judge_run import judge

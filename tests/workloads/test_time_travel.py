@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.cluster.errors import RefusedByServer, StoreError, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.api.errors import RefusedByServer, StoreError, UnavailableBeforeCommit, Undetermined
 from quorumquake.harness.core.generator_simulation import simulate
 from quorumquake.harness.core.generators import clients
 from quorumquake.harness.core.interfaces import CheckContext

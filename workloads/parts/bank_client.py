@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
-from quorumquake.cluster.store_abilities import reads_latest
+from quorumquake.cluster.api.store_abilities import reads_latest
 from quorumquake.workloads.parts.bank_record import AccountKeys, CorruptRecord, Record, RecordCodec
 from quorumquake.workloads.parts.client import Refused, TxnClient
 

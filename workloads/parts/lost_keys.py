@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from quorumquake.checkers.invariants import Finding
-from quorumquake.cluster.errors import StoreError
+from quorumquake.cluster.api.errors import StoreError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE
 from quorumquake.harness.history.history import History

@@ -7,7 +7,7 @@ from typing import Any, get_args
 import msgspec
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
-from quorumquake.cluster.clients.library import reads_replicas
+from quorumquake.cluster.tikv.clients.library import reads_replicas
 from quorumquake.harness.core.option_types import MIXED
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.rng import Stream

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
-from quorumquake.cluster.errors import StoreError
-from quorumquake.cluster.store_abilities import reads_latest
+from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.api.store_abilities import reads_latest
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 ATTEMPTS: Final = 30

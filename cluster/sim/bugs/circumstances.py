@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from quorumquake.cluster.errors import Undetermined
+from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, PessimisticLocks

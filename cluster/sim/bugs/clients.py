@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from quorumquake.cluster.errors import Aborted, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.api.errors import Aborted, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.sim import client_locks, wire
 from quorumquake.cluster.sim.bugs import circumstances
 from quorumquake.cluster.sim.bugs.bug import Bug

@@ -7,7 +7,7 @@ import sys
 import time
 from pathlib import Path
 
-from quorumquake.cluster.docker.clock.vdso import CLOCKS
+from quorumquake.cluster.linux.clock.vdso import CLOCKS
 
 CPU_CLOCKS = (2, 3)  # of the process, of the thread
 

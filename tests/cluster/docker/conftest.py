@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.docker.clock.clocks import ProcessClocks
-from quorumquake.cluster.docker.netns import HostRunner
-from quorumquake.cluster.docker.network import NodeNetworks
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks
+from quorumquake.cluster.linux.netns import HostRunner
+from quorumquake.cluster.linux.network import NodeNetworks
 from tests.cluster.docker.clock_child import Child
 from tests.cluster.docker.namespaces import NetworkLab, require
 from tests.cluster.docker.shell import Shell

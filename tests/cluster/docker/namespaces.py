@@ -11,7 +11,7 @@ import threading
 import time
 from pathlib import Path
 
-from quorumquake.cluster.docker.netns import NetNode
+from quorumquake.cluster.linux.netns import NetNode
 from tests.needs import need_program, need_root
 
 PORT = 20160

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.docker.clock import ptrace_stop
-from quorumquake.cluster.docker.clock.clocks import change_clocks
-from quorumquake.cluster.docker.clock.ptrace_stop import StoppedProcess
-from quorumquake.cluster.docker.clock.vdso import TRUE
+from quorumquake.cluster.linux.clock import ptrace_stop
+from quorumquake.cluster.linux.clock.clocks import change_clocks
+from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
+from quorumquake.cluster.linux.clock.vdso import TRUE
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from tests.clockprobe import measure

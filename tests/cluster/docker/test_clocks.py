@@ -17,11 +17,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.docker.clock import clocks as module
-from quorumquake.cluster.docker.clock import ptrace, ptrace_stop
-from quorumquake.cluster.docker.clock.clocks import Observation, ProcessClocks, Sample, change_clocks, has_true_clocks
-from quorumquake.cluster.docker.clock.ptrace_stop import StoppedProcess
-from quorumquake.cluster.docker.clock.vdso import (
+from quorumquake.cluster.linux.clock import clocks as module
+from quorumquake.cluster.linux.clock import ptrace, ptrace_stop
+from quorumquake.cluster.linux.clock.clocks import Observation, ProcessClocks, Sample, change_clocks, has_true_clocks
+from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
+from quorumquake.cluster.linux.clock.vdso import (
     CLOCKS,
     MONOTONIC_CLOCKS,
     TRUE,
@@ -31,7 +31,7 @@ from quorumquake.cluster.docker.clock.vdso import (
     our_vdso,
     vdso_address,
 )
-from quorumquake.cluster.docker.host_process import ProcessEnded
+from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.docker.clock_child import CPU_CLOCKS, Child

@@ -10,10 +10,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from quorumquake.cluster.api import Cut
-from quorumquake.cluster.docker import netfilter
-from quorumquake.cluster.docker.netfilter import Rule, Rules
-from quorumquake.cluster.docker.netns import HostRunner, NetNode
-from quorumquake.cluster.docker.network import NodeNetworks
+from quorumquake.cluster.linux import netfilter
+from quorumquake.cluster.linux.netfilter import Rule, Rules
+from quorumquake.cluster.linux.netns import HostRunner, NetNode
+from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.cluster.docker.namespaces import inside
 from tests.properties import examples
@@ -152,7 +152,7 @@ def test_a_cut_in_the_wrong_direction_is_not_verified(lab, networks, monkeypatch
     reversed_rules = lambda node, cut, *rest: original(node, {(b, a) for a, b in cut}, *rest)  # noqa: E731
     monkeypatch.setattr(netfilter, "rules_for", reversed_rules)
     monkeypatch.setattr(NodeNetworks, "_apply", _apply_to_all)
-    monkeypatch.setattr("quorumquake.cluster.docker.links.OPEN_S", 0.3)
+    monkeypatch.setattr("quorumquake.cluster.linux.links.OPEN_S", 0.3)
     evidence = asyncio.run(networks.partition(Cut.one_way(["n1"], ["n2"])))
     assert not evidence.verified
     assert evidence.measured["carrying"] == ["n1>n2"]
@@ -174,7 +174,7 @@ def test_a_healing_without_effect_is_not_verified(lab, networks, monkeypatch):
         pass
 
     monkeypatch.setattr(NodeNetworks, "_apply", nothing)
-    monkeypatch.setattr("quorumquake.cluster.docker.links.OPEN_S", 0.3)
+    monkeypatch.setattr("quorumquake.cluster.linux.links.OPEN_S", 0.3)
     evidence = asyncio.run(networks.heal(cut))
     assert not evidence.verified
     assert evidence.measured["silent"] == ["n1>n2"]

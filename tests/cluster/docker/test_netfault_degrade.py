@@ -11,9 +11,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from quorumquake.cluster.api import ASPECTS, Cut, Degradation
-from quorumquake.cluster.docker import netfilter, netns, shaping
-from quorumquake.cluster.docker.netns import HostRunner
-from quorumquake.cluster.docker.network import NodeNetworks
+from quorumquake.cluster.linux import netfilter, netns, shaping
+from quorumquake.cluster.linux.netns import HostRunner
+from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
 from tests.cluster.docker.namespaces import inside, require

@@ -28,13 +28,13 @@ from quorumquake.cluster.docker.engine import Engine
 from quorumquake.cluster.docker.helper import HelperRunner, runner_for
 from quorumquake.cluster.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, ensure_pause_image, pause_archive
 from quorumquake.cluster.docker.layout import CLUSTER, HELPER_PART, NODE, PART, Layout
-from quorumquake.cluster.docker.netns import HostRunner, NetNode, is_privileged
-from quorumquake.cluster.docker.network import NodeNetworks
 from quorumquake.cluster.docker.node import remove_container
 from quorumquake.cluster.docker.nodes import Nodes
 from quorumquake.cluster.docker.objects import create_network, find_cluster, remove_cluster
 from quorumquake.cluster.docker.ownership import own_identity
-from quorumquake.cluster.pd_api import PdApi
+from quorumquake.cluster.linux.netns import HostRunner, NetNode, is_privileged
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.options import DockerOptions

@@ -5,10 +5,10 @@ import asyncio
 import msgspec
 import pytest
 
-from quorumquake.cluster.docker import membership, pd_operations
-from quorumquake.cluster.docker.membership import drain_store
-from quorumquake.cluster.docker.pd_operations import PdFaults
-from quorumquake.cluster.pd_api import Region, StoreInfo, encode_key
+from quorumquake.cluster.tikv import membership, pd_operations
+from quorumquake.cluster.tikv.membership import drain_store
+from quorumquake.cluster.tikv.pd_api import Region, StoreInfo, encode_key
+from quorumquake.cluster.tikv.pd_operations import PdFaults
 
 
 class Pd:

@@ -10,13 +10,13 @@ import pytest
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.docker import nodes as nodes_module
-from quorumquake.cluster.docker import upgrade as module
 from quorumquake.cluster.docker.layout import Layout
 from quorumquake.cluster.docker.node import DockerNode
 from quorumquake.cluster.docker.nodes import Nodes
-from quorumquake.cluster.docker.upgrade import NodeUpgrades
-from quorumquake.cluster.docker.versions import ProgramVersion
-from quorumquake.cluster.pd_api import MemberInfo, Region, StoreInfo
+from quorumquake.cluster.tikv import upgrade as module
+from quorumquake.cluster.tikv.pd_api import MemberInfo, Region, StoreInfo
+from quorumquake.cluster.tikv.upgrade import NodeUpgrades
+from quorumquake.cluster.tikv.versions import ProgramVersion
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.options import DockerOptions
 from quorumquake.harness.history.server_exits import ServerExit

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.cluster.docker.clock.vdso import (
+from quorumquake.cluster.linux.clock.vdso import (
     CODE_AT,
     ENTRIES,
     LISTING,

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.cluster.docker.clock.vdso import (
+from quorumquake.cluster.linux.clock.vdso import (
     CLOCKS,
     FINE,
     LARGEST_PPM,

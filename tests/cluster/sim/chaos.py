@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from quorumquake.cluster.api import Cut, Degradation
-from quorumquake.cluster.errors import Aborted, StoreError, Undetermined
+from quorumquake.cluster.api.errors import Aborted, StoreError, Undetermined
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND

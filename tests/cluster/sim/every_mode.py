@@ -9,7 +9,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
 
-from quorumquake.cluster.errors import Aborted, StoreError, WriteConflict
+from quorumquake.cluster.api.errors import Aborted, StoreError, WriteConflict
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.rng import Streams

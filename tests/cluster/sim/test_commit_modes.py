@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorumquake.cluster.errors import Aborted, Undetermined
+from quorumquake.cluster.api.errors import Aborted, Undetermined
 from quorumquake.cluster.sim import commit, wire
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.sim.clients import later, read_now

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from quorumquake.cluster.api import Cut, Degradation
-from quorumquake.cluster.errors import StoreError
+from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.sim.node import EPOCH_NS
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.sim.clients import write

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.errors import Aborted, KeyExists, LockTimeout, RolledBack, WriteConflict
+from quorumquake.cluster.api.errors import Aborted, KeyExists, LockTimeout, RolledBack, WriteConflict
 from quorumquake.cluster.sim.client_locks import commit_ttl_ms
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.sim import chaos

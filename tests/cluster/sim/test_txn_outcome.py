@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from quorumquake.cluster.errors import Aborted, RolledBack, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.api.errors import Aborted, RolledBack, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.sim import wire
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.sim.clients import later, read_now, write

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.kinds import KINDS
-from quorumquake.cluster.clients.client_go.build import build_program
+from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history import native, reader
 from quorumquake.harness.history.format import JsonLines

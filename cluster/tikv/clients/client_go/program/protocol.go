@@ -103,7 +103,7 @@ func decode(frame []byte) (*request, []byte, error) {
 // reply answers the request with the same id. It is an array in msgpack, see Reply in process.py.
 type reply struct {
 	id          uint64
-	word        string // the word of an error in cluster/errors.py; empty: success
+	word        string // the word of an error in cluster/api/errors.py; empty: success
 	message     string
 	startTS     uint64
 	forUpdateTS uint64

@@ -24,8 +24,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from quorumquake.cluster.docker.clock import ptrace
-from quorumquake.cluster.docker.host_process import ProcessEnded
+from quorumquake.cluster.linux.clock import ptrace
+from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 # The longest wait for the slowest thread, during which the others stand still. On a busy machine the 116 threads of a

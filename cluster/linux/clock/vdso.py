@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.docker.host_process import ProcessEnded
+from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
 

@@ -66,7 +66,7 @@ class Reply(msgspec.Struct, array_like=True):
 
     Attributes:
         id: the number of the request.
-        word: the word of an error in ``cluster.errors``; empty: success.
+        word: the word of an error in ``cluster.api.errors``; empty: success.
         message: the text of the error.
         start_ts: of the transaction.
         for_update_ts: at which a lock was granted, otherwise 0.

@@ -22,7 +22,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.docker.netns import NamespaceRunner, NetNode
+from quorumquake.cluster.linux.netns import NamespaceRunner, NetNode
 from quorumquake.harness.core.aio import all_of
 
 Link = tuple[str, str]

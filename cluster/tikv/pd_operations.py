@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.pd_api import PdApi, PdError, Region, StoreInfo, encode_key, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, StoreInfo, encode_key, until
 
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
 LEAD_S: Final = 30.0  # to move the leaders of all regions

@@ -9,14 +9,13 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from quorumquake.cluster import errors
-from quorumquake.cluster.api import CommitMode, ReadSource
-from quorumquake.cluster.clients.client_go import process
-from quorumquake.cluster.clients.client_go.process import ClientGoEnded, Reply, Request
+from quorumquake.cluster.api import CommitMode, ReadSource, errors
+from quorumquake.cluster.tikv.clients.client_go import process
+from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, Reply, Request
 from quorumquake.harness.core.aio import shield
 
 if TYPE_CHECKING:
-    from quorumquake.cluster.clients.client_go.store import GoStore
+    from quorumquake.cluster.tikv.clients.client_go.store import GoStore
 
 CALL_TIMEOUT_S: Final = 8.0  # less than the harness gives an operation (10 s), so that the error has a name
 ROLLBACK_TIMEOUT_S: Final = 3.0

@@ -25,9 +25,9 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api import Capability, Evidence
-from quorumquake.cluster.docker.clock import ptrace
-from quorumquake.cluster.docker.clock.ptrace_stop import StoppedProcess
-from quorumquake.cluster.docker.clock.vdso import (
+from quorumquake.cluster.linux.clock import ptrace
+from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
+from quorumquake.cluster.linux.clock.vdso import (
     CLOCK_GETTIME,
     CLOCKS,
     JUMP_SIZE,
@@ -49,7 +49,7 @@ from quorumquake.cluster.docker.clock.vdso import (
     patch,
     vdso_address,
 )
-from quorumquake.cluster.docker.host_process import CAP_SYS_PTRACE, ProcessEnded, has_capabilities, is_frozen
+from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, ProcessEnded, has_capabilities, is_frozen
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 

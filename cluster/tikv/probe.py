@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.cluster.api import Store
-from quorumquake.cluster.errors import StoreError
+from quorumquake.cluster.api.errors import StoreError
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 KEY: Final = b"quorumquake/probe"  # only read, never written

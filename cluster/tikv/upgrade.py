@@ -20,8 +20,8 @@ from quorumquake.cluster.docker.faults import DockerFaults
 from quorumquake.cluster.docker.images import image_id
 from quorumquake.cluster.docker.node import DockerNode
 from quorumquake.cluster.docker.nodes import Nodes
-from quorumquake.cluster.docker.versions import ProgramVersion, read_versions, refuse_downgrade
-from quorumquake.cluster.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.versions import ProgramVersion, read_versions, refuse_downgrade
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import START_S
 

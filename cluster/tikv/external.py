@@ -22,9 +22,9 @@ from quorumquake.cluster.api import (
     UnsupportedFaults,
     ignore_step,
 )
-from quorumquake.cluster.clients import library
-from quorumquake.cluster.pd_api import PdApi, parse_pd_url
 from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
 from quorumquake.harness.core.time import RealClock
 
 T = TypeVar("T")

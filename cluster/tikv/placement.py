@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.cluster.pd_api import PdApi
+from quorumquake.cluster.tikv.pd_api import PdApi
 
 ZONES: Final = 3
 _GROUP: Final = "pd"  # the group of PD's default rule

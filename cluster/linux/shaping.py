@@ -14,7 +14,7 @@ import json
 from typing import Any, Final
 
 from quorumquake.cluster.api import Degradation
-from quorumquake.cluster.docker.netns import NamespaceRunner, NetNode, run_checked
+from quorumquake.cluster.linux.netns import NamespaceRunner, NetNode, run_checked
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 HANDLE: Final = "5155:"  # identifies our discipline

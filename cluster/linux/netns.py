@@ -20,7 +20,7 @@ from typing import Final, Protocol, TypeVar
 
 import msgspec
 
-from quorumquake.cluster.docker.host_process import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_capabilities
+from quorumquake.cluster.linux.process import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_capabilities
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 T = TypeVar("T")

@@ -15,9 +15,9 @@ from itertools import product
 from typing import Any, ClassVar, Final
 
 from quorumquake.cluster.api import ASPECTS, Capability, Cut, Degradation, Evidence
-from quorumquake.cluster.docker import netfilter, shaping
-from quorumquake.cluster.docker.links import CUT_S, Link, LinkResult, flood_links, probe_links
-from quorumquake.cluster.docker.netns import NOT_INSTALLED, CommandResult, NamespaceRunner, NetNode
+from quorumquake.cluster.linux import netfilter, shaping
+from quorumquake.cluster.linux.links import CUT_S, Link, LinkResult, flood_links, probe_links
+from quorumquake.cluster.linux.netns import NOT_INSTALLED, CommandResult, NamespaceRunner, NetNode
 from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.docker.netns import NamespaceRunner, NetNode, run_checked
+from quorumquake.cluster.linux.netns import NamespaceRunner, NetNode, run_checked
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 IN: Final = "QUORUMQUAKE"

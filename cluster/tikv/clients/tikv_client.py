@@ -28,7 +28,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, ReadSource
-from quorumquake.cluster.errors import (
+from quorumquake.cluster.api.errors import (
     Aborted,
     KeyExists,
     LockTimeout,

@@ -7,9 +7,9 @@ from functools import cache, partial
 from typing import Final, NamedTuple, Protocol
 
 from quorumquake.cluster.api import COLLECT_GARBAGE, READ_REPLICAS, Capability, Store
-from quorumquake.cluster.clients import tikv_client
-from quorumquake.cluster.clients.client_go import build
-from quorumquake.cluster.clients.client_go.store import GoStores
+from quorumquake.cluster.tikv.clients import tikv_client
+from quorumquake.cluster.tikv.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.install_hint import install_hint
 

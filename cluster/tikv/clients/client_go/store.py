@@ -11,13 +11,17 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from quorumquake.cluster import errors
-from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
-from quorumquake.cluster.clients.client_go import process
-from quorumquake.cluster.clients.client_go.build import build_program
-from quorumquake.cluster.clients.client_go.process import ClientGoEnded, GoProcess, Reply, Request
-from quorumquake.cluster.clients.client_go.transactions import CALL_TIMEOUT_S, ROLLBACK_TIMEOUT_S, GoSnapshot, GoTxn
-from quorumquake.cluster.store_abilities import ReplicaRead
+from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
+from quorumquake.cluster.api.store_abilities import ReplicaRead
+from quorumquake.cluster.tikv.clients.client_go import process
+from quorumquake.cluster.tikv.clients.client_go.build import build_program
+from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, GoProcess, Reply, Request
+from quorumquake.cluster.tikv.clients.client_go.transactions import (
+    CALL_TIMEOUT_S,
+    ROLLBACK_TIMEOUT_S,
+    GoSnapshot,
+    GoTxn,
+)
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.replaced import replaces
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from quorumquake.cluster.pd_api import PdApi, PdError, Region, encode_key, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, encode_key, until
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 READY_S: Final = 120.0

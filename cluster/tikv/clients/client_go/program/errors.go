@@ -22,7 +22,7 @@ func (r *refused) Unwrap() error { return r.error }
 
 const maxMessage = 200 // bytes
 
-// describe returns the word that an error has in cluster/errors.py, and its message.
+// describe returns the word that an error has in cluster/api/errors.py, and its message.
 //
 // Whether an error is definite was decided before: only `undetermined` is not (txn.commit). So a wrong word here can
 // mislead a reader, but never a checker. `met` is the lock that the last request has met, or nil.

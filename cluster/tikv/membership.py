@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.pd_api import PdApi, PdError, StoreInfo, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, StoreInfo, until
 
 JOIN_S: Final = 40.0
 DRAIN_S: Final = 50.0

@@ -1,0 +1,7 @@
+"""The interface of every cluster, simulated or real. Code above it does not need to know which one it uses."""
+
+# ruff: noqa: F403
+
+from quorumquake.cluster.api.cluster import *
+from quorumquake.cluster.api.faults import *
+from quorumquake.cluster.api.store import *

@@ -1,0 +1,160 @@
+"""A cluster as a whole: its nodes, what it supports, and its life from the start to the end."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, Literal, Protocol, TypeVar
+
+import msgspec
+
+from quorumquake.cluster.api.faults import Faults
+from quorumquake.cluster.api.store import Store
+from quorumquake.harness.core.time import Clock
+from quorumquake.harness.history.server_exits import ServerExit
+
+T = TypeVar("T")
+
+Role = Literal["pd", "tikv"]
+
+
+class Node(msgspec.Struct, frozen=True):
+    """A server that can be the target of faults."""
+
+    name: str
+    role: Role
+
+
+class Capability(msgspec.Struct, frozen=True):
+    """Whether a cluster supports a kind of fault, and if not, why."""
+
+    available: bool
+    reason: str = ""
+
+
+# The methods of ``Faults`` that inject a fault. A cluster that supports one also supports the method that undoes it.
+INJECTIONS: Final = (
+    "partition",
+    "kill",
+    "stop",
+    "pause",
+    "skew",
+    "drift",
+    "step_monotonic",
+    "degrade",
+    "transfer_pd_leader",
+    "transfer_region_leader",
+    "split_region",
+    "transfer_region",
+    "merge_region",
+    "shuffle",
+    "add_store",
+)
+
+# What ``degrade`` can do. Some clusters support only a part of it.
+ASPECTS: Final = ("loss", "delay", "duplicate", "reorder", "rate")
+
+# The harness can kill its own clients, if they run in processes of their own.
+KILL_CLIENT: Final = "kill_client"
+# It can disturb their connections, if these lead through ``cluster.proxy``.
+CUT_CONNECTIONS: Final = "cut_connections"
+
+# What some workloads need.
+COLLECT_GARBAGE: Final = "collect_garbage"
+READ_REPLICAS: Final = "read_replicas"  # reads from followers, and stale reads
+CHOOSE_LEADERS: Final = "choose_leaders"
+PLACE_REPLICAS: Final = "place_replicas"  # by placement rules
+TIMESTAMPS: Final = "timestamps"  # that order all transactions, and snapshots at them
+ABILITIES: Final = (COLLECT_GARBAGE, READ_REPLICAS, CHOOSE_LEADERS, PLACE_REPLICAS, TIMESTAMPS)
+
+
+OnStep = Callable[[str], None]  # receives what the harness does now, such as ``creating the containers``
+
+
+def ignore_step(what: str) -> None:
+    """Do nothing: an ``OnStep`` for callers that show no progress."""
+
+
+class Cluster(Protocol):
+    """A cluster, together with the clock by which it runs."""
+
+    @property
+    def name(self) -> str:
+        """The kind of cluster: ``sim``, ``docker``, ``external`` or ``sql``."""
+        ...
+
+    @property
+    def deterministic(self) -> bool:
+        """Whether the same seed gives the same history."""
+        ...
+
+    @property
+    def clock(self) -> Clock:
+        """The cluster's time, virtual or real."""
+        ...
+
+    @property
+    def nodes(self) -> tuple[Node, ...]:
+        """The servers that can be targets of faults."""
+        ...
+
+    @property
+    def faults(self) -> Faults:
+        """The faults that can be injected."""
+        ...
+
+    def run(self, main: Coroutine[Any, Any, T]) -> T:
+        """Run the coroutine on this cluster's event loop, virtual or real."""
+        ...
+
+    def capabilities(self) -> Mapping[str, Capability]:
+        """Return whether each of ``INJECTIONS``, ``ASPECTS``, ``KILL_CLIENT`` and ``ABILITIES`` is supported."""
+        ...
+
+    @property
+    def pd_addresses(self) -> tuple[str, ...]:
+        """The addresses for clients in other processes. If empty, clients must run in this process."""
+        ...
+
+    async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
+        """Start the cluster and wait until it serves; then split its regions at these keys.
+
+        ``on_step`` gets the name of each step that takes long, when it begins.
+
+        Raises:
+            EnvironmentFailure: the cluster cannot be reached, or does not start.
+        """
+        ...
+
+    async def stop(self) -> None:
+        """Stop the cluster, or only disconnect from it if it was running before."""
+        ...
+
+    def store(self, client: str) -> Store:
+        """Return a new client. In the simulation, its name selects its links and random streams."""
+        ...
+
+    async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:
+        """Return the servers that have ended since ``start`` although no fault had stopped them.
+
+        Args:
+            origin_ns: the start of the run, in nanoseconds since 1970.
+
+        Returns:
+            All exits so far, in order; None if this cluster cannot see them.
+
+        Raises:
+            EnvironmentFailure: they cannot be found now.
+        """
+        ...
+
+    async def save_logs(self, folder: Path) -> None:
+        """Write what each node has logged since ``start`` to ``folder/NODE.log``. Skips missing logs.
+
+        Each line begins with the true time at which it was logged, in RFC 3339.
+        """
+        ...
+
+    def describe(self) -> dict[str, Any]:
+        """Return versions, addresses and settings for the report, as JSON values."""
+        ...

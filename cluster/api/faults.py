@@ -1,0 +1,230 @@
+"""What the nemesis uses: small abilities, of which a cluster has some, and ``Faults``, which unites them.
+
+Each method returns what it measured. Undoing a fault twice is harmless.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, ClassVar, NoReturn, Protocol
+
+import msgspec
+
+from quorumquake.harness.core.errors import UsageError
+
+
+class Evidence(msgspec.Struct):
+    """A measurement that shows whether a fault, or its removal, has taken effect.
+
+    Attributes:
+        verified: the measurement confirms the effect. Unverified faults make the verdict about coverage unknown.
+        measured: what was measured, as JSON values, for example ``{"state": "dead"}`` or ``{"offset_ms": 59960}``.
+    """
+
+    verified: bool
+    measured: dict[str, Any] = {}
+
+
+class Degradation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """How to degrade a node's network. The default, all 0, means no degradation.
+
+    Attributes:
+        loss_ppm: messages to lose, in parts per million.
+        delay_ns: additional delay of every message.
+        duplicate_ppm: messages to deliver twice, in parts per million.
+        reorder_ppm: messages that overtake others, in parts per million; needs a delay.
+        kbit: bandwidth limit in kilobits per second; 0 for no limit.
+    """
+
+    loss_ppm: int = 0
+    delay_ns: int = 0
+    duplicate_ppm: int = 0
+    reorder_ppm: int = 0
+    kbit: int = 0
+
+
+class Cut(msgspec.Struct, frozen=True):
+    """A partition: the directed links (source, destination), as names of nodes, whose messages are dropped."""
+
+    links: tuple[tuple[str, str], ...]
+
+    @staticmethod
+    def between(left: Iterable[str], right: Iterable[str]) -> Cut:
+        """Cut all links between two groups, in both directions."""
+        others = sorted(set(right))
+        pairs = [(a, b) for a in sorted(set(left)) for b in others if a != b]
+        return Cut(tuple(pairs + [(b, a) for a, b in pairs]))
+
+    @staticmethod
+    def one_way(sources: Iterable[str], destinations: Iterable[str]) -> Cut:
+        """Cut only the links from ``sources`` to ``destinations``."""
+        others = sorted(set(destinations))
+        return Cut(tuple((a, b) for a in sorted(set(sources)) for b in others if a != b))
+
+
+class Processes(Protocol):
+    """The ability to kill, stop and pause servers."""
+
+    async def kill(self, node: str) -> Evidence:
+        """Kill the process (SIGKILL), which loses its memory and all unsynced writes."""
+        ...
+
+    async def stop(self, node: str) -> Evidence:
+        """Ask the process to exit (SIGTERM), and wait until it has."""
+        ...
+
+    async def start(self, node: str) -> Evidence:
+        """Restart the process from its disk."""
+        ...
+
+    async def pause(self, node: str) -> Evidence:
+        """Freeze the process. Its clocks continue."""
+        ...
+
+    async def resume(self, node: str) -> Evidence:
+        """Let a frozen process continue."""
+        ...
+
+
+class Network(Protocol):
+    """The ability to cut and degrade the links between nodes."""
+
+    async def partition(self, cut: Cut) -> Evidence:
+        """Drop all messages on these links, in addition to other cuts in force."""
+        ...
+
+    async def heal(self, cut: Cut) -> Evidence:
+        """Remove this cut. Links that another cut holds remain cut."""
+        ...
+
+    async def degrade(self, nodes: Sequence[str], how: Degradation) -> Evidence:
+        """Degrade the network of these nodes; ``Degradation()`` restores it."""
+        ...
+
+
+class Clocks(Protocol):
+    """The ability to set the clocks of nodes.
+
+    Attributes:
+        restart_resets_clocks: clocks belong to the process, as on a real cluster: a restart returns them to true time,
+            and only the clocks of a running process can be set. In the simulation, clocks belong to the machine.
+    """
+
+    restart_resets_clocks: bool
+
+    async def skew(self, node: str, offset_ns: int) -> Evidence:
+        """Set the wall clock to true time plus ``offset_ns``; 0 removes the skew."""
+        ...
+
+    async def drift(self, node: str, ppm: int) -> Evidence:
+        """Make both clocks run ``ppm`` parts per million faster than true time; 0 removes the drift."""
+        ...
+
+    async def step_monotonic(self, node: str, offset_ns: int) -> Evidence:
+        """Step the monotonic clock. TiKV does not promise to survive this (nemesis ``clock-beyond``)."""
+        ...
+
+
+class Leaders(Protocol):
+    """The ability to tell and to move leaders. To target one, ask at the time of the fault."""
+
+    async def look(self) -> None:
+        """Refresh what ``pd_leader``, ``region_leader`` and ``leaders`` return. Never raises."""
+        ...
+
+    def leaders(self) -> Mapping[str, str]:
+        """Return the nodes that lead: ``pd``, and ``region ID`` for each region that has a leader."""
+        ...
+
+    def pd_leader(self) -> str | None:
+        """Return the PD member that leads."""
+        ...
+
+    def region_leader(self, key: bytes) -> str | None:
+        """Return the store that leads the region of ``key``."""
+        ...
+
+    async def transfer_pd_leader(self) -> Evidence:
+        """Make PD elect another leader."""
+        ...
+
+    async def transfer_region_leader(self, key: bytes) -> Evidence:
+        """Transfer the leadership of the region of ``key`` to another store with a replica."""
+        ...
+
+    async def lead_from(self, replica: int) -> Evidence:
+        """Make each region's replica with this number its leader; replicas count from 0, in the order of stores."""
+        ...
+
+
+class Regions(Protocol):
+    """The ability to split, merge and move regions."""
+
+    async def split_region(self, key: bytes) -> Evidence:
+        """Split the region of ``key`` at ``key``."""
+        ...
+
+    async def transfer_region(self, key: bytes) -> Evidence:
+        """Move a replica of the region of ``key`` to a store that has none."""
+        ...
+
+    async def merge_region(self, key: bytes) -> Evidence:
+        """Merge the region of ``key`` with a neighbour."""
+        ...
+
+    async def shuffle(self, what: str, on: bool) -> Evidence:
+        """Start or stop a PD scheduler that moves ``leader``, ``region`` or ``hot-region`` at random."""
+        ...
+
+    async def incomplete_regions(self) -> int:
+        """Return how many regions have too few replicas, or one that is down or far behind.
+
+        The result is -1 if nobody knows.
+        """
+        ...
+
+
+class Membership(Protocol):
+    """The ability to add and remove stores."""
+
+    async def add_store(self, node: str) -> Evidence:
+        """Add a new store with this name, and wait until it serves regions or a limit has passed."""
+        ...
+
+    async def remove_store(self, node: str) -> Evidence:
+        """Remove a store that ``add_store`` has added, after PD has moved its regions away."""
+        ...
+
+
+class Faults(Processes, Network, Clocks, Leaders, Regions, Membership, Protocol):
+    """All faults that the nemesis can inject. A cluster refuses those that it lacks."""
+
+
+class UnsupportedFaults:
+    """Refuses every fault of ``Faults`` with ``reason``. Clusters override the methods that they support."""
+
+    reason: ClassVar[str] = "this cluster does not support it"
+    restart_resets_clocks: bool = True
+
+    async def _refuse(self, *_args: Any, **_options: Any) -> NoReturn:
+        raise UsageError(self.reason)
+
+    partition = heal = kill = stop = start = pause = resume = skew = drift = step_monotonic = degrade = _refuse
+    transfer_pd_leader = transfer_region_leader = split_region = transfer_region = merge_region = _refuse
+    shuffle = add_store = remove_store = lead_from = incomplete_regions = _refuse
+
+    async def look(self) -> None:
+        """Do nothing."""
+
+    def leaders(self) -> Mapping[str, str]:
+        """Return no leaders."""
+        return {}
+
+    def pd_leader(self) -> str | None:
+        """Return None: unknown."""
+        return None
+
+    def region_leader(self, key: bytes) -> str | None:
+        """Return None: unknown."""
+        del key
+        return None

@@ -1,0 +1,173 @@
+"""What workloads use: a store with its transactions and snapshots. Keys and values are bytes.
+
+Timestamps are those of TiKV's timestamp oracle (TSO): milliseconds since 1970, shifted left by 18 bits, plus a counter.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, Literal, Protocol
+
+import msgspec
+
+LOGICAL_BITS: Final = 18  # of a timestamp, for its counter
+
+# How a transaction locks, how it commits, and which replicas answer its reads.
+Locks = Literal["optimistic", "pessimistic"]
+CommitMode = Literal["two-phase", "async", "one-phase"]
+ReadFrom = Literal["leader", "follower", "stale"]
+
+
+class ReadSource(msgspec.Struct, frozen=True, array_like=True):
+    """The replica that answered a read request: its store, and the kind of read that it served.
+
+    Clients fall back silently, for example from a follower to the leader, so this can differ from what was requested.
+    """
+
+    store: str
+    served_as: ReadFrom
+
+
+class Txn(Protocol):
+    """A transaction. After an error, call only ``rollback``; after an indefinite error of ``commit``, not even that."""
+
+    @property
+    def start_ts(self) -> int | None:
+        """The timestamp of its snapshot; None if the client does not reveal it."""
+        ...
+
+    @property
+    def for_update_ts(self) -> int | None:
+        """The timestamp at which ``get_for_update`` has read last; None if it has not, or the client hides it."""
+        ...
+
+    @property
+    def committed_by(self) -> CommitMode | None:
+        """The way in which ``commit`` has succeeded; None if it has not, or nothing was written.
+
+        Clients fall back to two phases, for example from one phase if the transaction writes to several regions.
+        """
+        ...
+
+    @property
+    def read_sources(self) -> Sequence[ReadSource]:
+        """Who answered the reads so far, one entry for each request, in order; empty if the client hides it."""
+        ...
+
+    async def get(self, key: bytes) -> bytes | None:
+        """Read at start_ts, even in a pessimistic transaction."""
+        ...
+
+    async def batch_get(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Read several keys at start_ts; absent keys are left out."""
+        ...
+
+    async def get_for_update(self, key: bytes) -> bytes | None:
+        """Lock the key and read its newest committed value. Only for pessimistic transactions."""
+        ...
+
+    async def lock_keys(self, keys: Sequence[bytes]) -> None:
+        """Lock keys without writing them, so that ``commit`` fails if another transaction has written them."""
+        ...
+
+    async def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Read at most ``limit`` keys of ``start <= key < end`` at start_ts, in order."""
+        ...
+
+    async def put(self, key: bytes, value: bytes) -> None:
+        """Write a key. A pessimistic transaction locks it now."""
+        ...
+
+    async def insert(self, key: bytes, value: bytes) -> None:
+        """Write a key that must not exist. Raises KeyExists: now if pessimistic, at commit if optimistic."""
+        ...
+
+    async def delete(self, key: bytes) -> None:
+        """Delete a key. A pessimistic transaction locks it now."""
+        ...
+
+    async def commit(self) -> int | None:
+        """Commit; return the commit_ts, or None if nothing was written.
+
+        Raises:
+            Aborted: the transaction did not happen and never will.
+            StoreError: any other error is indefinite, and so is a cancellation.
+        """
+        ...
+
+    async def rollback(self) -> None:
+        """Give up and release all locks. Never call it after an indefinite error of ``commit``."""
+        ...
+
+
+class Snapshot(Protocol):
+    """Reads at one timestamp."""
+
+    @property
+    def ts(self) -> int:
+        """The timestamp."""
+        ...
+
+    @property
+    def read_sources(self) -> Sequence[ReadSource]:
+        """Who answered the reads so far, as in ``Txn``."""
+        ...
+
+    async def get(self, key: bytes) -> bytes | None:
+        """Read one key."""
+        ...
+
+    async def batch_get(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Read several keys; absent keys are left out."""
+        ...
+
+    async def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Read at most ``limit`` keys of ``start <= key < end``, in order."""
+        ...
+
+
+class Store(Protocol):
+    """A client of the cluster: one connection with its own region cache.
+
+    Attributes:
+        pd_addresses: ``HOST:PORT`` of each PD member; empty in the simulation.
+    """
+
+    pd_addresses: Sequence[str]
+
+    async def begin(self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader") -> Txn:
+        """Start a transaction at a new timestamp.
+
+        Args:
+            locks: an optimistic transaction locks its keys when it commits, a pessimistic one as soon as it uses them.
+            commit: how to commit if that is possible; ``Txn.committed_by`` has what was done.
+            read_from: ``leader`` or ``follower``, for reads at start_ts. Stale reads need a ``snapshot``.
+        """
+        ...
+
+    async def snapshot(self, ts: int, read_from: ReadFrom = "leader") -> Snapshot:
+        """Return a snapshot at ``ts``, which may be any timestamp that PD has already passed.
+
+        A ``stale`` read is answered by any replica that has applied everything up to ``ts``.
+        """
+        ...
+
+    async def current_timestamp(self) -> int:
+        """Get a new timestamp from the TSO."""
+        ...
+
+    async def collect_garbage(self, safe_point: int) -> int:
+        """Let the servers remove everything that no snapshot at or after ``safe_point`` shows.
+
+        Every transaction that began before it must have ended. Returns the safe point in force, which never falls.
+        Reads at older timestamps can return wrong values from now on, or fail.
+
+        Raises:
+            RefusedByServer: the safe point has not changed.
+            StoreError: any other error leaves it open.
+        """
+        ...
+
+    async def close(self) -> None:
+        """Close the connection."""
+        ...
