@@ -19,10 +19,10 @@ Role = Literal["pd", "tikv"]
 
 
 class Node(msgspec.Struct, frozen=True):
-    """A server that can be the target of faults."""
+    """A server that can be the target of faults. Servers with the same role, such as ``pd`` or ``db``, are peers."""
 
     name: str
-    role: Role
+    role: str
 
 
 class Capability(msgspec.Struct, frozen=True):

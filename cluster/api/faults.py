@@ -6,11 +6,9 @@ Each method returns what it measured. Undoing a fault twice is harmless.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, ClassVar, NoReturn, Protocol
+from typing import Any, Protocol
 
 import msgspec
-
-from quorumquake.harness.core.errors import UsageError
 
 
 class Evidence(msgspec.Struct):
@@ -198,33 +196,3 @@ class Membership(Protocol):
 
 class Faults(Processes, Network, Clocks, Leaders, Regions, Membership, Protocol):
     """All faults that the nemesis can inject. A cluster refuses those that it lacks."""
-
-
-class UnsupportedFaults:
-    """Refuses every fault of ``Faults`` with ``reason``. Clusters override the methods that they support."""
-
-    reason: ClassVar[str] = "this cluster does not support it"
-    restart_resets_clocks: bool = True
-
-    async def _refuse(self, *_args: Any, **_options: Any) -> NoReturn:
-        raise UsageError(self.reason)
-
-    partition = heal = kill = stop = start = pause = resume = skew = drift = step_monotonic = degrade = _refuse
-    transfer_pd_leader = transfer_region_leader = split_region = transfer_region = merge_region = _refuse
-    shuffle = add_store = remove_store = lead_from = incomplete_regions = _refuse
-
-    async def look(self) -> None:
-        """Do nothing."""
-
-    def leaders(self) -> Mapping[str, str]:
-        """Return no leaders."""
-        return {}
-
-    def pd_leader(self) -> str | None:
-        """Return None: unknown."""
-        return None
-
-    def region_leader(self, key: bytes) -> str | None:
-        """Return None: unknown."""
-        del key
-        return None

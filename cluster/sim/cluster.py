@@ -28,7 +28,7 @@ from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, PESSIMISTIC_TTL_MS
 from quorumquake.cluster.sim.client_rpc import CALL_BUDGET_NS, RPC_TIMEOUT_NS, Connection
 from quorumquake.cluster.sim.faults import MODELLED, SimFaults
-from quorumquake.cluster.sim.leaders import wait_until
+from quorumquake.cluster.sim.leaders import NOT_MODELLED, wait_until
 from quorumquake.cluster.sim.network import Network
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.tikv import TikvServer
@@ -85,7 +85,7 @@ class SimCluster:
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Return for each kind of fault whether the simulation models it."""
-        unsupported = Capability(available=False, reason=SimFaults.reason)
+        unsupported = Capability(available=False, reason=NOT_MODELLED)
         supported = Capability(available=True)
         faults = {name: supported if name in MODELLED else unsupported for name in (*INJECTIONS, *ASPECTS, KILL_CLIENT)}
         no_rules = Capability(available=False, reason="the simulated cluster has no placement rules")

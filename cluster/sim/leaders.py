@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
-from quorumquake.cluster.api import Evidence, UnsupportedFaults
+from quorumquake.cluster.api import CombinedFaults, Evidence
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_rpc import Budget, PdClient, Rpc
@@ -22,6 +22,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 
 CONTROL: Final = "control"  # the machine from which faults are injected; its links have no faults
+NOT_MODELLED: Final = "the simulated cluster does not model this fault"
 _LIMIT_NS: Final = 5 * SECOND
 _RPC_TIMEOUT_NS: Final = SECOND
 
@@ -36,12 +37,11 @@ async def wait_until(loop: VirtualLoop, condition: Callable[[], bool], limit_ns:
     return True
 
 
-class Leaders(UnsupportedFaults):
+class Leaders(CombinedFaults):
     """The methods of ``cluster.api.Faults`` about leaders and regions."""
 
-    reason: ClassVar[str] = "the simulated cluster does not model this fault"
-
     def __init__(self, network: Network, nodes: Sequence[SimNode]) -> None:
+        super().__init__(reason=NOT_MODELLED)
         self._loop = network.loop
         self._network = network
         self._stream = network.streams("control")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.api import (
     ABILITIES,
@@ -16,10 +16,10 @@ from quorumquake.cluster.api import (
     READ_REPLICAS,
     TIMESTAMPS,
     Capability,
+    CombinedFaults,
     Node,
     OnStep,
     Store,
-    UnsupportedFaults,
     ignore_step,
 )
 from quorumquake.cluster.proxy import Proxy
@@ -31,12 +31,6 @@ T = TypeVar("T")
 
 REASON: Final = "quorumquake does not change a cluster that it did not start"
 _PD_TIMEOUT_S: Final = 2.0
-
-
-class NoFaults(UnsupportedFaults):
-    """Refuses every fault."""
-
-    reason: ClassVar[str] = f"{REASON}: use --nemesis none"
 
 
 class ExternalCluster:
@@ -60,7 +54,7 @@ class ExternalCluster:
         self.routes: list[str] = []  # STORE=PROXY
         self.pd_addresses = parse_pd_url(url) if url else ()
         self.clock = RealClock()
-        self.faults = NoFaults()
+        self.faults = CombinedFaults(reason=f"{REASON}: use --nemesis none")
         self._client = client
         self._open_store: library.OpenStore | None = None
         self._stores: list[Store] = []
