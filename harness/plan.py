@@ -11,37 +11,30 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.models import require_known
-from quorumquake.cluster.api import Capability, Cluster
-from quorumquake.cluster.proxy import Proxy
-from quorumquake.cluster.service import SERVICE, RemoteService, ServiceCluster
+from quorumquake.cluster.service import SERVICE
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.cluster.sql.cluster import SqlCluster
 from quorumquake.cluster.tikv.clients.library import LibraryChoice, choose_library, describe_library
-from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.harness.clusters import make_cluster, obstacle
+from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
 from quorumquake.harness.core.given_options import read_options, run_fields, use_replacements
 from quorumquake.harness.core.interfaces import HasModes, StreamsChecks, Workload
-from quorumquake.harness.core.option_types import ASGI, KEPT, NO_CLUSTER
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.database import for_database, session_of
+from quorumquake.harness.database import for_database
 from quorumquake.harness.judge import require_models
 from quorumquake.harness.known_file import read_known
 from quorumquake.harness.registry import APPLICATION, make_workload, mistake_option, options_in_file
 from quorumquake.harness.registry import workload_options as resolve_options
 from quorumquake.nemesis.clock_faults import StaleLease
-from quorumquake.nemesis.registry import ALL, CONNECTION_CUT, Selection, expand, select
+from quorumquake.nemesis.registry import ALL, Selection, expand, select
 from quorumquake.nemesis.schedule import Schedule, complete_schedule, draw_schedule, shortest_limit_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.upgrade import UpgradePlan
 from quorumquake.workloads.parts.modes import Modes
 
 MODES: Final = ("locks", "commit", "read-from", "staleness")  # the options about transactions
-
-
-_NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
 
 
 class Plan(msgspec.Struct):
@@ -137,61 +130,6 @@ def _require_time(spec: RunSpec, kinds: Sequence[str], topology: Topology) -> No
         )
 
 
-def make_cluster(spec: RunSpec) -> Cluster:
-    """Make the cluster of a run, without starting it.
-
-    Raises:
-        UsageError: there is no such bug.
-    """
-    if spec.bug is not None and spec.bug not in BUGS:
-        raise unknown_name("bug", spec.bug, BUGS)
-    if spec.target:
-        return _with_service(spec)
-    if spec.simulated:
-        bugs = frozenset({spec.bug} if spec.bug else ())
-        streams = Streams(spec.seed).below("cluster", *(["timing", spec.timing] if spec.timing else []))
-        return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency)
-    if spec.uses_sql:
-        return SqlCluster(session_of(spec), _proxy_for(spec))
-    if not is_own(spec.cluster):
-        return ExternalCluster("" if spec.cluster == NO_CLUSTER else spec.cluster, spec.client, _proxy_for(spec))
-    from quorumquake.cluster.docker.cluster import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
-
-    if spec.docker is not None:
-        return DockerCluster.new(spec.docker, client=spec.client, upgrade_to=spec.upgrade_to)
-    return DockerCluster.existing(spec.cluster.removeprefix(KEPT), spec.client)
-
-
-def _proxy_for(spec: RunSpec) -> Proxy | None:
-    """Make a proxy only if a fault needs it: it costs time."""
-    return Proxy() if CONNECTION_CUT in spec.nemesis else None
-
-
-def _with_service(spec: RunSpec) -> Any:
-    """Make the cluster of a run together with the service above it."""
-    if spec.uses_sql:
-        raise UsageError("a service uses its SQL database by itself: omit --cluster if you give --target")
-    cluster = make_cluster(dataclasses.replace(spec, target="", nemesis=()))
-    if not spec.target.startswith(ASGI):
-        if spec.simulated:
-            raise UsageError("a service at a URL cannot use --cluster sim; run it there with --target asgi:MODULE:APP")
-        return ServiceCluster(spec.target, RemoteService(spec.target, cluster.clock, _proxy_for(spec)), cluster)
-    if not isinstance(cluster, SimCluster):
-        raise UsageError(f"--target {ASGI}MODULE:APP runs the service in the simulation; it needs --cluster sim")
-    from quorumquake.cluster.sim.service import SimService  # noqa: PLC0415 (slow, and only needed here)
-
-    streams = Streams(spec.seed).below("service")
-    return ServiceCluster(spec.target, SimService(spec.target.removeprefix(ASGI), cluster, streams), cluster)
-
-
-def obstacle(workload: Any, cluster: Cluster) -> str:
-    """Return why a workload, or its class, cannot run on this cluster; empty if it can."""
-    capabilities = cluster.capabilities()
-    found = [capabilities.get(need, _NO_SERVICE) for need in getattr(workload, "needs", ())]
-    lacking = [capability for capability in found if not capability.available]
-    return lacking[0].reason if lacking else ""
-
-
 def set_modes(workload: Workload, spec: RunSpec) -> None:
     """Let the transactions of a workload lock, commit and read as the run asks for.
 
@@ -215,11 +153,6 @@ def used_client(spec: RunSpec) -> str:
         return f" ({spec.server}, {spec.isolation}{f', {spec.locks} locks' if spec.locks else ''})"
     reason = f" ({spec.client_reason})" if spec.client_reason else ""
     return f" with {describe_library(spec.client)}{reason}" if spec.uses_library else ""
-
-
-def is_own(cluster: str) -> bool:
-    """Return whether the harness has started this cluster. Others get no faults by default."""
-    return cluster == "sim" or cluster.startswith("docker")
 
 
 def make_spec(workload: str, workload_options: Mapping[str, Any] | None = None, **options: Any) -> RunSpec:
@@ -249,18 +182,18 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
         typed, file = ({name: value for name, value in given.items() if name != "bug"} for given in (typed, file))
         typed["workload-opt"] = options
     fields = run_fields(typed, file)
-    cluster, bug, names = fields["cluster"], fields["bug"], fields["nemesis"]
+    cluster, bug, names = parse_cluster(fields["cluster"]), fields["bug"], fields["nemesis"]
     if bug is not None and bug not in BUGS:
         raise unknown_name("bug", bug, BUGS)
     if names is None:
-        names = BUGS[bug].needs if bug else (ALL,) if is_own(cluster) else ()
+        names = BUGS[bug].needs if bug else (ALL,) if cluster.owned else ()
     if fields["client"] is None:
         chosen = choose_library() if not fields["target"] else LibraryChoice(RUN["client"].off)
         fields |= {"client": chosen.name, "client_reason": chosen.reason}
     fields["workload_options"] = resolve_options(workload, fields["workload_options"])
     fields["accepted"] = read_known(Path(fields["known"])) if fields["known"] else ()
     # Elections of a real cluster take up to 20 s, so one minute may be too short for a verdict.
-    fields["extends"] = cluster.startswith("docker") and not {"time-limit", "target"} & {*typed, *file}
+    fields["extends"] = cluster.owned and not cluster.simulated and not {"time-limit", "target"} & {*typed, *file}
     spec = RunSpec(workload=workload, **{**fields, "nemesis": ()})
     capabilities = make_cluster(spec).capabilities() if ALL in names else {}
     return dataclasses.replace(spec, nemesis=expand(names, capabilities))

@@ -11,7 +11,6 @@ from pathlib import Path
 import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
-from quorumquake.harness.core.option_types import KEPT
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.database import claim_of
@@ -80,7 +79,7 @@ def _note_failure(results: Results, failure: Exception | None) -> None:
 
 def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
     """An error if the cluster goes on running, and the journal has faults that may still be in force."""
-    left = open_entries(folder.journal) if spec.cluster.startswith(KEPT) else []
+    left = open_entries(folder.journal) if spec.cluster_choice.kept else []
     if not left:
         return None
     kinds = ", ".join(dict.fromkeys(entry.fault for entry in left))

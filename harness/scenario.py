@@ -15,7 +15,7 @@ import msgspec
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.harness.core.errors import UsageError, unknown_name
-from quorumquake.harness.core.given_options import read_options
+from quorumquake.harness.core.given_options import cluster_in, read_options
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.option_types import DURATION, MOMENT, choice, whole_number
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
@@ -94,7 +94,7 @@ def scenario_text(scenario: Scenario) -> str:
         lines.append(f"recorded = {_toml(msgspec.to_builtins(recorded))}")
     lines += ["", f"workload = {_toml(spec.workload)}"]
     for name, option in _OPTIONS.items():
-        if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster):
+        if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
             value = getattr(holder, option.field)
             if value is not None and value is not False and value not in ("", {}):
                 lines.append(f"{name} = {_toml(_time(value * SECOND) if option.type is DURATION else value)}")
@@ -210,7 +210,7 @@ def _recorded(content: Mapping[str, Any], where: str) -> Recorded | None:
 
 def _for_cluster(options: dict[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:
     """Adapt the options of a file to the cluster that the command line asks for."""
-    cluster = typed.get("cluster", options.get("cluster", "sim"))
+    cluster = cluster_in({**options, **typed})
     stores = options.get("nodes", options.get("kv"))
     adapted = {name: value for name, value in options.items() if _OPTIONS[name].applies(cluster)}
     if stores is not None:  # the faults may name any of them

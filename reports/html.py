@@ -21,6 +21,7 @@ from quorumquake.checkers.models import is_model
 from quorumquake.checkers.stats import Outage, by_kind
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.verdict import Anomaly, Edge, Results, Validity
 from quorumquake.harness.history.history import History
@@ -165,6 +166,7 @@ def render_report(
     timed = bool(seen.operations and seen.duration_ns)  # some formats record no times
     page = {
         "spec": spec,
+        "is_simulated": parse_cluster(str(spec.get("cluster"))).simulated,
         "facts": facts or {},
         "results": results,
         "seen": seen,

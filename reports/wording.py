@@ -10,8 +10,7 @@ from quorumquake.checkers.client_blame import CLIENT_ANOMALY
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.cluster.api import CommitMode, ReadFrom
-from quorumquake.harness.core.database_url import is_database
-from quorumquake.harness.core.option_types import NO_CLUSTER
+from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.known import known_labels
@@ -103,14 +102,8 @@ def _verdict_words(results: Results) -> str:
 
 def tested_cluster(cluster: str) -> str:
     """Return `` on a simulated cluster`` and the like, for the value of ``--cluster``; empty if it is not known."""
-    if is_database(cluster):
-        return f" on {printable(cluster.partition('?')[0])}"
-    kind, _, name = cluster.partition(":")
-    if kind == "docker":
-        return f" on the cluster {printable(name)} in Docker" if name else " on a cluster in Docker"
-    return {"": "", NO_CLUSTER: "", "sim": " on a simulated cluster"}.get(
-        cluster, f" on the cluster at {printable(name.lstrip('/'))}"
-    )
+    choice = parse_cluster(cluster)
+    return choice.title and f" on {choice.title.format(printable(choice.place))}"
 
 
 def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> str:

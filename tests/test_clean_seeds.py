@@ -10,8 +10,8 @@ import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.campaigns.promises import GUARANTEES
+from quorumquake.harness.clusters import obstacle
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.plan import obstacle
 from quorumquake.harness.registry import WORKLOADS
 from tests import properties
 

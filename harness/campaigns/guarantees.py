@@ -14,11 +14,13 @@ import msgspec
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS, Guarantee
+from quorumquake.harness.clusters import make_cluster, obstacle
 from quorumquake.harness.core.errors import ExitCode, unknown_name, worst_code
+from quorumquake.harness.core.given_options import cluster_in
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
-from quorumquake.harness.plan import is_own, make_cluster, obstacle, plan_run, spec_of, used_client
+from quorumquake.harness.plan import plan_run, spec_of, used_client
 from quorumquake.harness.registry import APPLICATION, mistakes, workload_class
 from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
@@ -59,7 +61,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     client = next((used_client(found[0]) for found in specs.values() if found), "")
     say(f"testing {count(len(chosen), 'promise')}{client}, seed {seed}")
     outcomes: dict[str, list[RunOutcome]] = {name: [] for name in rows}
-    with LiveTable(rows.values()) as table, processes(simulated=common.get("cluster", "sim") == "sim") as executor:
+    with LiveTable(rows.values()) as table, processes(simulated=cluster_in(common).simulated) as executor:
         for row in rows.values():
             if row.verdict == NOT_APPLICABLE:
                 table.update(row)
@@ -105,11 +107,11 @@ def _choose(names: Sequence[str]) -> dict[str, Guarantee]:
 
 def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: float | None) -> Iterator[RunSpec]:
     """Make the spec of each run. A cluster that cannot have some of the faults has the others."""
-    cluster, bug = common.get("cluster", "sim"), str(common.get("bug", ""))
-    faults = {"nemesis": (ALL,)} if is_own(cluster) else {}
-    possible = guarantee.nemesis or (None if cluster == "sim" else REAL_FAULTS)
+    cluster, bug = cluster_in(common), str(common.get("bug", ""))
+    faults = {"nemesis": (ALL,)} if cluster.owned else {}
+    possible = guarantee.nemesis or (None if cluster.simulated else REAL_FAULTS)
     stores = max(guarantee.stores, common.get("kv", SERVERS["kv"].default))
-    servers = {"kv": stores} if cluster == "docker" else {}
+    servers = {"kv": stores} if cluster.new_servers else {}
     for number, (workload, options) in enumerate(guarantee.workloads):
         elsewhere = bug.startswith(APPLICATION) and bug not in mistakes(workload)
         given = {name: value for name, value in common.items() if name != "bug" or not elsewhere}
@@ -117,7 +119,7 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
         seed = Streams(common["seed"])(guarantee.name, number).below(2**32)  # other faults for each run
         spec = spec_of(workload, {**given, **servers, **faults, "seed": seed, "workload-opt": own}, {})
         names = tuple(name for name in spec.nemesis if possible is None or name in possible)
-        yield dataclasses.replace(spec, nemesis=names, extends=not spec.simulated)
+        yield dataclasses.replace(spec, nemesis=names, extends=not cluster.simulated)
 
 
 def _obstacle(specs: Sequence[RunSpec]) -> str:

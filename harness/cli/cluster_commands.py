@@ -10,9 +10,9 @@ from quorumquake.cluster.docker.cluster import DockerCluster
 from quorumquake.cluster.docker.engine import Engine
 from quorumquake.cluster.docker.objects import FoundCluster, find_clusters, remove_cluster
 from quorumquake.cluster.docker.ownership import lock_cluster, remove_abandoned_folders
+from quorumquake.harness.core.cluster_choice import KEPT, parse_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.given_options import docker_options, read_file
-from quorumquake.harness.core.option_types import KEPT
 from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entries
 from quorumquake.harness.stored_run import read_spec
 from quorumquake.nemesis.journal_healing import heal_from_journal
@@ -104,12 +104,13 @@ def heal(target: str) -> ExitCode:
 def _cluster_and_run(target: str) -> tuple[str, RunFolder | None]:
     """The name of the cluster, and the run folder if ``target`` is one."""
     if not Path(target).exists():
-        return target.removeprefix(KEPT), None
+        choice = parse_cluster(target)
+        return choice.place if choice.kept else target, None
     folder = RunFolder.open(Path(target))
-    name = read_spec(folder).cluster
-    if name.startswith(KEPT):
-        return name.removeprefix(KEPT), folder
-    raise UsageError(f"{target} ran on {name}, not on a cluster that `quorumquake cluster up` had started")
+    spec = read_spec(folder)
+    if spec.cluster_choice.kept:
+        return spec.cluster_choice.place, folder
+    raise UsageError(f"{target} ran on {spec.cluster}, not on a cluster that `quorumquake cluster up` had started")
 
 
 async def _heal(cluster: DockerCluster, folder: RunFolder | None) -> list[str]:

@@ -14,6 +14,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 POSTGRESQL: Final = "postgresql"
 MYSQL: Final = "mysql"
+DATABASE_URLS: Final = "postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE"
 _PROTOCOLS: Final = {"postgresql": POSTGRESQL, "postgres": POSTGRESQL, "mysql": MYSQL, "mariadb": MYSQL}
 _PASSWORD_PARAMETER: Final = re.compile(r"(?<=[?&])password=([^&]*)&?", re.IGNORECASE)
 

@@ -9,15 +9,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from quorumquake.harness.core.cluster_choice import NO_CLUSTER, ClusterChoice, parse_cluster
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import WorkloadOption
-from quorumquake.harness.core.option_types import (
-    NO_CLUSTER,
-    OptionType,
-    choice,
-    text,
-    whole_number,
-)
+from quorumquake.harness.core.option_types import OptionType, choice, text, whole_number
 from quorumquake.harness.core.options import (
     IN_FILE,
     REPLACED_WORKLOAD_OPTIONS,
@@ -97,7 +92,7 @@ def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, A
     chosen["workload-opt"] = {**file.get("workload-opt", {}), **typed.get("workload-opt", {})}
     if chosen.get("target", "").startswith("http") and "cluster" not in chosen:
         chosen["cluster"] = NO_CLUSTER
-    cluster = chosen.get("cluster", RUN["cluster"].default)
+    cluster = cluster_in(chosen)
     # One file may serve several clusters, so its options are checked only if nothing says which cluster is meant.
     checked = typed if "cluster" in chosen else chosen
     idle = [each for name, each in (RUN | SERVERS).items() if name in checked and not each.applies(cluster)]
@@ -108,10 +103,17 @@ def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, A
     if fields["mapping"]:
         fields["workload_options"] = {**fields["workload_options"], "mapping": read_text(Path(fields["mapping"]))}
     fields["seed"] = secrets.randbits(32) if fields["seed"] is None else fields["seed"]
-    return {**fields, "docker": docker_options(chosen) if cluster == "docker" else None}
+    return {**fields, "docker": docker_options(chosen) if cluster.new_servers else None}
 
 
-def fields_of(table: Mapping[str, Option], chosen: Mapping[str, Any], cluster: str = "") -> dict[str, Any]:
+def cluster_in(options: Mapping[str, Any]) -> ClusterChoice:
+    """The cluster that these options ask for."""
+    return parse_cluster(options.get("cluster", RUN["cluster"].default))
+
+
+def fields_of(
+    table: Mapping[str, Option], chosen: Mapping[str, Any], cluster: ClusterChoice | None = None
+) -> dict[str, Any]:
     """The value of each option in a table, by the name of its field."""
     fields = {}
     for name, each in table.items():

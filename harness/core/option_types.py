@@ -11,15 +11,14 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from quorumquake.harness.core.database_url import is_database, take_password
+from quorumquake.harness.core.cluster_choice import CLUSTER_FORMS, checked_cluster
+from quorumquake.harness.core.database_url import DATABASE_URLS, take_password
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import SECOND
 
 NONE: Final = "none"  # stands for an empty list of names
 MIXED: Final = "mixed"  # each transaction draws its own mode
-KEPT: Final = "docker:"  # precedes the name of a cluster that `quorumquake cluster up` has started
 ASGI: Final = "asgi:"  # precedes the path of a service that runs in the simulation
-NO_CLUSTER: Final = "none"  # the service at --target has a cluster that the harness does not know
 ISOLATION_LEVELS: Final = ("read-uncommitted", "read-committed", "repeatable-read", "serializable")
 LARGEST: Final = 2**53 - 1  # JSON readers that only know doubles round larger whole numbers
 
@@ -113,14 +112,6 @@ def _scheduler(value: str) -> str:
     return value
 
 
-def _cluster(value: str) -> str:
-    if is_database(value):
-        return take_password(value)
-    if value not in ("sim", "docker", NO_CLUSTER) and not value.startswith((KEPT, "pd://")):
-        raise ValueError
-    return value
-
-
 def _pairs(value: Any) -> dict[str, Any]:
     """``NAME=VALUE`` texts from the command line, or a table from a file or from Python."""
     if isinstance(value, dict):
@@ -208,14 +199,7 @@ MEMORY: Final = OptionType("SIZE", "an amount of memory such as 500M or 2G (at l
 SUBNET: Final = OptionType(
     "CIDR", "an IPv4 network such as 198.18.0.0/24", lambda value: str(ipaddress.IPv4Network(value))
 )
-DATABASE: Final = OptionType(
-    "URL", "postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE", take_password, is_secret=True
-)
-CLUSTER: Final = OptionType(
-    "sim|docker[:NAME]|URL",
-    f"sim, docker, docker:NAME, pd://HOST:PORT[,HOST:PORT...], {DATABASE.expected}",
-    _cluster,
-    is_secret=True,
-)
+DATABASE: Final = OptionType("URL", DATABASE_URLS, take_password, is_secret=True)
+CLUSTER: Final = OptionType("sim|docker[:NAME]|URL", CLUSTER_FORMS, checked_cluster, is_secret=True)
 SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler)
 TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.core.database_url import is_database
+from quorumquake.harness.core.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.option_types import (
     CLUSTER,
@@ -26,7 +26,6 @@ from quorumquake.harness.core.option_types import (
     MEMORY,
     MIXED,
     NAMES,
-    NO_CLUSTER,
     NONE,
     PAIRS,
     SCHEDULER,
@@ -69,11 +68,10 @@ class Option:
         """The same option for a command that has another default; only the help changes."""
         return dataclasses.replace(self, help=f"{self.help.partition(' [default')[0]} [default: {words}]")
 
-    def applies(self, cluster: str) -> bool:
+    def applies(self, cluster: ClusterChoice) -> bool:
         """Whether the option has an effect on this cluster."""
-        is_sql = is_database(cluster)
-        is_real = cluster not in ("sim", NO_CLUSTER) and not is_sql
-        return {"": True, SIM: cluster == "sim", DOCKER: cluster == "docker", REAL: is_real, SQL: is_sql}[self.needs]
+        has = {SIM: cluster.simulated, DOCKER: cluster.new_servers, REAL: cluster.real_tikv, SQL: cluster.sql}
+        return not self.needs or has[self.needs]
 
     def words(self, value: Any) -> list[str]:
         """The option with this value, as words of a command line."""
@@ -154,7 +152,7 @@ class RunSpec:
 
     workload: str
     cluster: str = option(
-        "sim", CLUSTER, "The cluster: simulated, in Docker, or running at pd://, postgresql:// or mysql://."
+        SIMULATED, CLUSTER, "The cluster: simulated, in Docker, or running at pd://, postgresql:// or mysql://."
     )
     nemesis: tuple[str, ...] = option(
         None, NAMES, "Faults to inject, or all, or none. [default: all; at a URL none; with --bug what it needs]"
@@ -256,9 +254,14 @@ class RunSpec:
         return round(self.nemesis_interval_s * SECOND)
 
     @property
+    def cluster_choice(self) -> ClusterChoice:
+        """What the text in ``cluster`` means."""
+        return parse_cluster(self.cluster)
+
+    @property
     def simulated(self) -> bool:
         """Whether the cluster is simulated."""
-        return self.cluster == "sim"
+        return self.cluster_choice.simulated
 
     @property
     def uses_library(self) -> bool:
@@ -268,7 +271,7 @@ class RunSpec:
     @property
     def uses_sql(self) -> bool:
         """Whether the cluster is an SQL database."""
-        return is_database(self.cluster)
+        return self.cluster_choice.sql
 
     def command_line(self) -> str:
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
@@ -279,7 +282,7 @@ class RunSpec:
             omitted.add(limit.name)
         for table, values in ((RUN, self), (SERVERS, self.docker)):
             for each in table.values() if values else ():
-                if each.name not in omitted and each.applies(self.cluster):
+                if each.name not in omitted and each.applies(self.cluster_choice):
                     words += each.words(getattr(values, each.field))
         return shlex.join(words)
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.harness.clusters import obstacle
 from quorumquake.harness.history.faults import faults_of
-from quorumquake.harness.plan import obstacle
 from quorumquake.harness.registry import WORKLOADS
 from tests.conftest import checkers_pass
 from tests.forked import quorumquake

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness import plan
+from quorumquake.harness import clusters
 from quorumquake.harness.campaigns.gate import _runs, read_gate, run_gate
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.option_types import SEEDS
@@ -193,7 +193,7 @@ class Crashing(SimCluster):
 def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, capsys, case):
     panics, limits, code = case
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(plan, "SimCluster", Crashing)
+    monkeypatch.setattr(clusters, "SimCluster", Crashing)
     monkeypatch.setattr(Crashing, "panics", panics)
     monkeypatch.setattr("quorumquake.harness.campaigns.gate.processes", lambda **_: Inline())
     monkeypatch.setenv("GITHUB_ACTIONS", "true")

@@ -1,0 +1,82 @@
+"""Makes the cluster that ``--cluster`` names, and the service above it. Nothing is started yet."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorumquake.cluster.api import Capability, Cluster
+from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.service import RemoteService, ServiceCluster
+from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.cluster.sql.cluster import SqlCluster
+from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.harness.core.errors import UsageError, unknown_name
+from quorumquake.harness.core.option_types import ASGI
+from quorumquake.harness.core.options import RunSpec
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.database import session_of
+from quorumquake.nemesis.registry import CONNECTION_CUT
+
+_NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
+
+
+def make_cluster(spec: RunSpec) -> Cluster:
+    """Make the cluster of a run.
+
+    Raises:
+        UsageError: there is no such bug, or the service does not go together with the cluster.
+    """
+    if spec.bug is not None and spec.bug not in BUGS:
+        raise unknown_name("bug", spec.bug, BUGS)
+    proxy = Proxy() if CONNECTION_CUT in spec.nemesis else None  # only if a fault needs it: it costs time
+    return _with_service(spec, proxy) if spec.target else _cluster_of(spec, proxy)
+
+
+def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
+    match spec.cluster_choice.kind:
+        case "sim":
+            bugs = frozenset({spec.bug} if spec.bug else ())
+            streams = Streams(spec.seed).below("cluster", *(["timing", spec.timing] if spec.timing else []))
+            return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency)
+        case "docker":
+            return _in_docker(spec)
+        case "sql":
+            return SqlCluster(session_of(spec), proxy)
+        case "pd" | "unknown":  # it refuses all URLs but its own
+            return ExternalCluster(spec.cluster, spec.client, proxy)
+        case "none":
+            return ExternalCluster("", spec.client, proxy)
+
+
+def _in_docker(spec: RunSpec) -> Cluster:
+    from quorumquake.cluster.docker.cluster import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
+
+    if spec.docker is not None:
+        return DockerCluster.new(spec.docker, client=spec.client, upgrade_to=spec.upgrade_to)
+    return DockerCluster.existing(spec.cluster_choice.place, spec.client)
+
+
+def _with_service(spec: RunSpec, proxy: Proxy | None) -> Any:
+    """Make the cluster together with the service above it. The proxy stands before the service."""
+    if spec.uses_sql:
+        raise UsageError("a service uses its SQL database by itself: omit --cluster if you give --target")
+    cluster = _cluster_of(spec, None)
+    if not spec.target.startswith(ASGI):
+        if isinstance(cluster, SimCluster):
+            raise UsageError("a service at a URL cannot use --cluster sim; run it there with --target asgi:MODULE:APP")
+        return ServiceCluster(spec.target, RemoteService(spec.target, cluster.clock, proxy), cluster)
+    if not isinstance(cluster, SimCluster):
+        raise UsageError(f"--target {ASGI}MODULE:APP runs the service in the simulation; it needs --cluster sim")
+    from quorumquake.cluster.sim.service import SimService  # noqa: PLC0415 (slow, and only needed here)
+
+    streams = Streams(spec.seed).below("service")
+    return ServiceCluster(spec.target, SimService(spec.target.removeprefix(ASGI), cluster, streams), cluster)
+
+
+def obstacle(workload: Any, cluster: Cluster) -> str:
+    """Return why a workload, or its class, cannot run on this cluster; empty if it can."""
+    capabilities = cluster.capabilities()
+    found = [capabilities.get(need, _NO_SERVICE) for need in getattr(workload, "needs", ())]
+    lacking = [capability for capability in found if not capability.available]
+    return lacking[0].reason if lacking else ""
