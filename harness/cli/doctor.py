@@ -94,7 +94,7 @@ def _client_go() -> Iterator[Diagnosis]:
     from quorumquake.cluster.tikv.clients.client_go import build  # noqa: PLC0415
 
     version = build.client_version()
-    if build.built_program().exists():
+    if build.is_built():
         yield Diagnosis("client-go", "ok", f"{version}: --cluster docker and --cluster pd://HOST:PORT can be used")
         return
     try:

@@ -1,6 +1,6 @@
-"""Lets the Go program of quorumquake read long histories, which takes a fraction of Python's CPU time.
+"""Lets a Go program read long histories, which takes a fraction of Python's CPU time.
 
-The program (``client_go/program/columns``) writes the same columns as ``reader`` and the encoders. It reads only JSON
+The program (``go_reader/``) writes the same columns as ``reader`` and the encoders. It reads only JSON
 lines that it fully understands, and leaves every other file to Python.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 import subprocess
 from typing import Final
 
-from quorumquake.harness.core.go_program import built_program
+from quorumquake.harness.core.go_program import READER, built_program
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.history.columns import Chunk, unpack_chunks
 from quorumquake.harness.history.format import Format, JsonLines
@@ -22,10 +22,10 @@ def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chu
     """Return all operations in chunks; None if Python must read them."""
     if not isinstance(form, JsonLines) or form.foreign or source.size < _WORTHWHILE or not _is_known(encoder):
         return None
-    program = built_program()
+    program = built_program(READER)
     if not program.exists():
         return None
-    command = [program, "columns", encoder.name]
+    command = [program, encoder.name]
     try:
         with subprocess.Popen(  # noqa: S603
             command, stdin=source.fileno(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL

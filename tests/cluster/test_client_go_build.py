@@ -1,4 +1,4 @@
-"""The program of client-go is built once, kept, and its absence is one clear sentence."""
+"""The Go programs are built once, kept, and their absence is one clear sentence."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.needs import need_go
 FAKE_GO = """#!/bin/sh
 if [ "$1" = env ]; then echo go{version}; exit; fi
 echo build >>{log}
-sleep 0.5
+sleep 0.25
 while [ "$1" != -o ]; do shift; done
 echo "#!/bin/sh" >"$2"
 """
@@ -58,7 +58,7 @@ def test_the_program_is_built_once_and_kept(only_go, monkeypatch):
     monkeypatch.setattr(build, "_go_commands", list)  # no Go is needed any more
     assert build.build_program(said.append) == program
     assert len(said) == 1
-    assert log.read_text() == "build\n"
+    assert log.read_text() == "build\n" * len(go_program.PROGRAMS)
 
 
 def test_several_processes_build_it_only_once(only_go):
@@ -67,30 +67,42 @@ def test_several_processes_build_it_only_once(only_go):
     processes = [subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True) for _ in range(3)]
     paths = {process.communicate()[0] for process in processes}
     assert [process.returncode for process in processes] == [0, 0, 0]
-    assert paths == {f"{build.built_program()}\n"}
-    assert log.read_text() == "build\n"
+    assert paths == {f"{build.built_program(go_program.CLIENT)}\n"}
+    assert log.read_text() == "build\n" * len(go_program.PROGRAMS)
 
 
-def test_a_change_of_the_sources_needs_another_program(tmp_path, monkeypatch):
-    before = build.built_program()
-    shutil.copytree(go_program.SOURCES, tmp_path / "program")
+@pytest.mark.parametrize("program", go_program.PROGRAMS, ids=lambda program: program.name)
+def test_a_change_of_the_sources_needs_another_program(program, tmp_path):
+    copy = program._replace(sources=shutil.copytree(program.sources, tmp_path / "program"))
+    assert build.built_program(copy) == build.built_program(program)
     (tmp_path / "program" / "main.go").write_text("package main\n")
-    monkeypatch.setattr(go_program, "SOURCES", tmp_path / "program")
     build.built_program.cache_clear()
-    assert build.built_program() != before
+    assert build.built_program(copy) != build.built_program(program)
 
 
-def test_the_program_of_a_wheel_is_found_first_if_it_fits_the_sources(tmp_path, monkeypatch):
-    cached = build.built_program()
+def test_a_missing_reader_is_built_alone(only_go):
+    log = only_go("1.99.0")
+    build.build_program()
+    build.built_program(go_program.READER).unlink()
+    said = []
+    build.build_program(said.append)
+    assert build.is_built()
+    assert (log.read_text(), said) == ("build\n" * 3, [])
+
+
+def test_the_programs_of_a_wheel_are_found_first_if_they_fit_the_sources(tmp_path, monkeypatch):
+    cached = [build.built_program(each) for each in go_program.PROGRAMS]
     packaged = tmp_path / "built"
     packaged.mkdir()
     monkeypatch.setattr(go_program, "PACKAGED", packaged)
     (packaged / "0123456789abcdef").touch()  # of other sources
     build.built_program.cache_clear()
-    assert build.built_program() == cached
-    (packaged / cached.name).touch()
+    assert [build.built_program(each) for each in go_program.PROGRAMS] == cached
+    for each in cached:
+        (packaged / each.name).touch()
     build.built_program.cache_clear()
-    assert build.build_program() == packaged / cached.name
+    assert build.build_program() == packaged / cached[0].name
+    assert build.built_program(go_program.READER) == packaged / cached[1].name
 
 
 def test_an_old_go_is_refused_with_a_remedy(only_go):
@@ -117,4 +129,4 @@ def test_without_access_to_modules_the_reason_is_clear(tmp_path, monkeypatch):
     with pytest.raises(EnvironmentFailure, match="modules cannot be downloaded") as raised:
         build.build_program()
     assert "\n" not in str(raised.value)
-    assert not build.built_program().exists()
+    assert not build.built_program(go_program.CLIENT).exists()

@@ -39,10 +39,11 @@ def go_process(store: Any) -> Any:
     return cast("GoStore", store).process()
 
 
-def test_the_tests_of_the_program_pass():
+@pytest.mark.parametrize("program", build.PROGRAMS, ids=lambda program: program.name)
+def test_the_tests_of_the_programs_pass(program):
     for command in (["vet", "./..."], ["test", "-vet=off", "./..."]):
         done = subprocess.run(
-            [need_go(), *command], cwd=build.SOURCES, env=GO_ENVIRONMENT, capture_output=True, text=True, check=False
+            [need_go(), *command], cwd=program.sources, env=GO_ENVIRONMENT, capture_output=True, text=True, check=False
         )
         assert done.returncode == 0, done.stdout + done.stderr
 
@@ -52,7 +53,9 @@ def test_the_program_needs_no_c_compiler_on_macos():
     template = "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}"
     environment = {**os.environ, "GOOS": "darwin", "CGO_ENABLED": "1"}
     command = [need_go(), "list", "-deps", "-f", template, "."]
-    done = subprocess.run(command, cwd=build.SOURCES, env=environment, capture_output=True, text=True, check=True)
+    done = subprocess.run(
+        command, cwd=build.CLIENT.sources, env=environment, capture_output=True, text=True, check=True
+    )
     assert done.stdout == ""
 
 

@@ -118,10 +118,10 @@ def test_other_formats_are_left_to_python(both, name, kind):
 def test_python_reads_what_the_program_does_not(script, tmp_path, monkeypatch):
     program = tmp_path / "program"
     if script:
-        program.write_text(script.format(program=native.built_program()))
+        program.write_text(script.format(program=native.built_program(native.READER)))
         program.chmod(0o755)
     monkeypatch.setattr(native, "_WORTHWHILE", 0)
-    monkeypatch.setattr(native, "built_program", lambda: program)
+    monkeypatch.setattr(native, "built_program", lambda _: program)
     file = tmp_path / "some.jsonl"
     file.write_text("".join(json_histories.lines(random.Random(0), "rw-register", 300)))
     source, encoder = Source.open(file), KINDS["rw-register"].encoder()

@@ -1,4 +1,4 @@
-"""Builds the program that runs client-go at its first use, unless the installed wheel has it.
+"""Builds the Go programs at the first use of client-go, unless the installed wheel has them.
 
 ``hatch_build.py`` builds those for wheels with this module, so it imports only the standard library, and ``errors``,
 ``go_program`` and ``install_hint``, which do the same.
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.go_program import SOURCES, built_program
+from quorumquake.harness.core.go_program import CLIENT, PROGRAMS, GoProgram, built_program
 from quorumquake.harness.core.install_hint import install_hint
 
 _BUILD: Final = ("build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o")
@@ -26,7 +26,7 @@ _OFFLINE: Final = re.compile(r"dial tcp|lookup |proxyconnect|GOPROXY|disabled by
 
 
 def build_program(say: Callable[[str], object] = lambda _: None) -> Path:
-    """Return the path of the program, after building it if necessary. Several processes build it only once.
+    """Return the path of client-go, after building the programs if necessary. Several processes build them only once.
 
     Args:
         say: receives a sentence before a step that takes long.
@@ -34,8 +34,8 @@ def build_program(say: Callable[[str], object] = lambda _: None) -> Path:
     Raises:
         EnvironmentFailure: there is no Go, or its modules cannot be downloaded.
     """
-    program = built_program()
-    if program.exists():
+    program = built_program(CLIENT)
+    if is_built():
         return program
     go = find_go()
     program.parent.mkdir(parents=True, exist_ok=True)
@@ -47,13 +47,20 @@ def build_program(say: Callable[[str], object] = lambda _: None) -> Path:
             fcntl.flock(lock, fcntl.LOCK_EX)
         if not program.exists():
             say("building client-go, which takes a minute or two the first time")
-            _build(go, program)
+        for each in PROGRAMS:
+            if not built_program(each).exists():
+                _build(go, each)
     return program
 
 
+def is_built() -> bool:
+    """Whether the programs are there."""
+    return all(built_program(each).exists() for each in PROGRAMS)
+
+
 def is_available() -> bool:
-    """Whether the program is there, or a Go that can build it."""
-    if built_program().exists():
+    """Whether the programs are there, or a Go that can build them."""
+    if is_built():
         return True
     try:
         find_go()
@@ -109,7 +116,7 @@ def _as_numbers(version: str) -> list[int]:
 
 
 def _required(pattern: str) -> str:
-    match = re.search(pattern, (SOURCES / "go.mod").read_text(), re.MULTILINE)
+    match = re.search(pattern, (CLIENT.sources / "go.mod").read_text(), re.MULTILINE)
     assert match is not None
     return match[1]
 
@@ -119,18 +126,21 @@ def _environment() -> dict[str, str]:
     return {**os.environ, "GOTOOLCHAIN": "local", "GOFLAGS": "-mod=readonly", "GOWORK": "off", "CGO_ENABLED": "0"}
 
 
-def _build(go: str, program: Path) -> None:
-    with tempfile.TemporaryDirectory(dir=program.parent) as folder:
-        target = Path(folder) / "client-go"
-        compile_program(go, target)
-        target.replace(program)
+def _build(go: str, program: GoProgram) -> None:
+    path = built_program(program)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=path.parent) as folder:
+        target = Path(folder) / program.name
+        compile_program(go, program, target)
+        target.replace(path)
 
 
-def compile_program(go: str, target: Path, **platform_: str) -> None:
-    """Compile the program.
+def compile_program(go: str, program: GoProgram, target: Path, **platform_: str) -> None:
+    """Compile a program.
 
     Args:
         go: the command of Go.
+        program: the program.
         target: the file to write.
         platform_: ``GOOS`` and ``GOARCH`` of another platform than this one.
 
@@ -139,7 +149,7 @@ def compile_program(go: str, target: Path, **platform_: str) -> None:
     """
     command = [go, *_BUILD, str(target), "."]
     environment = _environment() | platform_
-    done = subprocess.run(command, cwd=SOURCES, env=environment, capture_output=True, text=True, check=False)  # noqa: S603
+    done = subprocess.run(command, cwd=program.sources, env=environment, capture_output=True, text=True, check=False)  # noqa: S603
     if done.returncode:
         raise EnvironmentFailure(_explain(done.stderr))
 

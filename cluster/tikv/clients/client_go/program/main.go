@@ -2,8 +2,6 @@
 //
 // It reads requests from the socket that is its standard input and writes the replies to it (protocol.go). It runs many
 // requests at a time, and exits as soon as the other side closes the socket or ends.
-//
-// With the argument "columns" it reads a history for the checkers instead (columns/).
 package main
 
 import (
@@ -20,16 +18,11 @@ import (
 	"github.com/pingcap/log"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
-
-	"quorumquake.invalid/client-go/columns"
 )
 
 func main() {
 	endWithParent()
 	debug.SetGCPercent(400) // the heap is small, and each collection takes CPU time from the cluster under test
-	if len(os.Args) > 1 && os.Args[1] == "columns" {
-		os.Exit(columns.Main(os.Args[2:]))
-	}
 	logErrors()
 	conn, err := net.FileConn(os.Stdin)
 	if err != nil {

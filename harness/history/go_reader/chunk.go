@@ -1,4 +1,4 @@
-package columns
+package main
 
 import (
 	"encoding/binary"

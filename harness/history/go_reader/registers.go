@@ -1,4 +1,4 @@
-package columns
+package main
 
 // registers encodes reads, writes and compare-and-set as RegisterEncoder in checkers/register/columns.py does.
 type registers struct {

@@ -1,15 +1,16 @@
-// Package columns turns a history in JSON lines into the columns that quorumquake's checkers read. It does what
+// Program reader turns a history in JSON lines into the columns that quorumquake's checkers read. It does what
 // harness/history/format.py and the encoders do in Python, but several times faster.
 //
 // It only reads what it fully understands, and gives up at the first line that is wrong or unusual. Then Python reads
 // the file from its beginning, so errors, warnings and rare forms have one place.
-package columns
+package main
 
 import (
 	"bytes"
 	"errors"
 	"io"
 	"os"
+	"runtime/debug"
 	"slices"
 )
 
@@ -41,16 +42,16 @@ var encoders = map[string]func() encoder{
 	"register":    func() encoder { return newRegisters() },
 }
 
-// Main reads the history that is the standard input, and writes its chunks in the format of columns.bin to the standard
-// output. It returns the exit code: 0 if it has read everything.
-func Main(arguments []string) int {
-	if len(arguments) != 1 || encoders[arguments[0]] == nil {
-		return 2
+// main reads the history that is the standard input, and writes its chunks in the format of columns.bin to the standard
+// output. Its argument names the encoder. The exit code is 0 if it has read everything.
+func main() {
+	debug.SetGCPercent(400) // the heap is small
+	if len(os.Args) != 2 || encoders[os.Args[1]] == nil {
+		os.Exit(2)
 	}
-	if err := write(os.Stdin, os.Stdout, encoders[arguments[0]]()); err != nil {
-		return 1
+	if err := write(os.Stdin, os.Stdout, encoders[os.Args[1]]()); err != nil {
+		os.Exit(1)
 	}
-	return 0
 }
 
 func write(history io.ReaderAt, out io.Writer, kind encoder) (err error) {

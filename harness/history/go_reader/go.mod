@@ -1,0 +1,3 @@
+module quorumquake.invalid/reader
+
+go 1.25
