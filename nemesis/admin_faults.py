@@ -12,7 +12,7 @@ from quorumquake.harness.core.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Shuffling
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault, Parameter
-from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
+from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import Plan, complete_key
 
 REPLICAS: Final = 3  # of a region, by default
@@ -95,6 +95,7 @@ class RegionTransfer(_RegionFault):
     kind = "region-transfer"
     wording = _MOVE
     needs = ("transfer_region",)
+    needs_roles = (TIKV,)
     attempt_s = MOVE_S
 
     def max_count(self, topology: Topology) -> int | None:

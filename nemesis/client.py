@@ -28,7 +28,7 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.requests import answer
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
-from quorumquake.nemesis.situation import ClientProcesses, NotApplicable, Situation, Topology
+from quorumquake.nemesis.situation import PD, TIKV, ClientProcesses, NotApplicable, Situation, Topology
 from quorumquake.nemesis.upgrade import UPGRADE, RollingUpgrade, Upgrades
 from quorumquake.nemesis.upgrade_generator import UpgradeGenerator
 
@@ -158,8 +158,9 @@ class NemesisClient:
 
     def _require_majority(self, fault: Fault) -> None:
         """Raise NotApplicable if the fault would have to wait for servers that other faults hold down or cut off."""
-        for nodes, name in ((self._topology.pds, "PD members"), (self._topology.stores, "stores")):
+        for role, nodes in self._topology.roles.items():
             if fault.needs_majority and not self._active.has_majority(nodes):
+                name = {PD: "PD members", TIKV: "stores"}.get(role, f"nodes with the role {role}")
                 raise NotApplicable(f"no majority of the {name} is connected just now")
 
     async def heal_all(self) -> HealResult:
@@ -205,7 +206,7 @@ class NemesisClient:
         clock = asyncio.get_running_loop()
         deadline = clock.time() + PD_ELECTION_S
         await self._faults.look()
-        while self._faults.pd_leader() is None and clock.time() < deadline:
+        while self._topology.pds and self._faults.pd_leader() is None and clock.time() < deadline:
             await asyncio.sleep(POLL_S)
             await self._faults.look()
 

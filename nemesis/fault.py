@@ -20,7 +20,7 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Effect
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import Aims, Plan, complete_targets, draw_targets
+from quorumquake.nemesis.targets import Aims, Plan, complete_targets, draw_targets, why_no_role, why_no_target
 
 # Two limits of TiKV decide what a fault can cause: a lock lives for 3 s, and an election takes 10 to 20 s.
 SHORT_MS = (1_000, 1_500, 2_000, 3_000)
@@ -99,11 +99,12 @@ class Fault(ABC):
     Attributes:
         kind: its name in histories.
         wording: what one and several of them are called, for readers who do not know TiKV. None: after the kind.
-        needs: the entries of ``Cluster.capabilities()`` that it requires.
+        needs: the entries of ``Cluster.capabilities()`` that it requires, or whole abilities (``FAULT_ABILITIES``).
         needs_one_of: further entries, of which it requires one and uses all that are available.
+        needs_roles: the roles that the cluster's nodes must have.
         aims_at: how ``draw`` chooses the targets, each way with its weight; empty if the fault has no targets to draw.
         beyond_assumptions: whether it exceeds what TiKV promises to survive.
-        needs_majority: whether it starts and stops only while majorities of PD and of the stores are connected.
+        needs_majority: whether it starts and stops only while a majority of each role is connected.
         real_ms: how long a real cluster may need to inject it and to undo it. It starts only if there is time for that.
         recovery_ms: how long the cluster may recover before the next disruptive fault; the schedule draws one of
             these. Empty: the fault is not disruptive, because most operations succeed in spite of it.
@@ -116,6 +117,7 @@ class Fault(ABC):
     wording: ClassVar[Wording | None] = None
     needs: ClassVar[tuple[str, ...]]
     needs_one_of: ClassVar[tuple[str, ...]] = ()
+    needs_roles: ClassVar[tuple[str, ...]] = ()
     aims_at: ClassVar[Aims] = ()
     beyond_assumptions: ClassVar[bool] = False
     needs_majority: ClassVar[bool] = False
@@ -135,6 +137,13 @@ class Fault(ABC):
                 if old in given and today not in given:
                     warn_replaced(f"{cls.__name__}.{old}", today, depth=2)
                     setattr(cls, today, given[old])
+
+    def why_impossible(self, topology: Topology) -> str:
+        """Return why a cluster with these nodes cannot have the fault; empty if it can."""
+        reasons = [why_no_role(role, topology) for role in self.needs_roles]
+        if all(of_aims := [why_no_target(aim, topology) for aim, _ in self.aims_at]):
+            reasons += of_aims
+        return next(filter(None, reasons), "")
 
     def draw(self, stream: Stream, topology: Topology) -> Plan:
         """Draw a plan."""

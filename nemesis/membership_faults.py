@@ -11,7 +11,7 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Joined
 from quorumquake.nemesis.fault import LONG_MS, Injection, InstantFault, LastingFault
-from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
+from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import Plan, complete_targets
 
 NODE_MS: Final = 8_000  # the usual time for the restart of one node
@@ -57,14 +57,14 @@ class RollingRestart(InstantFault):
         if not nodes:
             raise NotApplicable("every node is down already")
         clock = asyncio.get_running_loop()
-        slowest_s: dict[bool, float] = {}  # of the nodes restarted so far, PD members apart from stores
+        slowest_s: dict[tuple[str, ...], float] = {}  # of the nodes restarted so far, for each role
         restarted: dict[str, Evidence] = {}
         for node in nodes:
-            began, is_pd = clock.time(), node in situation.topology.pds
-            if restarted and began + slowest_s.get(is_pd, self.real_ms / 1000) > situation.ends_at:
+            began, peers = clock.time(), situation.topology.peers(node)
+            if restarted and began + slowest_s.get(peers, self.real_ms / 1000) > situation.ends_at:
                 break
             restarted[node] = await _restart(situation, node)
-            slowest_s[is_pd] = max(slowest_s.get(is_pd, 0.0), clock.time() - began)
+            slowest_s[peers] = max(slowest_s.get(peers, 0.0), clock.time() - began)
         measured = {node: evidence.measured for node, evidence in restarted.items()}
         return list(restarted), Evidence(all(each.verified for each in restarted.values()), measured)
 
@@ -74,6 +74,8 @@ async def _restart(situation: Situation, node: str) -> Evidence:
     await situation.faults.look()
     led = len(situation.faults.leaders())
     evidence = await situation.restart(node, graceful=True)
+    if not led and not situation.topology.pds:  # this cluster has no leaders to wait for
+        return evidence
     stable_s = PD_STABLE_S if node in situation.topology.pds else STABLE_S
     stable_after_s = await _time_until_stable(situation, led, stable_s * situation.timeout_factor)
     return Evidence(evidence.verified, {**evidence.measured, "leaders_at_rest_after_s": stable_after_s})
@@ -105,6 +107,7 @@ class StoreReplacement(LastingFault):
     kind = "store-replacement"
     wording = ("replaced server", "replaced servers")
     needs = ("add_store",)
+    needs_roles = (TIKV,)
     needs_majority = True
     real_ms = 60_000
 

@@ -16,7 +16,7 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Degraded, Severed
 from quorumquake.nemesis.fault import MIDDLE_MS, Injection, LastingFault, Parameter
-from quorumquake.nemesis.situation import Situation, Topology
+from quorumquake.nemesis.situation import PD, Situation, Topology
 from quorumquake.nemesis.targets import (
     Aims,
     Plan,
@@ -25,13 +25,14 @@ from quorumquake.nemesis.targets import (
     draw_weighted,
     existing_nodes,
     find_targets,
+    why_no_target,
 )
 
 SHAPES = (
     ("alone", 9),  # one node is cut off from all servers
     ("from-stores", 4),  # a region's leader is cut off from the other stores, but not from PD
     ("halves", 2),
-    ("minority", 1),  # a minority of the stores and one PD member are cut off
+    ("minority", 1),  # a minority of the stores and one PD member, or a minority of each role, are cut off
     ("one-way", 2),  # messages flow in one direction only
     ("ring", 1),  # every server reaches a majority, and no two reach the same one
     ("bridge", 1),  # one server reaches both halves
@@ -52,6 +53,10 @@ class Partition(LastingFault):
     needs = ("partition",)
     recovery_ms = (1_000, 2_000, 4_000, 8_000)
     parameters = (Parameter("again", whole_number(1)),)  # counts the repetitions of an unstable link
+
+    def why_impossible(self, topology: Topology) -> str:
+        """A link needs two nodes."""
+        return why_no_target("some", topology)
 
     def draw(self, stream: Stream, topology: Topology) -> Plan:
         """Draw a shape and the nodes on one side of it."""
@@ -96,13 +101,16 @@ def _cuts_a_link(shape: str, topology: Topology) -> bool:
     """Whether there are enough servers for this shape."""
     if shape == "from-stores":
         return len(topology.stores) > 1
+    if shape == "minority" and not topology.pds:
+        return any(len(nodes) > 2 for nodes in topology.roles.values())
     return len(topology.servers) >= {"ring": 4, "bridge": 3}.get(shape, 2)
 
 
 def _draw_side(stream: Stream, topology: Topology, shape: str) -> list[str]:
     if shape == "minority":
-        stores = stream.sample(topology.stores, (len(topology.stores) - 1) // 2)
-        return sorted([*stores, stream.choice(topology.pds)])
+        groups = [nodes for role, nodes in topology.roles.items() if role != PD]
+        side = [node for nodes in groups for node in stream.sample(nodes, (len(nodes) - 1) // 2)]
+        return sorted([*side, stream.choice(topology.pds)] if topology.pds else side)
     order = stream.shuffle(topology.servers)
     return sorted(order[: len(order) // 2]) if shape == "halves" else order
 

@@ -9,7 +9,7 @@ from quorumquake.cluster.api import KILL_CLIENT, Evidence
 from quorumquake.nemesis.effects import Dead, Effect, Paused
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault
 from quorumquake.nemesis.situation import NotApplicable, Situation
-from quorumquake.nemesis.targets import Plan, find_available_targets
+from quorumquake.nemesis.targets import AT_ONE_NODE, Plan, find_available_targets
 
 
 class _ProcessFault(LastingFault):
@@ -27,7 +27,7 @@ class _ProcessFault(LastingFault):
 
     def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:
         """Depends on the number of servers."""
-        return self.single if plan["on"] in {"one", "pd-leader", "region-leader"} else self.several
+        return self.single if plan["on"] in AT_ONE_NODE else self.several
 
     def resolve(self, plan: Plan, situation: Situation) -> Injection:
         """Aim at processes to which this can happen now."""

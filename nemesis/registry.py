@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.api import ASPECTS, Capability
+from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, Capability, Node
 from quorumquake.harness.core.errors import EnvironmentFailure, unknown_name
 from quorumquake.harness.core.option_types import NONE
 from quorumquake.harness.core.replaced import warn_replaced
@@ -18,6 +18,7 @@ from quorumquake.nemesis.fault import Fault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Partition
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
+from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.upgrade import UPGRADE, UPGRADE_WORDING
 
 ALL: Final = "all"
@@ -111,10 +112,10 @@ def names_of(kinds: Iterable[str]) -> tuple[str, ...]:
     return tuple(name for name, nemesis in NEMESES.items() if wanted & set(nemesis.kinds))
 
 
-def expand(names: Iterable[str], capabilities: Capabilities) -> tuple[str, ...]:
+def expand(names: Iterable[str], capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> tuple[str, ...]:
     """Replace ``all`` by the names of all nemeses that this cluster supports and TiKV promises to survive.
 
-    Returns each name once, in the order of ``NEMESES``.
+    Returns each name once, in the order of ``NEMESES``. See ``select`` for ``nodes``.
 
     Raises:
         UsageError: a name is unknown.
@@ -123,8 +124,8 @@ def expand(names: Iterable[str], capabilities: Capabilities) -> tuple[str, ...]:
     requested: set[str] = set()
     for name in names:
         if name == ALL:
-            if not (available := _available(capabilities)):
-                reasons = dict.fromkeys(_why_unavailable(fault, capabilities) for fault in FAULTS.values())
+            if not (available := _available(capabilities, nodes)):
+                reasons = dict.fromkeys(_why_unavailable(fault, capabilities, nodes) for fault in FAULTS.values())
                 raise EnvironmentFailure(f"no fault is available here: {'; '.join(filter(None, reasons))}")
             requested |= available
         elif name in NEMESES:
@@ -134,21 +135,23 @@ def expand(names: Iterable[str], capabilities: Capabilities) -> tuple[str, ...]:
     return tuple(name for name in NEMESES if name in requested)
 
 
-def select(names: Sequence[str], capabilities: Capabilities) -> Selection:
+def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> Selection:
     """Select the faults behind ``names`` that the cluster supports.
+
+    With the cluster's ``nodes``, faults that need other roles or more nodes count as unsupported too.
 
     Raises:
         UsageError: a name is unknown.
         EnvironmentFailure: the cluster supports none of the faults behind one of the names.
     """
-    requested = expand(names, capabilities)
-    everything = bool(requested) and _available(capabilities) <= set(requested)
+    requested = expand(names, capabilities, nodes)
+    everything = bool(requested) and _available(capabilities, nodes) <= set(requested)
     kinds: list[str] = []
     skipped: dict[str, str] = {}
     for name, nemesis in NEMESES.items():
         if name not in requested and (nemesis.beyond_assumptions or not everything):
             continue
-        reasons = {fault.kind: _why_unavailable(fault, capabilities) for fault in nemesis.faults}
+        reasons = {fault.kind: _why_unavailable(fault, capabilities, nodes) for fault in nemesis.faults}
         if name in requested and all(reasons.values()):
             raise EnvironmentFailure(
                 f"nemesis {name!r} is not available here: {'; '.join(dict.fromkeys(reasons.values()))}"
@@ -162,20 +165,24 @@ def select(names: Sequence[str], capabilities: Capabilities) -> Selection:
     return Selection(tuple(kinds), aspects, skipped)
 
 
-def _available(capabilities: Capabilities) -> set[str]:
+def _available(capabilities: Capabilities, nodes: Sequence[Node] | None) -> set[str]:
     """The names that ``all`` stands for on this cluster."""
     return {
         name
         for name, nemesis in NEMESES.items()
-        if not nemesis.beyond_assumptions and not all(_why_unavailable(fault, capabilities) for fault in nemesis.faults)
+        if not nemesis.beyond_assumptions
+        and not all(_why_unavailable(fault, capabilities, nodes) for fault in nemesis.faults)
     }
 
 
-def _why_unavailable(fault: Fault, capabilities: Capabilities) -> str:
+def _why_unavailable(fault: Fault, capabilities: Capabilities, nodes: Sequence[Node] | None) -> str:
     """The reason why the cluster does not support a fault; empty if it does."""
-    reasons = [_why_missing(need, capabilities) for need in fault.needs]
-    alternatives = [_why_missing(need, capabilities) for need in fault.needs_one_of]
-    return next(filter(None, reasons), "") or (alternatives[0] if alternatives and all(alternatives) else "")
+    reasons = [_why_missing(each, capabilities) for need in fault.needs for each in FAULT_ABILITIES.get(need, [need])]
+    if all(alternatives := [_why_missing(need, capabilities) for need in fault.needs_one_of]):
+        reasons += alternatives
+    if nodes is not None:
+        reasons.append(fault.why_impossible(Topology.of(nodes, (), ())))
+    return next(filter(None, reasons), "")
 
 
 def _why_missing(need: str, capabilities: Capabilities) -> str:

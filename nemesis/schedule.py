@@ -91,6 +91,8 @@ def _complete(fault: PlannedFault, topology: Topology, limit_ns: int) -> Plan:
     kind = FAULTS[fault.kind]
     if isinstance(kind, LastingFault) != (fault.duration > 0):
         raise UsageError("it needs a duration" if fault.duration <= 0 else "it is over at once, so it has no duration")
+    if reason := kind.why_impossible(topology):
+        raise UsageError(reason)
     plan = kind.complete(fault.plan, topology)
     known = {*plan, *(each.name for each in kind.parameters), *(("on", "nodes", "key") if "on" in plan else ())}
     for name in fault.plan:
@@ -149,7 +151,13 @@ def draw_schedule(
         limit_ns: the length of the main phase. All faults end within it.
         calm_start: begin with a fault of each kind that needs leaders, before others may take them away for the rest of
             a short run.
+
+    Raises:
+        UsageError: the cluster lacks the nodes for one of the kinds.
     """
+    for kind in kinds:
+        if reason := FAULTS[kind].why_impossible(topology):
+            raise UsageError(f"the fault {kind} is not possible here: {reason}")
     fixed = {kind: FAULTS[kind].fixed_times(limit_ns) for kind in kinds}
     drawn = [kind for kind in kinds if not fixed[kind]]
     builder = ScheduleBuilder(drawn, topology, streams, limit_ns)

@@ -12,6 +12,8 @@ from quorumquake.cluster.api import Evidence, Faults, Node
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.harness.core.replaced import Replaced
 
+PD: Final = "pd"
+TIKV: Final = "tikv"
 BASIC_ASPECTS: Final = ("loss", "delay")  # those of ``cluster.api.ASPECTS`` that the simulated cluster has
 
 
@@ -24,6 +26,7 @@ class Topology(msgspec.Struct, frozen=True):
         keys: the number of the workload's keys; a plan refers to a key by its number.
         boundaries: the numbers of the keys at which regions start from the beginning.
         aspects: those of ``cluster.api.ASPECTS`` in which the network can be degraded.
+        others: the nodes with other roles than ``pd`` and ``tikv``.
     """
 
     pds: tuple[str, ...]
@@ -31,11 +34,24 @@ class Topology(msgspec.Struct, frozen=True):
     keys: int = 0
     boundaries: tuple[int, ...] = ()
     aspects: tuple[str, ...] = BASIC_ASPECTS
+    others: tuple[Node, ...] = ()
 
     @property
     def servers(self) -> tuple[str, ...]:
         """All nodes."""
-        return (*self.pds, *self.stores)
+        return (*self.pds, *self.stores, *(node.name for node in self.others))
+
+    @property
+    def roles(self) -> dict[str, tuple[str, ...]]:
+        """The nodes of each role that the cluster has."""
+        roles = {PD: self.pds, TIKV: self.stores}
+        for node in self.others:
+            roles[node.role] = (*roles.get(node.role, ()), node.name)
+        return {role: names for role, names in roles.items() if names}
+
+    def peers(self, node: str) -> tuple[str, ...]:
+        """Return the nodes with the role of this one, itself included."""
+        return next((names for names in self.roles.values() if node in names), (node,))
 
     @staticmethod
     def of(
@@ -47,11 +63,12 @@ class Topology(msgspec.Struct, frozen=True):
         """The topology of a cluster's nodes and a workload's keys."""
         starts = frozenset(split_keys)
         return Topology(
-            pds=tuple(node.name for node in nodes if node.role == "pd"),
-            stores=tuple(node.name for node in nodes if node.role == "tikv"),
+            pds=tuple(node.name for node in nodes if node.role == PD),
+            stores=tuple(node.name for node in nodes if node.role == TIKV),
             keys=len(keys),
             boundaries=tuple(number for number, key in enumerate(keys) if key in starts),
             aspects=tuple(aspects),
+            others=tuple(node for node in nodes if node.role not in {PD, TIKV}),
         )
 
 

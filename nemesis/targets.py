@@ -12,7 +12,7 @@ from typing import Any, Final, Literal, TypeVar, get_args
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.option_types import whole_number
 from quorumquake.harness.core.rng import Stream
-from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
+from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
 
 Plan = dict[str, Any]  # what a fault has drawn, or what a scenario says of it, as JSON values
 Word = TypeVar("Word", bound=str)
@@ -21,7 +21,22 @@ Word = TypeVar("Word", bound=str)
 # with a role also names nodes that were drawn: they are the targets if no node has the role at the moment of injection.
 Aim = Literal["one", "some", "minority", "majority", "stores", "pds", "all", "pd-leader", "region-leader", "isolated"]
 Aims = tuple[tuple[Aim, int], ...]  # each with its weight
-_ROLES: Final = ", ".join(get_args(Aim)[2:])
+# The aims that need nodes with a certain role, and choose among these.
+_ROLE_OF: Final = {"pds": PD, "pd-leader": PD, "stores": TIKV, "region-leader": TIKV, "isolated": TIKV}
+AT_REGION: Final = ("region-leader", "isolated")
+AT_ONE_NODE: Final = ("one", "pd-leader", *AT_REGION)
+
+
+def why_no_target(on: str, topology: Topology) -> str:
+    """Return why the cluster has no nodes for an aim; empty if it has."""
+    if on in _ROLE_OF:
+        return why_no_role(_ROLE_OF[on], topology)
+    return "the cluster has too few nodes" if len(topology.servers) < (2 if on == "some" else 1) else ""
+
+
+def why_no_role(role: str, topology: Topology) -> str:
+    """Return that no node has this role; empty if one has."""
+    return "" if role in topology.roles else f"the cluster has no node with the role {role}"
 
 
 def draw_weighted(stream: Stream, weights: Sequence[tuple[Word, int]]) -> Word:
@@ -35,28 +50,59 @@ def draw_weighted(stream: Stream, weights: Sequence[tuple[Word, int]]) -> Word:
 
 
 def draw_targets(stream: Stream, topology: Topology, aims: Aims) -> Plan:
-    """Draw the targets of a plan: ``on`` and ``nodes``, and ``key`` if ``on`` refers to a region."""
-    on = draw_weighted(stream, aims)
-    if on in {"region-leader", "isolated"} and not topology.keys:
+    """Draw the targets of a plan: ``on`` and ``nodes``, and ``key`` if ``on`` refers to a region.
+
+    Aims for which the cluster has no nodes are left out.
+    """
+    on = draw_weighted(stream, [(aim, weight) for aim, weight in aims if not why_no_target(aim, topology)])
+    if on in AT_REGION and not topology.keys:
         on = "one"
     plan: Plan = {"on": on, "nodes": _draw_nodes(stream, topology, on)}
-    if on in {"region-leader", "isolated"}:
+    if on in AT_REGION:
         plan["key"] = stream.below(topology.keys)
     return plan
 
 
 def _draw_nodes(stream: Stream, topology: Topology, on: Aim) -> list[str]:
-    groups = {"stores": topology.stores, "pds": topology.pds, "all": topology.servers}
-    if on in groups:
-        return list(groups[on])
-    if on == "some":
-        return sorted(stream.sample(topology.servers, stream.between(2, len(topology.servers))))
     if on in {"minority", "majority"}:
-        stores = len(topology.stores)
-        count = max(1, (stores - 1) // 2) if on == "minority" else stores // 2 + 1
-        return sorted(stream.sample(topology.stores, count))
-    single = {"one": topology.servers, "pd-leader": topology.pds}
-    return [stream.choice(single.get(on, topology.stores))]
+        groups = _quorum_groups(topology)
+        group = stream.choice(groups) if len(groups) > 1 else groups[0]
+        return sorted(stream.sample(group, _size(on, group)))
+    nodes = _candidates(topology, on)
+    if on == "some":
+        return sorted(stream.sample(nodes, stream.between(2, len(nodes))))
+    return [stream.choice(nodes)] if on in AT_ONE_NODE else list(nodes)
+
+
+def _usual_nodes(topology: Topology, on: str) -> list[str]:
+    """The nodes of a plan with a role, if the scenario names none."""
+    if on in {"minority", "majority"}:
+        group = max(_quorum_groups(topology), key=len)
+        return list(group[: _size(on, group)])
+    return list(_candidates(topology, on)[: 1 if on in AT_ONE_NODE else None])
+
+
+def _candidates(topology: Topology, on: str) -> tuple[str, ...]:
+    """The nodes among which an aim chooses, or those with the role ``on``."""
+    return topology.servers if on in {"one", "some", "all"} else topology.roles[_ROLE_OF.get(on, on)]
+
+
+def _quorum_groups(topology: Topology) -> list[tuple[str, ...]]:
+    """The nodes of each role within which a minority or a majority counts.
+
+    PD has aims of its own. Roles with one or two nodes have no minority, so they count only if there is no larger one.
+    """
+    groups = [nodes for role, nodes in topology.roles.items() if role != PD] or [topology.pds]
+    return [nodes for nodes in groups if len(nodes) > 2] or groups
+
+
+def _size(on: str, group: Sequence[str]) -> int:
+    return max(1, (len(group) - 1) // 2) if on == "minority" else len(group) // 2 + 1
+
+
+def _other_roles(topology: Topology) -> list[str]:
+    """The roles that a scenario can name as they are. If a node has the same name, the name means the node."""
+    return [role for role in topology.roles if role not in {PD, TIKV, *topology.servers}]
 
 
 def complete_targets(given: Mapping[str, Any], topology: Topology) -> Plan:
@@ -70,15 +116,17 @@ def complete_targets(given: Mapping[str, Any], topology: Topology) -> Plan:
     on = given.get("on")
     if on is None or on in ("one", "some"):
         on = given.get("nodes")
-    if not isinstance(on, str) or on not in get_args(Aim):
+    if not isinstance(on, str) or on not in (*get_args(Aim), *_other_roles(topology)):
         nodes = existing_nodes(on, topology)
         return {"on": "one" if len(nodes) == 1 else "some", "nodes": nodes}
+    if reason := why_no_target(on, topology):
+        raise UsageError(f"on = {on!r} is not possible: {reason}")
     usual = _usual_nodes(topology, on)
     nodes = [node for node in given.get("nodes", ()) if node in topology.servers] or usual
     if len(usual) == 1 < len(nodes):
         raise UsageError(f"nodes must be a single node if on is {on}: it is the target if no node has this role")
     plan: Plan = {"on": on, "nodes": nodes}
-    return {**plan, "key": complete_key(given, topology)} if on in {"region-leader", "isolated"} else plan
+    return {**plan, "key": complete_key(given, topology)} if on in AT_REGION else plan
 
 
 def complete_key(given: Mapping[str, Any], topology: Topology) -> int:
@@ -100,19 +148,14 @@ def existing_nodes(names: Any, topology: Topology) -> list[str]:
     """
     nodes = [names] if isinstance(names, str) else names
     if not nodes or not isinstance(nodes, list | tuple):
-        raise UsageError('on must name the target: a node such as "kv1", several in a list, or a role')
+        example = (*topology.stores, *topology.servers, "kv1")[0]
+        raise UsageError(f'on must name the target: a node such as "{example}", several in a list, or a role')
     for node in nodes:
         if node not in topology.servers:
-            raise UsageError(f"no node or role {node!r}; nodes: {', '.join(topology.servers)}; roles: {_ROLES}")
+            aims = [aim for aim in get_args(Aim)[2:] if not why_no_target(aim, topology)]
+            roles = ", ".join([*aims, *_other_roles(topology)])
+            raise UsageError(f"no node or role {node!r}; nodes: {', '.join(topology.servers)}; roles: {roles}")
     return list(nodes)
-
-
-def _usual_nodes(topology: Topology, on: str) -> list[str]:
-    """The nodes of a plan with a role, if the scenario names none."""
-    stores = len(topology.stores)
-    counts = {"minority": max(1, (stores - 1) // 2), "majority": stores // 2 + 1, "stores": stores}
-    groups = {"pds": topology.pds, "all": topology.servers, "pd-leader": topology.pds[:1]}
-    return list(groups.get(on, topology.stores[: counts.get(on, 1)]))
 
 
 def find_targets(plan: Plan, situation: Situation) -> list[str]:
@@ -122,7 +165,7 @@ def find_targets(plan: Plan, situation: Situation) -> list[str]:
         leader = situation.faults.pd_leader()
     elif plan["on"] == "isolated" and situation.isolated:
         leader = situation.isolated[0]
-    elif plan["on"] in {"region-leader", "isolated"}:
+    elif plan["on"] in AT_REGION:
         leader = situation.faults.region_leader(situation.keys[plan["key"]])
     return [leader] if leader is not None else list(plan["nodes"])
 
@@ -146,11 +189,9 @@ def find_available_targets(plan: Plan, situation: Situation, unavailable: Collec
     targets, topology = find_targets(plan, situation), situation.topology
     if available := [node for node in targets if node not in unavailable]:
         return available
-    group, others = topology.pds, topology.stores
-    if targets[0] not in group:
-        group, others = others, group
-    at = group.index(targets[0])
-    for node in (*group[at:], *group[:at], *others):
+    peers = topology.peers(targets[0])
+    at = peers.index(targets[0])
+    for node in (*peers[at:], *peers[:at], *topology.servers):
         if node not in unavailable:
             return [node]
     raise NotApplicable("every node is down already")

@@ -8,7 +8,7 @@ from typing import Any, Final, Literal, Protocol, TypeVar
 
 import msgspec
 
-from quorumquake.cluster.api.faults import Faults
+from quorumquake.cluster.api.faults import Clocks, Faults, Leaders, Membership, Network, Processes, Regions
 from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.server_exits import ServerExit
@@ -50,6 +50,12 @@ INJECTIONS: Final = (
     "shuffle",
     "add_store",
 )
+
+# The injections of each ability, by its name: ``processes`` stands for ``kill``, ``stop`` and ``pause``.
+FAULT_ABILITIES: Final = {
+    ability.__name__.lower(): tuple(name for name in INJECTIONS if hasattr(ability, name))
+    for ability in (Processes, Network, Clocks, Leaders, Regions, Membership)
+}
 
 # What ``degrade`` can do. Some clusters support only a part of it.
 ASPECTS: Final = ("loss", "delay", "duplicate", "reorder", "rate")
