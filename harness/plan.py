@@ -76,7 +76,7 @@ def plan_run(spec: RunSpec) -> Plan:
         raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
     if spec.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in spec.nemesis:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
-    selection = select(spec.nemesis, cluster.capabilities())
+    selection = select(spec.nemesis, cluster.capabilities(), cluster.nodes)
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
     schedule = _schedule_of(spec, selection, topology)
     if spec.upgrade_to and spec.docker:
@@ -195,5 +195,7 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
     # Elections of a real cluster take up to 20 s, so one minute may be too short for a verdict.
     fields["extends"] = cluster.owned and not cluster.simulated and not {"time-limit", "target"} & {*typed, *file}
     spec = RunSpec(workload=workload, **{**fields, "nemesis": ()})
-    capabilities = make_cluster(spec).capabilities() if ALL in names else {}
-    return dataclasses.replace(spec, nemesis=expand(names, capabilities))
+    if ALL not in names:
+        return dataclasses.replace(spec, nemesis=expand(names, {}))
+    made = make_cluster(spec)
+    return dataclasses.replace(spec, nemesis=expand(names, made.capabilities(), made.nodes))
