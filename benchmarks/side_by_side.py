@@ -28,11 +28,10 @@ from quorumquake.harness.core.database_url import is_database
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.execution import record_run
+from quorumquake.harness.execution import Watcher, record_run
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.phases import Watcher
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.stored_run import write_spec
 from quorumquake.workloads.parts.base import READER_EVERY

@@ -1,19 +1,65 @@
-"""Carries out the phases of a planned run, and records its history."""
+"""Carries out a planned run: starts the cluster and the clients, records the history, and releases everything.
+
+Clients of a simulated cluster run in this process, all others in client processes.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import Any, Final
 
 import msgspec
 
+from quorumquake.cluster.exit_watch import watching_exits
+from quorumquake.cluster.leader_watch import watching_leaders
+from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.batch_scheduling import batch_scheduling
-from quorumquake.harness.core.errors import QuorumquakeError
+from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
+from quorumquake.harness.core.generators import on_nemesis, phases
+from quorumquake.harness.core.interfaces import Client, Generator, Inspects, StreamsChecks
+from quorumquake.harness.core.interpreter import Outcome, interpret
+from quorumquake.harness.core.lost_errors import warn_of_lost_errors
+from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.signals import StopRequest
+from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.user_errors import explain
+from quorumquake.harness.fail_fast import FailFast
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.phases import LiveRun, Watcher
+from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
+from quorumquake.harness.history.run_folder import Journal, RunFolder
+from quorumquake.harness.judge_run import judge_main_phase, judge_run
+from quorumquake.harness.phases import final_phases, main_phase
 from quorumquake.harness.plan import Plan
+from quorumquake.harness.workers.pool import WorkerPool
+from quorumquake.harness.workers.sequencer import sequenced
+from quorumquake.nemesis.client import NemesisClient
+from quorumquake.nemesis.upgrade import UPGRADE, describe_step
 from quorumquake.reports.progress import LiveLine
+
+DEADLINE_NS: Final = 10 * SECOND  # for each operation on a simulated cluster
+REAL_DEADLINE_NS: Final = 20 * SECOND  # on others, where waiting for a lock takes up to 13 s
+
+
+class Watcher:
+    """Receives the progress of a run. This one ignores it."""
+
+    def say(self, sentence: str) -> None:
+        """Report what happens now."""
+
+    def step(self, what: str) -> None:
+        """Receive the next step before or after the operations, such as ``creating the containers``."""
+
+    def observe(self, op: Op) -> None:
+        """Receive each invocation and completion."""
+
+    def tick(self) -> None:
+        """Called about ten times a second of the cluster's time, even if no operation completes."""
 
 
 class RecordingResult(msgspec.Struct):
@@ -80,7 +126,7 @@ def _leave(folder: RunFolder, watcher: Watcher | LiveLine, failure: Exception | 
 def simulate_run(plan: Plan) -> History:
     """Run a test on the simulated cluster, and return its history. Nothing is written, and no signal is handled.
 
-    The history is the same as that of ``record``.
+    The history is the same as that of ``record_run``.
     """
     live = LiveRun(plan, None, Watcher())
     try:
@@ -89,3 +135,194 @@ def simulate_run(plan: Plan) -> History:
         raise explain(error, plan.workload) from error.__cause__
     live.recorder.close()
     return History.recorded(live.recorder)
+
+
+class LiveRun:
+    """A test in progress. Without a folder it writes nothing, which only a simulated cluster allows."""
+
+    def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher | LiveLine) -> None:
+        self._spec, self._cluster, self._workload = plan.spec, plan.cluster, plan.workload
+        self._schedule = plan.schedule
+        self._folder = folder
+        self._watcher = watcher
+        self.stop = StopRequest(patient=not plan.cluster.deterministic)
+        self.warnings: list[str] = []  # about background tasks
+        workload = plan.workload
+        checker = workload.streaming() if plan.spec.fail_fast and isinstance(workload, StreamsChecks) else None
+        self.fail_fast = FailFast(checker)
+        self.mistake: UsageError | None = None  # in the code of an operation
+        self.journal = None if folder is None else Journal(folder.journal)
+        encoder = plan.workload.encoder()
+        if folder is None:
+            self.recorder = MemoryRecorder(encoder, self._observe_recorded)
+        else:
+            self.recorder = Recorder(folder.history, folder.columns, encoder, self._observe_recorded)
+        self.pool = None
+        if plan.cluster.pd_addresses or plan.spec.uses_sql:  # a client can hang or crash its process, or be killed
+            assert folder is not None
+            spec = plan.spec
+            self.pool = WorkerPool(
+                plan.workload, plan.run_id, spec.concurrency, REAL_DEADLINE_NS, folder.clients, client=spec.client
+            )
+        self._nemesis = None
+        if plan.selection.kinds or plan.schedule.upgrade or isinstance(plan.workload, Inspects):
+            keys, splits = plan.workload.keys(), plan.workload.split_keys()
+            journal = None if plan.cluster.deterministic else self.journal  # faults outlive this process
+            self._nemesis = NemesisClient(
+                plan.cluster,
+                plan.schedule,
+                keys,
+                splits,
+                journal,
+                clients=self.pool or getattr(plan.cluster, "service", None),
+            )
+
+    async def phases(self) -> Outcome:
+        """Run all phases. However they end, heal the faults, save the logs of the nodes and release the cluster.
+
+        Raises:
+            EnvironmentFailure: the cluster does not start, or the history cannot be written.
+        """
+        cluster, pool = self._cluster, self.pool
+        if pool is not None:  # the simulated cluster's loop raises such errors
+            warn_of_lost_errors(self.warnings.append)
+        try:
+            await self._start()
+            if self._schedule.upgrade and (warning := cluster.describe()["upgrade"]["warning"]):
+                self._watcher.say(warning)
+                self.warnings.append(warning)
+            clock = Since(cluster.clock) if pool is None else pool.start_clock()
+            async with self._watching(clock), self._recording() as record:
+                return await interpret(
+                    clock=clock,
+                    generator=self._generator(),
+                    open_client=self._open_client if pool is None else pool.open_client,
+                    nemesis=self._nemesis,
+                    nemesis_threads=self._nemesis.threads if self._nemesis else 0,
+                    concurrency=self._spec.concurrency,
+                    record=record,
+                    streams=Streams(self._spec.seed).below("test"),
+                    deadline_ns=DEADLINE_NS if pool is None else pool.patience_ns,
+                    should_stop=self._should_stop,
+                    observe=self._watcher.observe,
+                )
+        finally:
+            await self._release()
+
+    @contextlib.asynccontextmanager
+    async def _watching(self, clock: Clock) -> AsyncIterator[None]:
+        """Write to the folder which nodes lead, and which servers end by themselves."""
+        cluster, folder = self._cluster, self._folder
+        if folder is None:
+            yield
+            return
+        origin_ns = 0 if cluster.deterministic else time.time_ns() - clock.now()
+        if origin_ns:
+            folder.write_origin(origin_ns)
+        leaders = watching_leaders(cluster.faults, clock, folder.leaders, self.warnings.append)
+        async with leaders, watching_exits(cluster, origin_ns, folder.exits, self._watcher.say):
+            yield
+
+    def _observe_recorded(self, op: Op) -> None:
+        if op.index == 0 and self._folder is not None:
+            self._folder.make_latest()
+        if op.f == UPGRADE and "evidence" in op.value and (sentence := describe_step(op)):
+            self._watcher.say(sentence)
+        self.fail_fast.observe(op)
+        if self.mistake is None and op.error_word == WORKLOAD_ERROR and isinstance(op.error, list):
+            self.mistake = UsageError(op.error[1])
+            if self.pool is not None:  # a simulated run ends soon
+                self._watcher.say(f"an operation ended with an error in its code: {self.mistake}")
+
+    def _should_stop(self) -> bool:
+        self._watcher.tick()
+        return self.stop.requested or self.fail_fast.found()
+
+    async def _start(self) -> None:
+        """Start the cluster and set up the workload."""
+        splits = self._workload.split_keys()
+        if self.pool is not None:
+            await self._unless_stopped(self._start_processes(self.pool, splits))
+            return
+        await self._cluster.start(splits)
+        store = self._cluster.store("setup")
+        try:
+            await self._workload.setup(store)
+        finally:
+            await store.close()
+
+    async def _start_processes(self, pool: WorkerPool, splits: Sequence[bytes]) -> None:
+        step = self._watcher.step
+        await asyncio.to_thread(
+            prepare_library, self._spec.client, partial(asyncio.get_running_loop().call_soon_threadsafe, step)
+        )
+        await self._cluster.start(splits, step)
+        step("starting the client processes")
+        if self._spec.uses_sql:
+            await pool.start((), session=self._cluster.session)
+        else:
+            await pool.start(self._cluster.pd_addresses, routes=getattr(self._cluster, "routes", ()))
+            step("connecting the clients")
+            await pool.call("probe")
+        step("writing the initial values")
+        await pool.call("setup")
+
+    async def _unless_stopped(self, starting: Coroutine[Any, Any, None]) -> None:
+        """Wait for the start, unless the user stops the run: a real cluster takes half a minute."""
+        task = asyncio.create_task(starting)
+        try:
+            while not (await asyncio.wait([task], timeout=0.1))[0]:
+                if self._should_stop():
+                    raise EnvironmentFailure("the run was stopped before it began")
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
+        await task
+
+    def _recording(self) -> AbstractAsyncContextManager[Callable[[Op], Op]]:
+        """The function that records an operation. Client processes report late, so a sequencer sorts theirs by time."""
+        if self.pool is None:
+            return contextlib.nullcontext(self.recorder.record)
+        return sequenced(self.recorder, self.pool.complete_until)
+
+    async def _open_client(self, process: int) -> Client:
+        return self._workload.client(self._cluster.store(f"client-{process}"))
+
+    def _generator(self) -> Generator:
+        """The operations of clients and nemesis. Some phases depend on the verdict of the history so far."""
+        spec, workload, folder = self._spec, self._workload, self._folder
+        judge_main = partial(judge_main_phase, folder) if folder and spec.extends else None
+        judge_all = partial(judge_run, folder, known=()) if folder and self._cluster.pd_addresses else None
+        main = main_phase(spec, workload, self._nemesis, self._schedule, judge=judge_main, say=self._watcher.say)
+        healing = [] if self._nemesis is None else [on_nemesis(self._nemesis.healing())]
+        return phases(main, *healing, *final_phases(spec, workload, judge_all))
+
+    async def _release(self) -> None:
+        try:
+            if self.pool is not None:
+                self._watcher.step("saving the logs and releasing the cluster")
+            if self._nemesis is not None:
+                await self._nemesis.close()
+            if self.pool is not None:
+                await self.pool.close()
+            if self._folder is not None:
+                with contextlib.suppress(OSError):  # a full disk must not keep the cluster running
+                    await self._cluster.save_logs(self._folder.logs)
+        finally:
+            await self._cluster.stop()
+
+
+class Since:
+    """A clock that starts at 0 now: a history counts from the first operation, not from the start of the cluster."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._origin = clock.now()
+
+    def now(self) -> int:
+        """Nanoseconds since this clock was made."""
+        return self._clock.now() - self._origin
+
+    async def sleep_until(self, when: int) -> None:
+        """Return at ``when``."""
+        await self._clock.sleep_until(when + self._origin)

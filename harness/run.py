@@ -14,12 +14,11 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, descri
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.database import claim_of
-from quorumquake.harness.execution import record_run
+from quorumquake.harness.execution import Watcher, record_run
 from quorumquake.harness.history.garbage import no_garbage_collection
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.judge_run import judge_run
-from quorumquake.harness.phases import Watcher
 from quorumquake.harness.plan import Plan
 from quorumquake.harness.scenario import scenario_of, write_scenario
 from quorumquake.harness.stored_run import write_spec
@@ -59,7 +58,7 @@ def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
         write_spec(folder, spec, plan.cluster)  # again, since the cluster can describe more of itself now
         folder.write_json(folder.results, results)
         if spec.faults is not None:
-            write_scenario(folder.scenario, scenario_of(plan, results))
+            write_scenario(folder.scenario, scenario_of(spec, plan.schedule, results))
         with no_garbage_collection():  # it would spend 0.3 s on the objects of pandas and matplotlib
             write_report(folder, history)
     except Exception as error:  # noqa: BLE001 (the verdict is still reported)

@@ -26,10 +26,11 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.run_folder import open_regular, write_whole
-from quorumquake.harness.plan import Plan, spec_of
+from quorumquake.harness.plan import spec_of
 from quorumquake.harness.registry import make_workload
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS, names_of
+from quorumquake.nemesis.schedule import Schedule
 
 FORMAT: Final = 1
 # The list of faults replaces the first three. A scenario does not depend on the folder where it was recorded.
@@ -65,13 +66,13 @@ class Scenario(msgspec.Struct, frozen=True):
     recorded: Recorded | None = None
 
 
-def scenario_of(plan: Plan, results: Results | None = None) -> Scenario:
+def scenario_of(spec: RunSpec, schedule: Schedule, results: Results | None = None) -> Scenario:
     """Return the scenario that repeats a run, with its faults written out."""
     recorded = None
     if results is not None:
         names = {*results.anomaly_names(), *(anomaly.name for anomaly in results.accepted())}
         recorded = Recorded(own_version(), results.history_sha256, tuple(sorted(names)))
-    return Scenario(dataclasses.replace(plan.spec, faults=plan.schedule.faults), recorded)
+    return Scenario(dataclasses.replace(spec, faults=schedule.faults), recorded)
 
 
 # Writing.

@@ -17,7 +17,7 @@ from quorumquake.cluster.sim import client_locks, client_rpc, network, node, pd,
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness import phases
+from quorumquake.harness import execution
 from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.cli.parser import VARIED, cli, invoke
 from quorumquake.harness.core.errors import ExitCode
@@ -434,7 +434,7 @@ def test_constants_agree_with_the_code():
         s(client_locks.COMMIT_TTL_MS * MILLISECOND),
         f"{s(ttl)}, {s(ttl // 2)}",
         f"{s(client_rpc.RPC_TIMEOUT_NS)}, {s(client_rpc.CALL_BUDGET_NS)}",
-        s(phases.DEADLINE_NS),
+        s(execution.DEADLINE_NS),
         latencies(network.LATENCY_NS),
         latencies(node.FSYNC_NS),
     ):

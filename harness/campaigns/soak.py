@@ -14,12 +14,13 @@ import msgspec
 from quorumquake.harness.campaigns.batch import each_done
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.search import Search, try_run
+from quorumquake.harness.clusters import make_cluster, obstacle
 from quorumquake.harness.core.errors import ExitCode, UsageError, describe, worst_code
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.run_folder import read_regular, write_whole
-from quorumquake.harness.plan import make_cluster, make_spec, obstacle
+from quorumquake.harness.plan import make_spec
 from quorumquake.harness.registry import WORKLOADS
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.text import as_json, count, say, show

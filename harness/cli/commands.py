@@ -68,14 +68,13 @@ def run(
     if dry_run:
         _name_skipped(plan)
         if save_scenario:
-            write_scenario(save_scenario, scenario_of(plan))
-        _show_schedule(
-            plan, form, spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"
-        )
+            write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
+        command = spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"
+        show(as_json(plan.schedule) if form == "json" else f"# {command}\n{plan.schedule.describe() or 'no faults'}")
         return ExitCode.VALID
     finished = _carry_out(plan, form)
     if save_scenario:
-        write_scenario(save_scenario, scenario_of(plan, finished.results))
+        write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule, finished.results))
         say(f"the scenario is in {save_scenario}")
     if before.recorded is not None and not typed.keys() - {"out", "format"}:
         _compare_with_recorded(before.recorded, finished, spec)
@@ -99,14 +98,6 @@ def _name_skipped(plan: Plan) -> None:
     """Name the faults that a real cluster cannot have here, unless a scenario has chosen the faults."""
     if (skipped := plan.selection.describe_skipped()) and not plan.spec.simulated and plan.spec.faults is None:
         say(f"faults that are not available here: {skipped}")
-
-
-def _show_schedule(plan: Plan, form: str | None, command: str) -> None:
-    if form == "json":
-        show(as_json(plan.schedule))
-        return
-    show(f"# {command}")
-    show(plan.schedule.describe() or "no faults")
 
 
 def _refuse_together(typed: Mapping[str, Any], **given: Any) -> None:

@@ -13,7 +13,7 @@ import pytest
 
 from quorumquake.cluster.leader_watch import LeaderChange, changes, watching_leaders
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.harness import phases
+from quorumquake.harness import execution
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
@@ -45,7 +45,7 @@ def lines(folder: RunFolder) -> list[LeaderChange]:
 def test_watching_does_not_change_the_history(tmp_path, monkeypatch, seed):
     first, second = (carried_out(tmp_path, planned(seed, nemesis="all")) for _ in range(2))
     assert first.leaders.read_bytes() == second.leaders.read_bytes() != b""
-    monkeypatch.setattr(phases, "watching_leaders", lambda *_: contextlib.nullcontext())
+    monkeypatch.setattr(execution, "watching_leaders", lambda *_: contextlib.nullcontext())
     unwatched = carried_out(tmp_path, planned(seed, nemesis="all"))
     assert not unwatched.leaders.exists()
     assert unwatched.history.read_bytes() == first.history.read_bytes()

@@ -12,9 +12,9 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.placement import Placed
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.execution import LiveRun
 from quorumquake.harness.history.history import History
 from quorumquake.harness.judge_run import judge
-from quorumquake.harness.phases import LiveRun
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.registry import WORKLOADS
 from quorumquake.workloads import placement, replicas
