@@ -7,15 +7,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-import msgspec
-
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.seeds import run_again, run_seeds
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
 from quorumquake.harness.check import is_bare_history, judge_history, run_output
-from quorumquake.harness.cli import doctor as examination
 from quorumquake.harness.cli.history_commands import history_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.given_options import read_file
@@ -245,14 +242,3 @@ def _verdict_of(spec: Path) -> str:
 
 
 _WORDS = {True: "valid", False: "anomaly", "unknown": "unknown"}
-
-
-def doctor(typed: dict[str, Any]) -> ExitCode:
-    """Print what works on this machine."""
-    findings = examination.examine()
-    if typed.get("format") == "json":
-        # The first release had "says" in place of "text".
-        show(as_json([{**msgspec.to_builtins(each), "says": each.text} for each in findings]))
-    else:
-        examination.print_findings(findings, show)
-    return ExitCode.ENVIRONMENT if any(finding.state == "wrong" for finding in findings) else ExitCode.VALID

@@ -7,15 +7,16 @@ import os
 import platform
 import shutil
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
 from quorumquake.cluster.sql.drivers import DRIVERS
-from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.install_hint import install_hint
+from quorumquake.reports.text import as_json, show
 
 State = Literal["ok", "missing", "wrong"]
 
@@ -48,6 +49,20 @@ class Diagnosis(msgspec.Struct, frozen=True):
     subject: str
     state: State
     text: str
+
+
+def doctor(typed: dict[str, Any]) -> ExitCode:
+    """Print what works on this machine, one line for each finding."""
+    findings = examine()
+    if typed.get("format") == "json":
+        # The first release had "says" in place of "text".
+        show(as_json([{**msgspec.to_builtins(each), "says": each.text} for each in findings]))
+    else:
+        width = max(len(finding.subject) for finding in findings)
+        for finding in findings:
+            mark = "WRONG" if finding.state == "wrong" else finding.state
+            show(f"{mark:<7}  {finding.subject:<{width}}  {finding.text}")
+    return ExitCode.ENVIRONMENT if any(finding.state == "wrong" for finding in findings) else ExitCode.VALID
 
 
 def examine() -> list[Diagnosis]:
@@ -147,11 +162,3 @@ def _current_folder() -> Iterator[Diagnosis]:
         return
     free = shutil.disk_usage(here).free
     yield Diagnosis("current folder", "ok" if free > _ENOUGH_DISK else "missing", f"{here}, {free / 1e9:.1f} GB free")
-
-
-def print_findings(findings: list[Diagnosis], write: Callable[[str], object]) -> None:
-    """Print one line for each finding."""
-    width = max(len(finding.subject) for finding in findings)
-    for finding in findings:
-        mark = "WRONG" if finding.state == "wrong" else finding.state
-        write(f"{mark:<7}  {finding.subject:<{width}}  {finding.text}")

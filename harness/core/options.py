@@ -1,15 +1,18 @@
 """The table of options. The command line, the TOML file, ``make_spec`` and the replay command are derived from it.
 
-Each field of ``RunSpec``, ``DockerOptions`` or ``CheckOptions`` that calls ``option`` is a row of the table. The field
-``time_limit_s`` is ``--time-limit`` on the command line and ``time-limit`` in a TOML file.
+Each field of ``RunSpec``, ``DockerOptions`` or ``CheckOptions`` that calls ``option`` is a row of the table;
+``load_option`` and the like also put it into a group of the help. The field ``time_limit_s`` is ``--time-limit`` on the
+command line and ``time-limit`` in a TOML file.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import enum
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -48,6 +51,17 @@ REAL: Final = "a real cluster (--cluster docker or pd://HOST:PORT)"
 SQL: Final = "an SQL database (--cluster postgresql://... or mysql://...)"
 
 
+class Group(enum.StrEnum):
+    """The headings of options in ``--help``, in their order."""
+
+    GENERAL = "Options"
+    CLUSTER = "Cluster"
+    FAULTS = "Faults"
+    LOAD = "Load"
+    CHECKS = "Checks"
+    OUTPUT = "Output"
+
+
 @dataclass(frozen=True)
 class Option:
     """A row of the table; ``field`` is the name of the field, ``name`` that of the option. The rest: see ``option``."""
@@ -57,8 +71,9 @@ class Option:
     default: Any
     type: OptionType
     help: str
-    needs: str = ""
-    off: Any = None
+    group: Group
+    needs: str
+    off: Any
 
     def read(self, value: Any, where: str = "") -> Any:
         """Check and convert a value; ``where`` precedes the name in an error message."""
@@ -88,7 +103,14 @@ class Option:
 
 
 def option(
-    default: Any, type_: OptionType, help_: str, *, needs: str = "", off: Any = dataclasses.MISSING, name: str = ""
+    default: Any,
+    type_: OptionType,
+    help_: str,
+    *,
+    group: Group = Group.GENERAL,
+    needs: str = "",
+    off: Any = dataclasses.MISSING,
+    name: str = "",
 ) -> Any:
     """Make a field that is also an option.
 
@@ -96,12 +118,21 @@ def option(
         default: the value if none is given, written as a user would write it.
         type_: what the option accepts.
         help_: a sentence for ``--help``.
+        group: its heading there.
         needs: the clusters that the option has an effect on; empty: all.
         off: the value on other clusters, and in runs that were recorded before the option existed. Every new option
             needs one: a field without it must be in ``spec.json``.
         name: the name of the option, if it does not follow from that of the field.
     """
-    return dataclasses.field(default=off, metadata={"option": (name, default, type_, help_, needs, off)})
+    return dataclasses.field(default=off, metadata={"option": (name, default, type_, help_, group, needs, off)})
+
+
+cluster_option = partial(option, group=Group.CLUSTER)
+docker_option = partial(cluster_option, needs=DOCKER)
+fault_option = partial(option, group=Group.FAULTS)
+load_option = partial(option, group=Group.LOAD)
+check_option = partial(option, group=Group.CHECKS)
+output_option = partial(option, group=Group.OUTPUT)
 
 
 def options_of(table: type) -> dict[str, Option]:
@@ -119,14 +150,14 @@ def options_of(table: type) -> dict[str, Option]:
 class DockerOptions:
     """The servers of a cluster in Docker."""
 
-    pd: int = option(3, whole_number(1, 9), "PD members of a cluster in Docker.", needs=DOCKER)
-    kv: int = option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.", needs=DOCKER)
-    pd_image: str = option("pingcap/pd", text("IMAGE"), "Image of PD, without a tag.", needs=DOCKER)
-    kv_image: str = option("pingcap/tikv", text("IMAGE"), "Image of TiKV, without a tag.", needs=DOCKER)
-    version: str = option("v8.5.4", text("TAG"), "Tag of both images.", needs=DOCKER)
-    subnet: str = option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.", needs=DOCKER)
-    pd_config: str = option("", FILE, "Configuration of PD. [default: one for small machines]", needs=DOCKER, off="")
-    kv_config: str = option("", FILE, "Configuration of TiKV. [default: one for small machines]", needs=DOCKER, off="")
+    pd: int = docker_option(3, whole_number(1, 9), "PD members of a cluster in Docker.")
+    kv: int = docker_option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.")
+    pd_image: str = docker_option("pingcap/pd", text("IMAGE"), "Image of PD, without a tag.")
+    kv_image: str = docker_option("pingcap/tikv", text("IMAGE"), "Image of TiKV, without a tag.")
+    version: str = docker_option("v8.5.4", text("TAG"), "Tag of both images.")
+    subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
+    pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
+    kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -151,75 +182,81 @@ class RunSpec:
     """
 
     workload: str
-    cluster: str = option(
+    cluster: str = cluster_option(
         SIMULATED, CLUSTER, "The cluster: simulated, in Docker, or running at pd://, postgresql:// or mysql://."
     )
-    nemesis: tuple[str, ...] = option(
+    nemesis: tuple[str, ...] = fault_option(
         None, NAMES, "Faults to inject, or all, or none. [default: all; at a URL none; with --bug what it needs]"
     )
-    nemesis_interval_s: float = option("5s", DURATION, "Mean time between faults.")
-    lease_step_s: float = option("60s", DURATION, "How far stale-lease sets the clock of a leader back.", off=60.0)
-    time_limit_s: float = option("60s", DURATION, "Length of the main phase, by the cluster's clock.")
-    concurrency: int = option(10, whole_number(1, 10_000), "Number of concurrent clients.")
-    rate: float = option(75, number("HZ", 0, 1_000_000), "Operations per second of all clients together; 0: no limit.")
+    nemesis_interval_s: float = fault_option("5s", DURATION, "Mean time between faults.")
+    lease_step_s: float = fault_option(
+        "60s", DURATION, "How far stale-lease sets the clock of a leader back.", off=60.0
+    )
+    time_limit_s: float = load_option("60s", DURATION, "Length of the main phase, by the cluster's clock.")
+    concurrency: int = load_option(10, whole_number(1, 10_000), "Number of concurrent clients.")
+    rate: float = load_option(
+        75, number("HZ", 0, 1_000_000), "Operations per second of all clients together; 0: no limit."
+    )
     seed: int = option(None, whole_number(0), "Seed of all randomness. [default: drawn, and printed]")
-    timing: int = option(0, whole_number(0), "Variant of the simulated network's random delays.", needs=SIM, off=0)
-    nodes: int = option(5, whole_number(3, 50), "TiKV stores of the simulated cluster.", needs=SIM)
-    latency: int = option(
+    timing: int = cluster_option(
+        0, whole_number(0), "Variant of the simulated network's random delays.", needs=SIM, off=0
+    )
+    nodes: int = cluster_option(5, whole_number(3, 50), "TiKV stores of the simulated cluster.", needs=SIM)
+    latency: int = cluster_option(
         1, whole_number(1, 100), "Latency of the simulated network, as a multiple of 0.3 ms.", needs=SIM, off=1
     )
-    bug: str | None = option(
+    bug: str | None = fault_option(
         None,
         text("NAME"),
         "Plant a bug in the simulated cluster, or a mistake of the application; see `quorumquake list bugs`.",
         needs=SIM,
     )
-    client: str = option(
+    client: str = cluster_option(
         None,
         choice("tikv-client", "client-go"),
         "Client library for a real cluster. [default: client-go if it is there or can be built, else tikv-client]",
         needs=REAL,
         off="tikv-client",
     )
-    isolation: str | None = option(
+    isolation: str | None = cluster_option(
         None, choice(*ISOLATION_LEVELS), "Level of an SQL database. [default: the server's]", needs=SQL, off=None
     )
-    model: tuple[str, ...] | None = option(
+    model: tuple[str, ...] | None = check_option(
         None, NAMES, "Consistency models that the run must satisfy. [default: its claim]", off=None
     )
-    locks: str | None = option(
+    locks: str | None = load_option(
         None,
         choice("optimistic", "pessimistic", MIXED),
         "How transactions lock. [default: mixed for bank, pessimistic for cache, else optimistic; in SQL as the"
         " level requires]",
         off=None,
     )
-    commit: str = option(
+    commit: str = load_option(
         "two-phase", choice("two-phase", "async", "one-phase", MIXED), "How transactions commit.", off="two-phase"
     )
-    read_from: str = option(
+    read_from: str = load_option(
         "leader", choice("leader", "follower", "stale", MIXED), "Which replicas answer reads.", off="leader"
     )
-    staleness_s: float = option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
-    readback: float = option(
+    staleness_s: float = load_option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
+    readback: float = check_option(
         0.1, number("SHARE", 0, 1), "Share of the commits on a real TiKV to verify at the end.", needs=REAL, off=0.0
     )
-    client_anomalies: str = option(
+    client_anomalies: str = check_option(
         "unknown",
         choice("unknown", "fail", "ignore"),
         "Verdict if tikv-client committed only a part of a transaction.",
         needs=REAL,
         off="unknown",
     )
-    target: str = option("", TARGET, "Service to test with the workload http.", off="")
-    mapping: str = option("", FILE, "How to use that service; see docs/services.md.", off="")
-    upgrade_to: str = option(
+    target: str = cluster_option("", TARGET, "Service to test with the workload http.", off="")
+    mapping: str = cluster_option("", FILE, "How to use that service; see docs/services.md.", off="")
+    upgrade_to: str = fault_option(
         "", text("TAG"), "Replace the nodes one by one by images with this tag.", needs=DOCKER, off=""
     )
-    fail_fast: bool = option(False, FLAG, "Stop the run at the first anomaly; for bank and register.", off=False)
-    known: str = option("", FILE, "TOML file with anomalies that do not fail the run; see docs/known.md.", off="")
-    workload_options: dict[str, Any] = option({}, PAIRS, "Option of the workload.", name="workload-opt")  # noqa: RUF009
-    out: str = option("runs", text("DIR"), "Folder for the run folders.")
+    fail_fast: bool = check_option(False, FLAG, "Stop the run at the first anomaly; for bank and register.", off=False)
+    known: str = check_option("", FILE, "TOML file with anomalies that do not fail the run; see docs/known.md.", off="")
+    workload_options: dict[str, Any] = load_option({}, PAIRS, "Option of the workload.", name="workload-opt")  # noqa: RUF009
+    out: str = output_option("runs", text("DIR"), "Folder for the run folders.")
     docker: DockerOptions | None = None
     faults: tuple[PlannedFault, ...] | None = None
     operations: tuple[PlannedOp, ...] | None = None
@@ -291,7 +328,7 @@ class RunSpec:
 class Output:
     """How a command prints its result."""
 
-    format: str = option("text", choice("text", "json"), "Format of the result.")
+    format: str = output_option("text", choice("text", "json"), "Format of the result.")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -333,8 +370,8 @@ class CheckOptions(HistoryOptions, Output):
 class GuaranteeOptions(Output):
     """What ``quorumquake guarantees`` tests."""
 
-    only: tuple[str, ...] = option("none", NAMES, "Promises to test; see docs/guarantees.md. [default: all]")
-    max_recovery_s: float = option("60s", DURATION, "Longest time that the recovery from all faults may take.")
+    only: tuple[str, ...] = check_option("none", NAMES, "Promises to test; see docs/guarantees.md. [default: all]")
+    max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
 
 
 @dataclass(frozen=True, kw_only=True)
