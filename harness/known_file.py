@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import anomaly_names
 from quorumquake.checkers.server_exits import CRASH
-from quorumquake.harness.core.errors import UsageError, similar_name, unknown_name
+from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly, contains
 from quorumquake.harness.core.toml_file import read_toml, toml_string
 from quorumquake.harness.core.verdict import Anomaly, Results
@@ -53,9 +53,7 @@ def renewed(entries: Sequence[KnownAnomaly]) -> tuple[KnownAnomaly, ...]:
 
 
 def _entry(table: Mapping[str, Any], where: str) -> KnownAnomaly:
-    for name in table:
-        if name not in _KEYS:
-            raise UsageError(f"{where}: {unknown_name('key', name, _KEYS)}")
+    require_names("key", table, _KEYS, f"{where}: ")
     if isinstance(table.get("anomaly"), str) and table["anomaly"]:
         where += f" ({table['anomaly']})"
     values = {name: table.get(name, "") for name in _KEYS}

@@ -14,7 +14,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
-from quorumquake.harness.core.errors import UsageError, unknown_name
+from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.given_options import cluster_in, read_options
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.option_types import DURATION, MOMENT, choice, whole_number
@@ -252,9 +252,7 @@ def _read_operations(tables: Sequence[Mapping[str, Any]], spec: RunSpec, where: 
         given = dict(table)
         start, thread, f = (_take(given, name, place) for name in ("at", "client", "do"))
         value = _json_value(given.pop("value", "null"), place)
-        for name in given:
-            if name not in _MODES:
-                raise UsageError(f"{place}{unknown_name('key', name, ['at', 'client', 'do', 'value', *_MODES])}")
+        require_names("key", given, ["at", "client", "do", "value", *_MODES], place)
         modes = {name: _MODES[name].read(mode, f"{place}{name}") for name, mode in given.items()}
         start, thread = MOMENT.read(start, f"{place}at"), client.read(thread, f"{place}client")
         try:

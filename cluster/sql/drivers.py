@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.proxy import Address
 from quorumquake.harness.core.database_url import MYSQL, POSTGRESQL, DatabaseUrl, password_of
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names, unknown_name
 from quorumquake.harness.core.install_hint import install_hint
 
 T = TypeVar("T")
@@ -170,8 +170,7 @@ class _Postgresql(Connection):
 
 async def _connect_mysql(url: str, proxy: Address | None) -> Connection:
     parts, driver = DatabaseUrl.parse(url), load_driver(MYSQL)
-    for name in parts.parameters.keys() - _MYSQL_PARAMETERS:
-        raise unknown_name("parameter of the URL", name, _MYSQL_PARAMETERS)
+    require_names("parameter of the URL", parts.parameters, _MYSQL_PARAMETERS)
     if not parts.database:
         raise UsageError(f"{url} names no database; write mysql://USER@HOST/DATABASE")
     authority = parts.parameters.get("ssl-ca")

@@ -15,7 +15,7 @@ from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.clusters import make_cluster, obstacle
-from quorumquake.harness.core.errors import ExitCode, unknown_name, worst_code
+from quorumquake.harness.core.errors import ExitCode, require_names, unknown_name, worst_code
 from quorumquake.harness.core.given_options import cluster_in
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
@@ -99,9 +99,7 @@ def _summary(rows: Sequence[Row], page: Path) -> str:
 
 def _choose(names: Sequence[str]) -> dict[str, Guarantee]:
     known = {each.name: each for each in GUARANTEES}
-    for name in names:
-        if name not in known:
-            raise unknown_name("promise", name, known)
+    require_names("promise", names, known)
     return {name: known[name] for name in names} or known
 
 

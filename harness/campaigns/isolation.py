@@ -14,7 +14,13 @@ from quorumquake.checkers.models import STRICT_SERIALIZABLE, together
 from quorumquake.checkers.stats import outcomes
 from quorumquake.cluster.sql.claims import claims_of
 from quorumquake.cluster.sql.cluster import identify
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, unknown_name, worst_code
+from quorumquake.harness.core.errors import (
+    EnvironmentFailure,
+    ExitCode,
+    describe,
+    require_names,
+    worst_code,
+)
 from quorumquake.harness.core.given_options import fields_of
 from quorumquake.harness.core.options import ISOLATION, RUN, IsolationOptions
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
@@ -45,9 +51,7 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     options = IsolationOptions(**fields_of(ISOLATION, typed))
     server, default_level = identify(url)
     claims = claims_of(server)
-    for name in options.only:
-        if name not in claims:
-            raise unknown_name(f"level of {server}", name, claims)
+    require_names(f"level of {server}", options.only, claims)
     runs: dict[str, list[LevelRun]] = {level: [] for level in claims if level in (options.only or claims)}
     seed = typed.get("seed", secrets.randbits(32))
     folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "isolation", f"seed{seed}")

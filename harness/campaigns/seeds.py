@@ -19,35 +19,29 @@ from quorumquake.reports.text import as_json, say, show
 from quorumquake.reports.wording import tested_cluster
 
 
-def run_seeds(spec: RunSpec, seeds: Sequence[int], form: str | None, junit_file: Path | None) -> ExitCode:
-    """Carry out a run for each seed, and print what they found. Return the exit code of the worst run.
+def run_many(
+    spec: RunSpec, seeds: Sequence[int] | None, times: int, form: str | None, junit_file: Path | None
+) -> ExitCode:
+    """Carry out a run for each seed, or else so many times. Print what they found; return the worst exit code.
 
     Raises:
         UsageError: the options do not fit together.
     """
     plan_run(spec)  # a mistake in the options is reported once, not by every run
-    specs = {f"{spec.workload}, seed {seed}": dataclasses.replace(spec, seed=seed) for seed in seeds}
-    return _run_all(specs, spec, form, junit_file)
-
-
-def _run_all(specs: Mapping[str, RunSpec], example: RunSpec, form: str | None, junit_file: Path | None) -> ExitCode:
-    if client := used_client(example):
-        say(f"testing {example.workload}{tested_cluster(example.cluster)}{client}")
-    with LiveRuns(len(specs)) as live, processes(simulated=example.simulated) as executor:
+    if seeds:
+        specs = {f"{spec.workload}, seed {seed}": dataclasses.replace(spec, seed=seed) for seed in seeds}
+    else:
+        specs = {f"{spec.workload}, run {number + 1}": _repetition(spec, number) for number in range(times)}
+    if client := used_client(spec):
+        say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{client}")
+    with LiveRuns(len(specs)) as live, processes(simulated=spec.simulated) as executor:
         outcomes = run_all(specs, executor, live.end)
     return publish(outcomes, form, junit_file)
 
 
-def run_again(spec: RunSpec, times: int, form: str | None, junit_file: Path | None) -> ExitCode:
-    """Repeat a run. A simulated one would be the same each time, so its network gets another timing."""
-    plan_run(spec)
-    specs = {
-        f"{spec.workload}, run {number}": dataclasses.replace(spec, timing=spec.timing + number - 1)
-        if spec.simulated
-        else spec
-        for number in range(1, times + 1)
-    }
-    return _run_all(specs, spec, form, junit_file)
+def _repetition(spec: RunSpec, number: int) -> RunSpec:
+    """A simulated run would be the same each time, so its network gets another timing."""
+    return dataclasses.replace(spec, timing=spec.timing + number) if spec.simulated else spec
 
 
 def publish(outcomes: Mapping[str, RunOutcome], form: str | None, junit_file: Path | None) -> ExitCode:

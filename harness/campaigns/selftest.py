@@ -9,14 +9,12 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.batch import each_done
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.shrink import shrink, simulate_and_judge
-from quorumquake.harness.core.errors import ExitCode, describe, unknown_name, worst_code
+from quorumquake.harness.core.errors import ExitCode, describe, require_names, worst_code
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.plan import make_spec
 from quorumquake.harness.scenario import Scenario, write_scenario
@@ -24,13 +22,6 @@ from quorumquake.reports.selftest import Row, selftest_text, write_table
 from quorumquake.reports.text import as_json, count, say, show
 
 MOST_RUNS: Final = 100
-
-
-class BugSearch(msgspec.Struct):
-    """What a search for one bug has shown, and the shortest run that has it."""
-
-    row: Row
-    scenario: Scenario | None = None
 
 
 def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, table: Path | None) -> ExitCode:
@@ -45,9 +36,7 @@ def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, tab
     Raises:
         UsageError: there is no such bug.
     """
-    for name in names:
-        if name not in BUGS:
-            raise unknown_name("bug", name, BUGS)
+    require_names("bug", names, BUGS)
     chosen = [name for name in BUGS if name in names or not names]
     rows: dict[str, Row] = {}
     codes = []
@@ -57,12 +46,12 @@ def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, tab
             closing(each_done(find, chosen, executor)) as done,
         ):
             for position, future in done:
-                found, name = future.result(), chosen[position]
-                rows[name] = found.row
-                say(f"{len(rows)} of {len(chosen)}: {found.row.headline()}")
-                if scenarios and found.scenario:
+                name = chosen[position]
+                rows[name], scenario = future.result()
+                say(f"{len(rows)} of {len(chosen)}: {rows[name].headline()}")
+                if scenarios and scenario:
                     scenarios.mkdir(parents=True, exist_ok=True)
-                    write_scenario(scenarios / f"{name}.toml", found.scenario)
+                    write_scenario(scenarios / f"{name}.toml", scenario)
                 if table:
                     write_table(table, rows, list(BUGS))
     except KeyboardInterrupt as error:
@@ -88,15 +77,15 @@ def _command(bug: Bug, seed: int) -> str:
     return f"quorumquake run {bug.workload}{''.join([*given, *sizes])}"
 
 
-def find(name: str) -> BugSearch:
-    """Look for a bug, and shrink the run that found it."""
+def find(name: str) -> tuple[Row, Scenario | None]:
+    """Look for a bug; return what the search has shown, and the shortest run that has it."""
     row, spec = search(name)
     if spec is None:
-        return BugSearch(row)
+        return row, None
     scenario = shrink(spec, [row.anomaly])
     row.faults = [fault.kind for fault in scenario.spec.faults or ()]
     row.operations = None if scenario.spec.operations is None else len(scenario.spec.operations)
-    return BugSearch(row, scenario)
+    return row, scenario
 
 
 def search(name: str) -> tuple[Row, RunSpec | None]:

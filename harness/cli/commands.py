@@ -1,4 +1,4 @@
-"""The commands of ``quorumquake``, except those for clusters in Docker."""
+"""The commands that carry out one run or start from its folder, and ``list``."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ from typing import Any
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.seeds import run_again, run_seeds
+from quorumquake.harness.campaigns.seeds import run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
 from quorumquake.harness.check import is_bare_history, judge_history, run_output
 from quorumquake.harness.cli.history_commands import history_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.given_options import read_file
 from quorumquake.harness.core.options import OUT, RUN, HistoryOptions, RunSpec
+from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
@@ -30,6 +31,7 @@ from quorumquake.harness.scenario import Recorded, Scenario, read_scenario, scen
 from quorumquake.harness.stored_run import load_history, read_results, read_spec
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.reports.html import write_file_report, write_report
+from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.progress import LiveLine
 from quorumquake.reports.text import as_json, say, show
 from quorumquake.reports.wording import tested_cluster
@@ -58,7 +60,7 @@ def run(
     spec = before.spec
     if seeds or repeat:
         _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
-        return run_seeds(spec, seeds, form, junit) if seeds else run_again(spec, repeat or 1, form, junit)
+        return run_many(spec, seeds, repeat or 1, form, junit)
     if junit:
         raise UsageError("--junit needs --seeds or --repeat")
     plan = plan_run(spec)
@@ -238,7 +240,4 @@ def _verdict_of(spec: Path) -> str:
     if results.stage != "judged":
         return "not judged"
     names = ", ".join(results.anomaly_names())
-    return f"{_WORDS[results.valid]}{': ' + names if names else ''}"
-
-
-_WORDS = {True: "valid", False: "anomaly", "unknown": "unknown"}
+    return f"{verdict_of(code_of(results.valid))}{': ' + names if names else ''}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from enum import IntEnum
 
 _LINE_END = 1_000  # characters that stay at each end of a long line in a message
@@ -101,6 +101,13 @@ def unknown_name(what: str, name: str, known: Iterable[str]) -> UsageError:
     near = similar_name(name, names)
     hint = f"did you mean {near!r}?" if near else f"known: {', '.join(names)}."
     return UsageError(f"unknown {what} {name!r}; {hint}")
+
+
+def require_names(what: str, names: Iterable[str], known: Collection[str], where: str = "") -> None:
+    """Raise the error of ``unknown_name`` for the first name that is not known; ``where`` precedes its message."""
+    for name in names:
+        if name not in known:
+            raise UsageError(f"{where}{unknown_name(what, name, known)}")
 
 
 def similar_name(name: str, known: Iterable[str], likeness: float = 0.5) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 
 import msgspec
@@ -11,6 +12,7 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.cli.parser import cli
+from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.given_options import read_file
 from quorumquake.harness.core.options import IN_FILE, RUN, RunSpec
@@ -96,3 +98,36 @@ def test_every_default_is_valid(name):
     option = RUN[name]
     if option.default is not None:
         assert option.read(option.default) is not None
+
+
+def test_the_help_of_run_has_examples_and_each_option_in_one_group(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    invoke(["run", "--help"])
+    text = capsys.readouterr().out
+    assert max(map(len, text.splitlines())) <= 80
+    top, *parts = re.split(r"^(\w+):$", text, flags=re.MULTILINE)
+    assert len(re.findall(r"^    quorumquake run ", top, re.MULTILINE)) == 3
+    listed = [re.findall(r"^  --([a-z-]+) ", part, re.MULTILINE) for part in parts[1::2]]
+    assert parts[::2] == ["Options", "Cluster", "Faults", "Load", "Checks", "Output"]
+    assert listed[0] == ["seed", "config", "seeds", "repeat", "scenario"], "a new option needs a group"
+    assert sorted(name for names in listed for name in names) == sorted(
+        each.opts[0].removeprefix("--") for each in cli.commands["run"].params[1:]
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "place", "properties"),
+    [
+        ("sim", "", {"owned", "simulated"}),
+        ("docker", "", {"owned", "new_servers", "real_tikv"}),
+        ("docker:mine", "mine", {"owned", "kept", "real_tikv"}),
+        ("pd://docker:2379", "docker:2379", {"real_tikv"}),
+        ("mysql://me@docker/test?ssl-mode=required", "mysql://me@docker/test", {"sql"}),
+        ("none", "", set()),
+        ("dockerd://of/a/later/version", "of/a/later/version", {"real_tikv"}),
+    ],
+)
+def test_a_cluster_has_the_properties_of_its_kind(text, place, properties):
+    choice = parse_cluster(text)
+    assert choice.place == place
+    assert {name for name, value in vars(choice).items() if value is True} == properties
