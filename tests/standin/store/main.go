@@ -63,13 +63,18 @@ func serve(opts options) error {
 	if err != nil {
 		return err
 	}
-	// Listen now, so that an address in use is found before anything is registered.
+	// Find an address in use before anything is registered.
 	listener, err := net.Listen("tcp", opts.addr)
 	if err != nil {
 		return err
 	}
+	listener.Close()
 	inner, err := openStore(opts, client, now)
 	if err != nil {
+		return err
+	}
+	// Listen only now, as TiKV does. Registering fails if PD loses its leader, and that must count as a failed start.
+	if listener, err = net.Listen("tcp", opts.addr); err != nil {
 		return err
 	}
 	server := grpc.NewServer(

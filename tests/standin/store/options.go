@@ -98,6 +98,9 @@ func raftSettings(opts options, snapDir string) (*raftstore.Config, error) {
 	settings.PdHeartbeatTickInterval = 10 * opts.tick
 	// PD adds replicas on a store only after its second heartbeat. With TiKV's 10 s, each new cluster would wait for that.
 	settings.PdStoreHeartbeatTickInterval = 2 * opts.tick
+	// A snapshot that is built again while its files exist is refused (snapshot.go), so they must go soon.
+	settings.SnapMgrGcTickInterval = 10 * opts.tick
+	settings.SnapGcTimeout = 5 * time.Second
 	// A deposed leader that returns to a compacted log crashes, so logs only grow.
 	settings.RaftLogGcThreshold = math.MaxUint64 / 2
 	settings.RaftLogGcCountLimit = math.MaxUint64 / 2

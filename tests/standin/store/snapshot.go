@@ -56,5 +56,13 @@ func (s *snapshotStream) Recv() (*raft_serverpb.SnapshotChunk, error) {
 	if s.state.Load() == refused {
 		return nil, errBusy
 	}
-	return s.Tikv_SnapshotServer.Recv()
+	chunk, err := s.Tikv_SnapshotServer.Recv()
+	if snapshot := chunk.GetMessage().GetMessage().GetSnapshot(); snapshot != nil {
+		// The library leaves out the list of files if it builds a snapshot again, and panics if it receives such a one.
+		var data raft_serverpb.RaftSnapshotData
+		if data.Unmarshal(snapshot.GetData()) == nil && data.Meta == nil {
+			return nil, status.Error(codes.InvalidArgument, "the snapshot does not list its files")
+		}
+	}
+	return chunk, err
 }
