@@ -22,7 +22,7 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from quorumquake.cluster.docker.cluster import DockerCluster
+from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.core.database_url import is_database
 from quorumquake.harness.core.errors import EnvironmentFailure

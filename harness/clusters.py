@@ -50,7 +50,7 @@ def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
 
 
 def _in_docker(spec: RunSpec) -> Cluster:
-    from quorumquake.cluster.docker.cluster import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
+    from quorumquake.cluster.tikv_in_docker import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
 
     if spec.docker is not None:
         return DockerCluster.new(spec.docker, client=spec.client, upgrade_to=spec.upgrade_to)

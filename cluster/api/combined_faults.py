@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from quorumquake.cluster.api.cluster import INJECTIONS, Capability
 from quorumquake.harness.core.errors import UsageError
 
 
-def _handed_on(name: str) -> Callable[..., Coroutine[Any, Any, Any]]:
+def _handed_on(name: str) -> Callable[..., Any]:
     """Return a method that calls the method with this name of a part."""
 
     async def method(self: CombinedFaults, *args: Any, **options: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Tests of the links between nodes, from inside their network namespaces.
+"""Tests of the links between nodes, from inside their networks.
 
 A link is a pair of nodes (source, destination). Two things are sent over it, from a socket in the source's namespace:
 
@@ -6,6 +6,9 @@ A link is a pair of nodes (source, destination). Two things are sent over it, fr
   if the destination's server is dead or frozen.
 - A connection attempt to the destination's server, which needs both directions. A refusal proves as much as a
   connection: the answer has come back. A frozen server also counts, because the kernel accepts for it.
+
+A node that cannot share its sockets tries only the connection, by bash. So its link is not tested while the other
+direction is cut.
 """
 
 from __future__ import annotations
@@ -16,13 +19,13 @@ import socket
 import struct
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
-from quorumquake.cluster.linux.netns import NamespaceRunner, NetNode
+from quorumquake.cluster.linux.machine import TIMED_OUT, Machine, SharesSockets
 from quorumquake.harness.core.aio import all_of
 
 Link = tuple[str, str]
@@ -59,14 +62,23 @@ class LinkResult(msgspec.Struct):
         return self.arrived > 0 or self.answered
 
     @property
+    def is_silent(self) -> bool:
+        """Whether it was tested, and nothing arrived."""
+        return not self.arrived if self.sent else bool(self.connection) and not self.answered
+
+    @property
     def answered(self) -> bool:
         """Whether the connection attempt was answered, so both directions work."""
         return self.connection in ("connected", "refused")
 
 
+def share_sockets(nodes: Iterable[Machine]) -> bool:
+    """Whether datagrams can be sent between all these nodes."""
+    return all(isinstance(node, SharesSockets) for node in nodes)
+
+
 async def probe_links(
-    runner: NamespaceRunner,
-    nodes: Mapping[str, NetNode],
+    nodes: Mapping[str, Machine],
     links: Collection[Link],
     cut: Collection[Link],
     cut_s: float = CUT_S,
@@ -74,7 +86,6 @@ async def probe_links(
     """Test all links at once.
 
     Args:
-        runner: enters the namespaces.
         nodes: the nodes by name.
         links: the links to test.
         cut: the links that should be cut. All others get more time and more datagrams.
@@ -83,10 +94,13 @@ async def probe_links(
     Raises:
         EnvironmentFailure: a namespace is gone.
     """
-    async with _sockets(runner, nodes, links) as (datagrams, streams):
-        attempts = [
-            _connect(streams[(a, b)], nodes[b], cut_s if (a, b) in cut or (b, a) in cut else OPEN_S) for a, b in links
-        ]
+    patience_s = {(a, b): cut_s if (a, b) in cut or (b, a) in cut else OPEN_S for a, b in links}
+    if not share_sockets(nodes.values()):
+        tested = [(a, b) for a, b in links if (a, b) in cut or (b, a) not in cut]
+        found = await all_of(_connect_by_command(nodes[a], nodes[b], patience_s[a, b]) for a, b in tested)
+        return {link: LinkResult() for link in links} | dict(zip(tested, found, strict=True))
+    async with _sockets(nodes, links) as (datagrams, streams):
+        attempts = [_connect(streams[a, b], nodes[b], patience_s[a, b]) for a, b in links]
         open_links = {link for link in links if link not in cut}
         connections, _ = await asyncio.gather(
             asyncio.gather(*attempts), _send_datagrams(datagrams, links, open_links, cut_s)
@@ -97,10 +111,10 @@ async def probe_links(
 
 
 async def flood_links(
-    runner: NamespaceRunner, nodes: Mapping[str, NetNode], links: Sequence[Link], count: int, patience_s: float
+    nodes: Mapping[str, Machine], links: Sequence[Link], count: int, patience_s: float
 ) -> dict[Link, LinkResult]:
     """Send ``count`` datagrams over every link to measure loss; wait up to ``patience_s`` for late ones."""
-    async with _sockets(runner, nodes, links, connect=False) as (datagrams, _):
+    async with _sockets(nodes, links, connect=False) as (datagrams, _):
         links_to: defaultdict[str, list[Link]] = defaultdict(list)
         for link in links:
             links_to[link[1]].append(link)
@@ -181,7 +195,7 @@ class _Datagrams:
 
 @asynccontextmanager
 async def _sockets(
-    runner: NamespaceRunner, nodes: Mapping[str, NetNode], links: Collection[Link], *, connect: bool = True
+    nodes: Mapping[str, Machine], links: Collection[Link], *, connect: bool = True
 ) -> AsyncIterator[tuple[_Datagrams, dict[Link, socket.socket]]]:
     """Open one datagram socket in each node of the links, and one socket for each connection attempt."""
     names = sorted({name for link in links for name in link})
@@ -190,7 +204,7 @@ async def _sockets(
     loop = asyncio.get_running_loop()
 
     async def open_in(name: str) -> None:
-        opened[name] = await runner.open_sockets(nodes[name], len(outgoing[name]))
+        opened[name] = await cast("SharesSockets", nodes[name]).open_sockets(len(outgoing[name]))
 
     try:
         await all_of(map(open_in, names))
@@ -205,7 +219,7 @@ async def _sockets(
                 each.close()
 
 
-async def _connect(stream: socket.socket, to: NetNode, patience_s: float) -> str:
+async def _connect(stream: socket.socket, to: Machine, patience_s: float) -> str:
     try:
         async with asyncio.timeout(patience_s):
             await asyncio.get_running_loop().sock_connect(stream, (to.address, to.port))
@@ -216,6 +230,13 @@ async def _connect(stream: socket.socket, to: NetNode, patience_s: float) -> str
     except OSError as error:
         return type(error).__name__
     return "connected"
+
+
+async def _connect_by_command(node: Machine, to: Machine, patience_s: float) -> LinkResult:
+    connect = ["bash", "-c", ': <>"/dev/tcp/$0/$1"', to.address, str(to.port)]
+    result = await node.run(["env", "LC_ALL=C", "timeout", f"{patience_s:g}", *connect])
+    other = "refused" if "refused" in result.err else result.complaint
+    return LinkResult(connection={0: "connected", TIMED_OUT: "timeout"}.get(result.status, other))
 
 
 async def _send_datagrams(

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.linux.netns import NamespaceRunner, NetNode, run_checked
+from quorumquake.cluster.linux.machine import Machine, run_checked
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 IN: Final = "QUORUMQUAKE"
@@ -91,27 +91,27 @@ def rules_for(
     return Rules((*arriving, Rule("", own)), (*to_nodes, Rule("", own)))
 
 
-async def read(runner: NamespaceRunner, node: NetNode) -> FilterState:
+async def read(node: Machine) -> FilterState:
     """Read our rules.
 
     Raises:
         EnvironmentFailure: iptables fails.
     """
-    return parse(await run_checked(runner, node, ["iptables-save", "-c", "-t", "filter"]))
+    return parse(await run_checked(node, ["iptables-save", "-c", "-t", "filter"]))
 
 
-async def write(runner: NamespaceRunner, node: NetNode, rules: Rules) -> FilterState:
+async def write(node: Machine, rules: Rules) -> FilterState:
     """Replace our rules in one step; return what iptables reports afterwards.
 
     Raises:
         EnvironmentFailure: iptables fails, or reports other rules afterwards.
     """
-    state = await read(runner, node)
+    state = await read(node)
     changes = changes_to(state, rules)
     if not changes:
         return state
-    await run_checked(runner, node, ["iptables-restore", "--noflush", "--wait", "3"], changes)
-    after = await read(runner, node)
+    await run_checked(node, ["iptables-restore", "--noflush", "--wait", "3"], changes)
+    after = await read(node)
     if changes_to(after, rules):
         raise EnvironmentFailure(f"the packet filter of {node.name} does not contain the rules that were written")
     return after

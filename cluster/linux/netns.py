@@ -16,99 +16,20 @@ import socket
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, Protocol, TypeVar
+from dataclasses import dataclass
+from typing import Final, TypeVar
 
-import msgspec
-
+from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, CommandResult
 from quorumquake.cluster.linux.process import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_capabilities
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 T = TypeVar("T")
 
-COMMAND_S: Final = 5.0  # the longest that a command may take; usually it takes a few milliseconds
-NOT_INSTALLED: Final = 127  # the status of a command whose program is missing, as in a shell
 PACKAGES: Final = {"iptables-restore": "iptables", "iptables-save": "iptables", "tc": "iproute2", "ip": "iproute2"}
 
 _CLONE_NEWNET: Final = 0x40000000
 _PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"  # a user's PATH may lack sbin
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
-
-
-class NetNode(msgspec.Struct, frozen=True):
-    """The network of a node.
-
-    Attributes:
-        name: the name of the node.
-        address: its fixed IPv4 address.
-        pid: the process of the pause container, which holds the network namespace as long as the cluster exists.
-        port: the port of its server.
-        container: the id of the pause container; only ``HelperRunner`` needs it.
-    """
-
-    name: str
-    address: str
-    pid: int
-    port: int
-    container: str = ""
-
-
-class CommandResult(msgspec.Struct, frozen=True):
-    """The exit status and the output of a command."""
-
-    status: int
-    out: str
-    err: str
-
-    @property
-    def complaint(self) -> str:
-        """The last line of its output."""
-        lines = [line.strip() for line in (self.err or self.out).splitlines() if line.strip()]
-        return lines[-1].removeprefix("Error: ").rstrip(".") if lines else f"exit code {self.status}"
-
-
-class NamespaceRunner(Protocol):
-    """Runs commands and creates sockets in the network namespaces of nodes."""
-
-    async def run(self, node: NetNode, command: Sequence[str], stdin: str = "") -> CommandResult:
-        """Run a program of the host in the node's namespace.
-
-        Raises:
-            EnvironmentFailure: the namespace is gone or is not the node's, the program is missing or hangs.
-        """
-        ...
-
-    async def open_sockets(self, node: NetNode, streams: int) -> list[socket.socket]:
-        """Create non-blocking sockets in the node's namespace: one for datagrams, then ``streams`` for connections.
-
-        All are bound to the node's address, which proves that the namespace is the node's.
-
-        Raises:
-            EnvironmentFailure: the namespace is gone or is not the node's.
-        """
-        ...
-
-    def try_commands(self, commands: Sequence[Sequence[str]]) -> list[CommandResult]:
-        """Run commands in a new namespace that contains only ``lo``. Blocks.
-
-        A missing program gives the status ``NOT_INSTALLED``.
-        """
-        ...
-
-    async def close(self) -> None:
-        """Release all resources."""
-        ...
-
-
-async def run_checked(runner: NamespaceRunner, node: NetNode, command: Sequence[str], stdin: str = "") -> str:
-    """Run a command in the node's namespace; return its output.
-
-    Raises:
-        EnvironmentFailure: the command fails.
-    """
-    result = await runner.run(node, command, stdin)
-    if result.status:
-        raise EnvironmentFailure(f"{command[0]} fails in the network of {node.name}: {result.complaint}")
-    return result.out
 
 
 def find_program(name: str) -> str:
@@ -128,14 +49,20 @@ def is_privileged() -> bool:
     return os.geteuid() == 0 and has_capabilities(CAP_SYS_ADMIN, CAP_NET_ADMIN)
 
 
-class HostRunner:
-    """Implements ``NamespaceRunner`` for root on the host."""
+@dataclass
+class Namespace:
+    """Implements ``SharesSockets`` for root on this machine. ``pid`` holds the node's network namespace."""
 
-    async def run(self, node: NetNode, command: Sequence[str], stdin: str = "") -> CommandResult:
+    name: str
+    address: str
+    pid: int
+    port: int
+
+    async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
         """Run it by nsenter, which gets the namespace as an open file, because another process may reuse the pid."""
         enter, program = find_program("nsenter"), find_program(command[0])
-        with _open_namespace(node) as namespace:
-            _in_thread(lambda: _create_sockets(namespace, node.address, 0))[0].close()  # proves that it is the node's
+        with _open_namespace(self) as namespace:
+            _in_thread(lambda: _create_sockets(namespace, self.address, 0))[0].close()  # proves that it is the node's
             process = await asyncio.create_subprocess_exec(
                 enter,
                 f"--net=/proc/self/fd/{namespace}",
@@ -150,33 +77,31 @@ class HostRunner:
                 async with asyncio.timeout(COMMAND_S):
                     out, err = await process.communicate(stdin.encode())
             except TimeoutError:
-                raise EnvironmentFailure(f"{command[0]} did not end within {COMMAND_S:g} s on {node.name}") from None
+                raise EnvironmentFailure(f"{command[0]} did not end within {COMMAND_S:g} s on {self.name}") from None
             finally:
                 if process.returncode is None:
                     process.kill()
                     await process.wait()
         return CommandResult(process.returncode or 0, out.decode(errors="replace"), err.decode(errors="replace"))
 
-    async def open_sockets(self, node: NetNode, streams: int) -> list[socket.socket]:
+    async def open_sockets(self, streams: int) -> list[socket.socket]:
         """Create the sockets in a thread, which takes less than a millisecond."""
-        with _open_namespace(node) as namespace:
-            return _in_thread(lambda: _create_sockets(namespace, node.address, streams))
+        with _open_namespace(self) as namespace:
+            return _in_thread(lambda: _create_sockets(namespace, self.address, streams))
 
-    def try_commands(self, commands: Sequence[Sequence[str]]) -> list[CommandResult]:
-        """Run the commands from a thread in a new namespace, which disappears with the thread."""
 
-        def work() -> list[CommandResult]:
-            _check(_LIBC.unshare(_CLONE_NEWNET), "a new network namespace")
-            return [_run_here(command) for command in commands]
+def try_commands(commands: Sequence[Sequence[str]]) -> list[CommandResult]:
+    """Run the commands from a thread in a new namespace, which contains only ``lo`` and disappears with the thread."""
 
-        return _in_thread(work)
+    def work() -> list[CommandResult]:
+        _check(_LIBC.unshare(_CLONE_NEWNET), "a new network namespace")
+        return [_run_here(command) for command in commands]
 
-    async def close(self) -> None:
-        """Do nothing: there are no resources."""
+    return _in_thread(work)
 
 
 @contextlib.contextmanager
-def _open_namespace(node: NetNode) -> Iterator[int]:
+def _open_namespace(node: Namespace) -> Iterator[int]:
     """Open the node's namespace as a file, and make sure that it is not the host's or this process's own."""
     try:
         namespace = os.open(f"/proc/{node.pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
@@ -186,15 +111,15 @@ def _open_namespace(node: NetNode) -> Iterator[int]:
         for own in ("self", "1"):
             with contextlib.suppress(OSError):
                 if os.path.samestat(os.fstat(namespace), os.stat(f"/proc/{own}/ns/net")):  # noqa: PTH116
-                    raise no_own_namespace(node)
+                    raise no_own_namespace(node.name)
         yield namespace
     finally:
         os.close(namespace)
 
 
-def no_own_namespace(node: NetNode) -> EnvironmentFailure:
+def no_own_namespace(node: str) -> EnvironmentFailure:
     """The error for a node that shares the network namespace of the host."""
-    return EnvironmentFailure(f"{node.name} has no network namespace of its own: nothing was changed")
+    return EnvironmentFailure(f"{node} has no network namespace of its own: nothing was changed")
 
 
 def _create_sockets(namespace: int, address: str, streams: int) -> list[socket.socket]:

@@ -1,4 +1,4 @@
-"""The network faults of a cluster in Docker: cuts and degradations, each verified by measuring.
+"""The network faults of real nodes: cuts and degradations, each verified by measuring.
 
 This module remembers which faults should be in force, and every call brings the nodes into that state. So calls can be
 repeated. A cancelled call leaves the nodes in the state before or after it, and the next call corrects that. Only
@@ -16,10 +16,12 @@ from typing import Any, ClassVar, Final
 
 from quorumquake.cluster.api import ASPECTS, Capability, Cut, Degradation, Evidence
 from quorumquake.cluster.linux import netfilter, shaping
-from quorumquake.cluster.linux.links import CUT_S, Link, LinkResult, flood_links, probe_links
-from quorumquake.cluster.linux.netns import NOT_INSTALLED, CommandResult, NamespaceRunner, NetNode
+from quorumquake.cluster.linux.links import CUT_S, Link, LinkResult, flood_links, probe_links, share_sockets
+from quorumquake.cluster.linux.machine import NOT_INSTALLED, CommandResult, Machine
 from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.errors import EnvironmentFailure
+
+TryCommands = Callable[[Sequence[Sequence[str]]], list[CommandResult]]
 
 MILLION: Final = 1_000_000
 PEERS: Final = 4  # the number of other nodes to measure with
@@ -46,8 +48,9 @@ class NodeNetworks:
     """The networks of a cluster's nodes.
 
     Args:
-        nodes: returns the current nodes, because stores join and leave.
-        runner: enters their namespaces.
+        nodes: returns the current nodes, because servers join and leave.
+        try_commands: runs commands in a network like theirs that nobody uses, and blocks. A missing program gives the
+            status ``NOT_INSTALLED``. Without it, a fault that the nodes do not support fails when it is injected.
 
     Attributes:
         cut_s: a cut is verified if nothing arrives for this long.
@@ -55,9 +58,9 @@ class NodeNetworks:
 
     cut_s: ClassVar[float] = CUT_S
 
-    def __init__(self, nodes: Callable[[], Sequence[NetNode]], runner: NamespaceRunner) -> None:
+    def __init__(self, nodes: Callable[[], Sequence[Machine]], try_commands: TryCommands | None = None) -> None:
         self._nodes = nodes
-        self._runner = runner
+        self._try_commands = try_commands
         self._lock = asyncio.Lock()
         self._cuts: dict[Cut, None] = {}
         self._degraded: dict[str, Degradation] = {}
@@ -73,10 +76,13 @@ class NodeNetworks:
     def _capabilities(self) -> dict[str, Capability]:
         commands = list(dict.fromkeys(command for needed, _ in _NEEDED.values() for command in needed))
         try:
-            results = dict(zip(commands, self._runner.try_commands(commands), strict=True))
+            tried = self._try_commands(commands) if self._try_commands else [CommandResult(0, "", "")] * len(commands)
         except EnvironmentFailure as failure:
             return dict.fromkeys(("partition", "degrade", *ASPECTS), Capability(False, str(failure)))
+        results = dict(zip(commands, tried, strict=True))
         reasons = {name: _why_unavailable(needed, feature, results) for name, (needed, feature) in _NEEDED.items()}
+        if not share_sockets(self._nodes()):
+            reasons |= dict.fromkeys(ASPECTS, "the harness cannot measure it on these nodes")
         aspects = [reasons[aspect] for aspect in ASPECTS]
         reasons["degrade"] = "" if "" in aspects else "; ".join(dict.fromkeys(aspects))
         return {name: Capability(not reason, reason) for name, reason in reasons.items()}
@@ -122,14 +128,14 @@ class NodeNetworks:
             await self._apply(nodes, {target for _, target in links})
             held = [link for link in links if link in self._cut_links()]
             after = await self._probe(nodes, links)
-            silent = [_text(link) for link in links if link not in held and not after[link].arrived]
+            silent = [_text(link) for link in links if link not in held and after[link].is_silent]
             wrong = [_text(link) for link in held if after[link].is_open]
             measured: dict[str, Any] = {"links": len(links)} | ({"during": _summary(during)} if during else {})
             measured |= {"dropped": sum(dropped.values()), "after": _summary(after), "silent": silent}
             measured |= ({"held_by_others": len(held)} if held else {}) | ({"carrying": wrong} if wrong else {})
             return _add_absent(Evidence(not silent and not wrong, measured), cut, links)
 
-    async def _verify_cut(self, nodes: Mapping[str, NetNode], links: Sequence[Link], cut_s: float) -> Evidence:
+    async def _verify_cut(self, nodes: Mapping[str, Machine], links: Sequence[Link], cut_s: float) -> Evidence:
         """Show that links are cut, and that their reverse links are open unless they are cut, too."""
         cut = self._cut_links()
         reverse = [(b, a) for a, b in links if (b, a) not in cut]
@@ -143,20 +149,20 @@ class NodeNetworks:
             arrived = _summary({link: results[link] for link in reverse})["datagrams"]
             measured["reverse"] = {"links": len(reverse), "datagrams": arrived}
         is_cut = bool(links) and not carrying and all(count > 0 for count in caught.values())
-        return Evidence(is_cut and all(results[link].arrived for link in reverse), measured)
+        return Evidence(is_cut and not any(results[link].is_silent for link in reverse), measured)
 
     def _cut_links(self) -> set[Link]:
         return {link for cut in self._cuts for link in cut.links}
 
     async def _probe(
-        self, nodes: Mapping[str, NetNode], links: Sequence[Link], cut_s: float | None = None
+        self, nodes: Mapping[str, Machine], links: Sequence[Link], cut_s: float | None = None
     ) -> dict[Link, LinkResult]:
-        return await probe_links(self._runner, nodes, links, self._cut_links(), cut_s or self.cut_s)
+        return await probe_links(nodes, links, self._cut_links(), cut_s or self.cut_s)
 
-    async def _dropped(self, nodes: Mapping[str, NetNode], links: Sequence[Link]) -> dict[Link, int]:
+    async def _dropped(self, nodes: Mapping[str, Machine], links: Sequence[Link]) -> dict[Link, int]:
         """For each link, the number of packets that its rule has caught."""
         targets = sorted({target for _, target in links})
-        states = await all_of(netfilter.read(self._runner, nodes[name]) for name in targets)
+        states = await all_of(netfilter.read(nodes[name]) for name in targets)
         state_of = dict(zip(targets, states, strict=True))
         return {(a, b): state_of[b].dropped_from(nodes[a].address) for a, b in links}
 
@@ -179,7 +185,7 @@ class NodeNetworks:
                 if how != Degradation():
                     self._degraded[name] = how
             await self._apply(present, present)
-            reports = await all_of(shaping.shape(self._runner, present[name], how) for name in named)
+            reports = await all_of(shaping.shape(present[name], how) for name in named)
             evidence = await self._measure_degradation(present, named, how)
             kind = (shaping.discipline(how) or [""])[0]
             shaped = all(each.get("kind", "") == kind and shaping.rate_kbit(each) == how.kbit for each in reports)
@@ -195,7 +201,7 @@ class NodeNetworks:
                 raise EnvironmentFailure(f"no {aspect} on this machine: {self._capabilities[aspect].reason}")
 
     async def _measure_degradation(
-        self, nodes: Mapping[str, NetNode], degraded: Collection[str], how: Degradation
+        self, nodes: Mapping[str, Machine], degraded: Collection[str], how: Degradation
     ) -> Evidence:
         """Send datagrams over links of the degraded nodes that are not cut; not verified if there are none.
 
@@ -208,7 +214,7 @@ class NodeNetworks:
         links = list(dict.fromkeys(link for a, b in pairs for link in ((a, b), (b, a)) if link not in cut))
         chances = [max(loss.get(end, 0) for end in link) / MILLION for link in links]
         count = -(-_datagrams_for(how) // len(links)) if links else 0
-        results = await flood_links(self._runner, nodes, links, count, _LATE_S + how.delay_ns / 1e9)
+        results = await flood_links(nodes, links, count, _LATE_S + how.delay_ns / 1e9)
         sent = sum(result.sent for result in results.values())
         lost = sent - sum(result.arrived for result in results.values())
         expected = count * sum(chances)
@@ -239,8 +245,8 @@ class NodeNetworks:
             self._degraded.clear()
             nodes = self._nodes()
             await all_of(
-                [netfilter.write(self._runner, node, netfilter.Rules()) for node in nodes]
-                + [shaping.shape(self._runner, node, Degradation()) for node in nodes]
+                [netfilter.write(node, netfilter.Rules()) for node in nodes]
+                + [shaping.shape(node, Degradation()) for node in nodes]
             )
 
     async def residue(self) -> list[str]:
@@ -251,27 +257,23 @@ class NodeNetworks:
         """
         nodes = self._nodes()
         names = {node.address: node.name for node in nodes}
-        filters = await all_of(netfilter.read(self._runner, node) for node in nodes)
-        reports = await all_of(shaping.read_shaping(self._runner, node) for node in nodes)
+        filters = await all_of(netfilter.read(node) for node in nodes)
+        reports = await all_of(shaping.read_shaping(node) for node in nodes)
         sentences: list[str] = []
         for node, state, report in zip(nodes, filters, reports, strict=True):
             sentences += netfilter.describe(node.name, state, names)
             sentences += [shaping.describe(node.name, report)] if report else []
         return sentences
 
-    async def close(self) -> None:
-        """Release the runner's resources. Faults stay in force."""
-        await self._runner.close()
-
-    def _by_name(self) -> dict[str, NetNode]:
+    def _by_name(self) -> dict[str, Machine]:
         return {node.name: node for node in self._nodes()}
 
-    async def _apply(self, nodes: Mapping[str, NetNode], affected: Iterable[str]) -> None:
+    async def _apply(self, nodes: Mapping[str, Machine], affected: Iterable[str]) -> None:
         """Write the packet filter rules of the affected nodes."""
         cut = self._cut_links()
         addresses = {name: node.address for name, node in nodes.items()}
         await all_of(
-            netfilter.write(self._runner, nodes[name], netfilter.rules_for(name, cut, self._loss(), addresses))
+            netfilter.write(nodes[name], netfilter.rules_for(name, cut, self._loss(), addresses))
             for name in sorted(affected)
         )
 
@@ -295,7 +297,7 @@ def _datagrams_for(how: Degradation) -> int:
     return 100 if 0 < how.kbit < _SLOW_KBIT else min(2_000, max(200, 20 * MILLION // rarest))
 
 
-def _existing(cut: Cut, nodes: Mapping[str, NetNode]) -> list[Link]:
+def _existing(cut: Cut, nodes: Mapping[str, Machine]) -> list[Link]:
     return [link for link in dict.fromkeys(cut.links) if all(name in nodes for name in link)]
 
 

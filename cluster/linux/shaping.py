@@ -14,7 +14,7 @@ import json
 from typing import Any, Final
 
 from quorumquake.cluster.api import Degradation
-from quorumquake.cluster.linux.netns import NamespaceRunner, NetNode, run_checked
+from quorumquake.cluster.linux.machine import Machine, run_checked
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 HANDLE: Final = "5155:"  # identifies our discipline
@@ -42,26 +42,26 @@ def _percent(ppm: int) -> str:
     return f"{ppm / 10_000:.4f}%"
 
 
-async def shape(runner: NamespaceRunner, node: NetNode, how: Degradation) -> dict[str, Any]:
+async def shape(node: Machine, how: Degradation) -> dict[str, Any]:
     """Install, change or remove our discipline; return what tc reports of it, or nothing if there is none.
 
     Raises:
         EnvironmentFailure: tc refuses.
     """
-    device = await _device_of(runner, node)
-    words, current = discipline(how), await _report(runner, node, device)
+    device = await _device_of(node)
+    words, current = discipline(how), await _report(node, device)
     if not words and not current:
         return current
     if current and current["kind"] not in words[:1]:  # it cannot be changed into another kind
-        await run_checked(runner, node, ["tc", "qdisc", "del", "dev", device, "root", "handle", HANDLE])
+        await run_checked(node, ["tc", "qdisc", "del", "dev", device, "root", "handle", HANDLE])
     if words:
-        await run_checked(runner, node, ["tc", "qdisc", "replace", "dev", device, "root", "handle", HANDLE, *words])
-    return await _report(runner, node, device)
+        await run_checked(node, ["tc", "qdisc", "replace", "dev", device, "root", "handle", HANDLE, *words])
+    return await _report(node, device)
 
 
-async def read_shaping(runner: NamespaceRunner, node: NetNode) -> dict[str, Any]:
+async def read_shaping(node: Machine) -> dict[str, Any]:
     """What tc reports of our discipline; empty if there is none."""
-    return await _report(runner, node, await _device_of(runner, node))
+    return await _report(node, await _device_of(node))
 
 
 def rate_kbit(report: dict[str, Any]) -> int:
@@ -76,14 +76,14 @@ def describe(node: str, report: dict[str, Any]) -> str:
     return f"{node} sends through {report['kind']}" + (f", {rate} kbit/s at most" if rate else "")
 
 
-async def _device_of(runner: NamespaceRunner, node: NetNode) -> str:
-    devices = await run_checked(runner, node, ["ip", "-json", "-4", "address", "show"])
+async def _device_of(node: Machine) -> str:
+    devices = await run_checked(node, ["ip", "-json", "-4", "address", "show"])
     for device in json.loads(devices or "[]"):
         if any(entry.get("local") == node.address for entry in device.get("addr_info", ())):
             return str(device["ifname"])
     raise EnvironmentFailure(f"{node.name} has no network device with the address {node.address}")
 
 
-async def _report(runner: NamespaceRunner, node: NetNode, device: str) -> dict[str, Any]:
-    report = await run_checked(runner, node, ["tc", "-statistics", "-json", "qdisc", "show", "dev", device])
+async def _report(node: Machine, device: str) -> dict[str, Any]:
+    report = await run_checked(node, ["tc", "-statistics", "-json", "qdisc", "show", "dev", device])
     return next((entry for entry in json.loads(report or "[]") if entry.get("handle") == HANDLE), {})

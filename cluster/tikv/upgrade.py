@@ -1,27 +1,24 @@
 """Replaces servers by those of another release, each as TiUP does it.
 
 A member of PD first resigns if it leads. A store first loses the leadership of all its regions. Then the old server is
-stopped, and a container with the new image takes over its name, its network, its configuration and its data.
+stopped, and one of the new image takes over its name, its network, its configuration and its data.
 """
 
 from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Final
 
 import msgspec
 
-from quorumquake.cluster.api import Evidence, Role
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.exits import ExitWatch
-from quorumquake.cluster.docker.faults import DockerFaults
-from quorumquake.cluster.docker.images import image_id
-from quorumquake.cluster.docker.node import DockerNode
-from quorumquake.cluster.docker.nodes import Nodes
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
-from quorumquake.cluster.tikv.versions import ProgramVersion, read_versions, refuse_downgrade
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.hosts.server import Server
+from quorumquake.cluster.tikv.cluster import TikvCluster
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.pd_api import PdError, until
+from quorumquake.cluster.tikv.versions import ProgramVersion, RunOnce, read_versions, refuse_downgrade
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import START_S
 
@@ -35,37 +32,37 @@ UNDO_S: Final = 10.0  # to remove the scheduler
 class NodeUpgrades:
     """Upgrades one node after the other.
 
-    Attributes:
+    Args:
+        cluster: the cluster.
         tag: that of the new images.
-        versions: what the new programs say of themselves.
+        replace: gives the stopped server of a node another image.
+
+    Attributes:
+        images: the new image of each role.
+        versions: what their programs say of themselves.
     """
 
-    def __init__(self, nodes: Nodes, faults: DockerFaults, exits: ExitWatch, api: PdApi, tag: str) -> None:
+    def __init__(self, cluster: TikvCluster, tag: str, replace: Callable[[str, str], Awaitable[None]]) -> None:
         self.tag = tag
-        self.versions: Mapping[Role, ProgramVersion] = {}
-        self._nodes = nodes
-        self._faults = faults
-        self._exits = exits
-        self._api = api
+        self.versions: Mapping[str, ProgramVersion] = {}
+        self.images: Mapping[str, str] = {}
+        self._servers, self._pd, self._api = cluster.servers, cluster.pd, cluster.api
+        self._replace = replace
 
-    async def prepare(self, engine: Engine) -> dict[str, Any]:
+    async def prepare(self, layout: Layout, run: RunOnce) -> dict[str, Any]:
         """Ask both releases for their versions; return what the report says of the upgrade.
 
         Raises:
             UsageError: it would be a downgrade, or no change.
             EnvironmentFailure: a program of an image does not start.
         """
-        layout = self._nodes.layout
-        old = await read_versions(engine, layout, layout.options.version)
-        self.versions = await read_versions(engine, layout, self.tag)
-        pairs: dict[Role, tuple[ProgramVersion, ProgramVersion]] = {
-            role: (old[role], self.versions[role]) for role in old
-        }
+        old = await read_versions(run, layout, layout.options.version)
+        self.versions = await read_versions(run, layout, self.tag)
+        self.images = {role: layout.image(role, self.tag) for role in old}
+        pairs = {role: (old[role], self.versions[role]) for role in old}
         return {
             "to": self.tag,
-            "images": {"pd": layout.image("pd", self.tag), "kv": layout.image("tikv", self.tag)},
-            "pd_image_id": await image_id(engine, layout.image("pd", self.tag)),
-            "kv_image_id": await image_id(engine, layout.image("tikv", self.tag)),
+            "images": layout.images(self.tag),
             "versions": {role: [str(each) for each in pair] for role, pair in pairs.items()},
             "warning": refuse_downgrade(layout, self.tag, pairs),
         }
@@ -79,10 +76,10 @@ class NodeUpgrades:
             stores = await self._api.stores()
         except PdError:
             return "PD does not answer"
-        down += [self._nodes.name_at(store.address) for store in stores if store.state != "Up"]
+        down += [self._servers.name_at(store.address) for store in stores if store.state != "Up"]
         if down:
             return f"{', '.join(down)} must serve first"
-        return "some regions lack replicas" if await self._faults.incomplete_regions() else ""
+        return "some regions lack replicas" if await self._pd.incomplete_regions() else ""
 
     async def upgrade(self, name: str) -> Evidence:
         """Upgrade a node, and wait until it serves. The evidence has the seconds that each part took.
@@ -91,9 +88,9 @@ class NodeUpgrades:
             EnvironmentFailure: the old server still runs, or runs again.
             PdError: the same.
         """
-        node, parts = self._nodes[name], _Parts()
-        measured: dict[str, Any] = {"seconds": parts.seconds, "image": self._image(node)}
-        if node.spec.role == "pd":
+        node, parts = self._servers[name], _Parts()
+        measured: dict[str, Any] = {"seconds": parts.seconds, "image": self.images[node.host.role]}
+        if node.host.role == "pd":
             await self._resign(name)
             parts.end("move leaders")
             await self._swap(node, parts)
@@ -102,7 +99,7 @@ class NodeUpgrades:
                 measured["leaders_left"] = left
                 parts.end("move leaders")
                 await self._swap(node, parts)
-        expected = str(self.versions[node.spec.role])
+        expected = str(self.versions[node.host.role])
 
         def is_new(found: str) -> bool:
             return found == expected if expected else bool(found)
@@ -117,21 +114,18 @@ class NodeUpgrades:
         parts.end("catch up")
         return Evidence(verified=True, measured=measured)
 
-    def _image(self, node: DockerNode) -> str:
-        return self._nodes.layout.image(node.spec.role, self.tag)
-
     async def _resign(self, name: str) -> None:
         """Let another member of PD lead, if there is one."""
-        if len(self._nodes.layout.pds) > 1 and await self._api.leader() == name:
-            evidence = await self._faults.transfer_pd_leader()
+        if len(self._servers.of("pd")) > 1 and await self._api.leader() == name:
+            evidence = await self._pd.transfer_pd_leader()
             if not evidence.verified:
                 raise EnvironmentFailure(f"{name} still leads PD")
 
     @contextlib.asynccontextmanager
-    async def _without_leaders(self, node: DockerNode) -> AsyncIterator[int]:
+    async def _without_leaders(self, node: Server) -> AsyncIterator[int]:
         """Let a store lead no region while the block runs. Yields how many it still leads after ``EVICT_S``."""
         stores = await self._api.stores()
-        store = next((each.id for each in stores if each.address == node.spec.host_port), None)
+        store = next((each.id for each in stores if each.address == node.host_port), None)
         if store is None:
             raise EnvironmentFailure(f"PD does not know {node.name}")
         if len(stores) == 1:
@@ -152,37 +146,37 @@ class NodeUpgrades:
         finally:
             await until(is_free, bool, UNDO_S)
 
-    async def _swap(self, node: DockerNode, parts: _Parts) -> None:
+    async def _swap(self, node: Server, parts: _Parts) -> None:
         """Stop the old server, and start the new one with its files."""
         try:
-            stopped = await self._faults.stop(node.name)
+            stopped = await self._servers.stop(node.name)
             if not stopped.verified:
                 raise EnvironmentFailure(f"{node.name} did not stop")  # noqa: TRY301 (it may have to start again)
             parts.end("stop")
-            await self._exits.look()  # an exit is explained by the log of its container
-            await self._nodes.replace(node.name, self.tag)
+            await self._servers.exits.look()  # an exit is explained by the log of the old server
+            await self._replace(node.name, self.images[node.host.role])
         except Exception:
-            await self._faults.start(node.name)
+            await self._servers.start(node.name)
             raise
-        with contextlib.suppress(EnvironmentFailure):  # if the engine refuses, the server does not serve
-            await self._faults.start(node.name)
+        with contextlib.suppress(EnvironmentFailure):  # if the host refuses, the server does not serve
+            await self._servers.start(node.name)
         parts.end("start")
 
-    async def _version_at_work(self, node: DockerNode) -> str:
+    async def _version_at_work(self, node: Server) -> str:
         """Return the version that PD knows of a server, once it serves."""
-        if node.spec.role == "pd":
+        if node.host.role == "pd":
             found = {each.name: each.version for each in await self._api.members() if each.healthy}.get(node.name, "")
         else:
             up = {each.address: each.version for each in await self._api.stores() if each.state == "Up"}
-            found = up.get(node.spec.host_port, "") if await node.answers() else ""
+            found = up.get(node.host_port, "") if await node.answers() else ""
         return found.removeprefix("v")
 
-    async def _explain(self, node: DockerNode, version: str, expected: str) -> dict[str, Any]:
+    async def _explain(self, node: Server, version: str, expected: str) -> dict[str, Any]:
         """Say why a new server does not serve, for the evidence."""
         state = (await node.state()).status
-        if failing := self._exits.failing.get(node.name):
+        if failing := self._servers.exits.failing.get(node.name):
             found = msgspec.to_builtins(failing)
-            if node.spec.role == "tikv" and await self._api.leader() is None:
+            if node.host.role == "tikv" and await self._api.leader() is None:
                 found["cause"] = "other"  # TiKV panics if it starts without a leader of PD
             return {"state": state, "why": "it gives up while it starts"} | {
                 key: found[key] for key in ("cause", "exit_code", "failed_starts", "lines")

@@ -1,25 +1,22 @@
 """The versions of the programs in images, and whether one follows another.
 
-A tag can be anything. So the programs themselves say their versions, in containers without a network.
+A tag can be anything. So the programs themselves say their versions.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Literal
 
-import docker.errors
 import msgspec
 
-from quorumquake.cluster.api import Role
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.layout import CLUSTER, HELPER_PART, PART, PROGRAMS, Layout
-from quorumquake.cluster.docker.node import remove_container
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.cluster.tikv.layout import PROGRAMS, Layout
+from quorumquake.harness.core.errors import UsageError
 
 Order = Literal["newer", "older", "same", "unknown"]
+RunOnce = Callable[[str, Sequence[str]], Awaitable[str]]  # runs a command of an image, and returns its output
 
-ANSWER_S: Final = 30  # for a program to print its version
 _RELEASE: Final = re.compile(r"^Release Version:\s*(\S+)", re.MULTILINE)
 _COMMIT: Final = re.compile(r"^Git Commit Hash:\s*(\S+)", re.MULTILINE)
 _NUMBERS: Final = re.compile(r"v?(\d+)\.(\d+)\.(\d+)(?:-(.+))?")
@@ -77,7 +74,7 @@ def check_tags(old: str, new: str) -> None:
         raise UsageError(f"--upgrade-to {new} is a downgrade from {old}, which TiKV does not support")
 
 
-def refuse_downgrade(layout: Layout, tag: str, versions: dict[Role, tuple[ProgramVersion, ProgramVersion]]) -> str:
+def refuse_downgrade(layout: Layout, tag: str, versions: dict[str, tuple[ProgramVersion, ProgramVersion]]) -> str:
     """Return a warning if the versions do not say whether ``tag`` is newer than the cluster's images; else nothing.
 
     Args:
@@ -88,7 +85,7 @@ def refuse_downgrade(layout: Layout, tag: str, versions: dict[Role, tuple[Progra
     Raises:
         UsageError: it is a downgrade, or no change.
     """
-    orders: dict[Role, Order] = {role: compare(*pair) for role, pair in versions.items()}
+    orders: dict[str, Order] = {role: compare(*pair) for role, pair in versions.items()}
     for role, order in orders.items():
         if order == "older":
             old, new = versions[role]
@@ -98,34 +95,17 @@ def refuse_downgrade(layout: Layout, tag: str, versions: dict[Role, tuple[Progra
             )
     if set(orders.values()) == {"same"}:
         raise UsageError(f"--upgrade-to {tag} changes nothing: its images have the version {versions['tikv'][1]}, too")
-    unknown: list[Role] = [role for role, order in orders.items() if order == "unknown"]
+    unknown: list[str] = [role for role, order in orders.items() if order == "unknown"]
     if not unknown:
         return ""
     pairs = " and ".join(f"{layout.image(role, tag)} is newer than {layout.image(role)}" for role in unknown)
     return f"the versions do not say whether {pairs}; TiKV does not support downgrades"
 
 
-async def read_versions(engine: Engine, layout: Layout, tag: str) -> dict[Role, ProgramVersion]:
-    """Ask the programs of the images with this tag. The cluster's network must exist.
+async def read_versions(run: RunOnce, layout: Layout, tag: str) -> dict[str, ProgramVersion]:
+    """Ask the programs of the images with this tag.
 
     Raises:
-        EnvironmentFailure: the engine refuses.
+        EnvironmentFailure: one does not start.
     """
-    return {role: await engine.call(_ask, engine, layout, role, tag) for role in PROGRAMS}
-
-
-def _ask(engine: Engine, layout: Layout, role: Role, tag: str) -> ProgramVersion:
-    api, image = engine.api, layout.image(role, tag)
-    labels = {CLUSTER: layout.name, PART: HELPER_PART}
-    container = api.create_container(
-        image, entrypoint=[PROGRAMS[role]], command=["-V"], labels=labels, network_disabled=True
-    )["Id"]
-    try:
-        api.start(container)
-        api.wait(container, timeout=ANSWER_S)
-        return ProgramVersion.parse(api.logs(container).decode(errors="replace"))
-    except docker.errors.APIError as error:  # the program is missing, for instance
-        reason = " ".join(str(error.explanation or error).split())
-        raise EnvironmentFailure(f"{PROGRAMS[role]} of the image {image} does not start: {reason}") from None
-    finally:
-        remove_container(engine, container)
+    return {role: ProgramVersion.parse(await run(layout.image(role, tag), [PROGRAMS[role], "-V"])) for role in PROGRAMS}

@@ -6,10 +6,10 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from quorumquake.cluster.docker.cluster import DockerCluster
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.objects import FoundCluster, find_clusters, remove_cluster
-from quorumquake.cluster.docker.ownership import lock_cluster, remove_abandoned_folders
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.objects import FoundCluster, find_clusters, remove_cluster
+from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
+from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned, layout_of
 from quorumquake.harness.core.cluster_choice import KEPT, parse_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.given_options import docker_options, read_file
@@ -59,14 +59,14 @@ def status(name: str, typed: dict[str, Any]) -> ExitCode:
 
 
 async def _status(engine: Engine, found: FoundCluster) -> dict[str, Any]:
-    if found.layout is None:
+    if (layout := layout_of(found)) is None:
         return {"name": found.name, "state": "incomplete", "nodes": {}, "in force": []}
-    cluster = DockerCluster(engine, found.layout, "existing")
+    cluster = DockerCluster(engine, layout, "existing")
     try:
         return {
             "name": found.name,
             "state": _state(found),
-            "nodes": await cluster.states(),
+            "nodes": {each.name: f"{each.host_port} {(await each.state()).status}" for each in cluster.servers},
             "in force": await _in_force(cluster),
         }
     finally:
@@ -74,14 +74,14 @@ async def _status(engine: Engine, found: FoundCluster) -> dict[str, Any]:
 
 
 def _state(found: FoundCluster) -> str:
-    if found.orphaned:
+    if is_orphaned(found):
         return "never finished starting" if found.stays else "left behind by a run that crashed"
     return "started by `cluster up`" if found.stays else "in use by a run"
 
 
 async def _in_force(cluster: DockerCluster) -> list[str]:
     try:
-        await cluster.inspect()
+        await cluster.find_networks()
         return await cluster.residue()
     except EnvironmentFailure as failure:
         return [str(failure)]
@@ -117,7 +117,8 @@ async def _heal(cluster: DockerCluster, folder: RunFolder | None) -> list[str]:
     """Undo the faults in the journal, then remove all others; return the failures."""
     failures: list[str] = []
     try:
-        await cluster.inspect()
+        await cluster.find_networks()
+        await cluster.faults.look()
         if folder is not None:
             failures += await _undo(cluster, folder)
         return failures + await cluster.heal()
@@ -149,7 +150,7 @@ def logs(name: str, out: str) -> ExitCode:
 
 
 async def _save(cluster: DockerCluster, folder: Path) -> None:
-    await cluster.save_all_logs(folder)
+    await cluster.save_logs(folder, whole=True)
     await cluster.close()
 
 
@@ -167,7 +168,7 @@ def down(name: str) -> ExitCode:
 def clean(everything: bool) -> ExitCode:
     """Remove what crashed runs left behind, or all clusters."""
     engine = Engine()
-    chosen = [found for found in find_clusters(engine) if everything or found.orphaned]
+    chosen = [found for found in find_clusters(engine) if everything or is_orphaned(found)]
     removed = [name for found in chosen for name in remove_cluster(engine, found.name)] + remove_abandoned_folders()
     say(f"removed {', '.join(removed)}" if removed else "there is nothing to remove")
     return ExitCode.VALID

@@ -128,7 +128,7 @@ def _sql() -> Iterator[Diagnosis]:
 
 
 def _docker() -> Iterator[Diagnosis]:
-    from quorumquake.cluster.docker.engine import Engine  # noqa: PLC0415
+    from quorumquake.cluster.hosts.docker.engine import Engine  # noqa: PLC0415
 
     try:
         engine = Engine()
@@ -141,7 +141,7 @@ def _docker() -> Iterator[Diagnosis]:
 
 def _faults() -> Iterator[Diagnosis]:
     """Try the faults that need special rights on objects that are created for this purpose."""
-    from quorumquake.cluster.docker.cluster import local_capabilities  # noqa: PLC0415
+    from quorumquake.cluster.hosts.docker.helper import local_capabilities  # noqa: PLC0415
 
     for names, capability in local_capabilities():
         text = "can be injected into a cluster in Docker" if capability.available else capability.reason

@@ -5,16 +5,15 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.cluster.docker import cluster as docker_cluster
-from quorumquake.cluster.docker.layout import Layout
+from quorumquake.cluster import tikv_in_docker as docker_cluster
+from quorumquake.cluster.hosts.docker.objects import FoundCluster
+from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.campaigns import guarantees as command
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.options import DockerOptions
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.many_runs import RunOutcome
@@ -93,7 +92,7 @@ def planned(tmp_path, monkeypatch, capsys):
         return {row["name"]: row for row in json.loads(output)}, specs, messages
 
     monkeypatch.setattr(docker_cluster, "Engine", Engine)
-    monkeypatch.setattr(docker_cluster.NodeNetworks, "capabilities", lambda _: {})  # which would need root
+    monkeypatch.setattr(NodeNetworks, "capabilities", lambda _: {})  # which would need root
     monkeypatch.setattr(command, "run_all", fail_all)
     return call
 
@@ -112,8 +111,8 @@ def test_a_cluster_in_docker_has_as_many_stores_as_the_promise_needs(planned, gi
 
 
 def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkeypatch):
-    layout = Layout.of("small", DockerOptions(pd=1, kv=3, pd_image="", kv_image="", version="", subnet="10.9.0.0/24"))
-    found = SimpleNamespace(layout=layout)
+    nodes = [("pd1", "pd", "10.9.0.2"), *((f"kv{k}", "tikv", f"10.9.0.{2 + k}") for k in (1, 2, 3))]
+    found = FoundCluster("small", '{"pd": 1, "kv": 3}', tuple(nodes))
     monkeypatch.setattr(docker_cluster, "find_cluster", lambda *_: found)
     rows, specs, messages = planned(only=("placement",), cluster="docker:small")
     reason = "Placement needs more than 3 stores; use `quorumquake cluster up` with --kv 4."

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.docker.nodes import config_of
+from quorumquake.cluster.tikv.layout import config_of
 from quorumquake.harness.campaigns.gate import read_gate
 from quorumquake.harness.core import input_limits as limits
 from quorumquake.harness.core.errors import UsageError, describe

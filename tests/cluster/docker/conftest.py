@@ -1,49 +1,8 @@
-"""Fixtures for changes of processes and of network namespaces of this machine."""
-
-import asyncio
+"""The command line with the images of the stand-in."""
 
 import pytest
 
-from quorumquake.cluster.linux.clock.clocks import ProcessClocks
-from quorumquake.cluster.linux.netns import HostRunner
-from quorumquake.cluster.linux.network import NodeNetworks
-from tests.cluster.docker.clock_child import Child
-from tests.cluster.docker.namespaces import NetworkLab, require
 from tests.cluster.docker.shell import Shell
-from tests.needs import missing, need_root
-
-
-@pytest.fixture(scope="session")
-def _clocks_work():
-    """Skip the test if clocks of processes cannot be changed."""
-    need_root()
-    capability = ProcessClocks().capability()
-    if not capability.available:
-        missing(f"faults of clocks: {capability.reason}")
-
-
-@pytest.fixture
-def child(_clocks_work):
-    """A process that reports its clocks."""
-    started = Child()
-    yield started
-    started.end()
-
-
-@pytest.fixture(scope="module")
-def shared_lab():
-    """Five nodes in network namespaces, without Docker."""
-    require("iptables", "tc", "ip")
-    lab = NetworkLab(5)
-    yield lab
-    lab.close()
-
-
-@pytest.fixture
-def lab(shared_lab):
-    """Five nodes without faults."""
-    yield shared_lab
-    asyncio.run(NodeNetworks(lambda: shared_lab.nodes, HostRunner()).clear())
 
 
 @pytest.fixture

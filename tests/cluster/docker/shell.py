@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.objects import find_clusters
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.objects import find_clusters
 from quorumquake.harness.history.run_folder import RunFolder
 from tests.forked import quorumquake
 
@@ -64,6 +64,6 @@ def subnets() -> dict[str, str | None]:
     """The subnet of each cluster; None if its network is missing."""
     engine = Engine()
     try:
-        return {found.name: found.layout and found.layout.options.subnet for found in find_clusters(engine)}
+        return {found.name: json.loads(found.options or "{}").get("subnet") for found in find_clusters(engine)}
     finally:
         engine.close()

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from quorumquake.cluster.docker.cluster import DockerCluster
-from quorumquake.cluster.docker.layout import CLUSTER, NODE, PART, SERVER_PART
+from quorumquake.cluster.hosts.docker.labels import CLUSTER, NODE, PART, SERVER_PART
+from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.errors import ExitCode
 from tests.cluster.docker.shell import SMALL, SMALLEST, SUBNET
 
@@ -117,7 +117,8 @@ def test_a_store_that_gives_up_while_it_starts_is_started_again(shell):
     cluster = DockerCluster.existing("weak")
 
     async def main():
-        await cluster.inspect()
+        await cluster.find_networks()
+        await cluster.faults.look()
         assert (await cluster.faults.kill("kv1")).verified
         assert await cluster.find_exits(0) == []  # the fault holds it down
         started = await cluster.faults.start("kv1")

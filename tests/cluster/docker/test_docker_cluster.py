@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.docker.cluster import DockerCluster
 from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import HEAL_ALL
 from quorumquake.harness.core.time import SECOND
@@ -250,7 +250,8 @@ def test_a_skew_of_pds_leader_shows_in_the_tso_and_in_its_log(shell, tmp_path):
     cluster = DockerCluster.existing("minute")
 
     async def main() -> None:
-        await cluster.inspect()
+        await cluster.find_networks()
+        await cluster.faults.look()
         leader = cluster.faults.pd_leader()
         assert leader is not None
         address = next(node.host_port for node in cluster.layout.nodes if node.name == leader)

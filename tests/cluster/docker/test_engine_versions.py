@@ -9,9 +9,10 @@ import docker.errors
 import msgspec
 import pytest
 
-from quorumquake.cluster.docker.images import ensure_images
-from quorumquake.cluster.docker.layout import Layout
-from quorumquake.cluster.docker.objects import find_cluster
+from quorumquake.cluster.hosts.docker.images import ensure_images
+from quorumquake.cluster.hosts.docker.objects import find_cluster
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv_in_docker import layout_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.options import DockerOptions
 
@@ -51,11 +52,14 @@ def test_a_cluster_is_found_with_its_addresses(api, running):
     containers = [
         {
             "Id": f"{node.name} {part}",
-            "Names": [f"/{LAYOUT.container(node.name, part)}"],
-            "Labels": LAYOUT.labels(node, part),
+            "Names": [f"/{node.name}-{part}"],
+            "Labels": {
+                f"quorumquake.{name}": value
+                for name, value in (("cluster", "test"), ("node", node.name), ("role", node.role), ("part", part))
+            },
             "State": "running" if running else "exited",
             "NetworkSettings": {
-                "Networks": {LAYOUT.network: endpoint(api, node.address, running=running)} if part == "network" else {}
+                "Networks": {"qq-test": endpoint(api, node.address, running=running)} if part == "network" else {}
             },
         }
         for node in LAYOUT.nodes
@@ -66,12 +70,8 @@ def test_a_cluster_is_found_with_its_addresses(api, running):
         "quorumquake.options": msgspec.json.encode(OPTIONS).decode(),
         "quorumquake.stays": "yes",
     }
-    found = find_cluster(Engine(containers=containers, networks=[{"Name": LAYOUT.network, "Labels": labels}]), "test")
-    assert found is not None
-    assert found.layout is not None
-    assert {node.name: node.address for node in found.layout.nodes} == {
-        node.name: node.address for node in LAYOUT.nodes
-    }
+    found = find_cluster(Engine(containers=containers, networks=[{"Name": "qq-test", "Labels": labels}]), "test")
+    assert layout_of(found) == LAYOUT
 
 
 @pytest.mark.parametrize("api", ["1.41", "1.52"])
@@ -82,4 +82,4 @@ def test_a_pull_that_fails_after_it_has_begun_is_an_error(api):
     progress = [{"status": "Pulling from library/pd", "id": "1"}, error]
     engine = Engine(pull="\r\n".join(json.dumps(step) for step in progress))
     with pytest.raises(EnvironmentFailure, match=r"pd:1 is missing and cannot be pulled \(no space left on device\)"):
-        asyncio.run(ensure_images(engine, OPTIONS))
+        asyncio.run(ensure_images(engine, ["pd:1"], "choose another"))

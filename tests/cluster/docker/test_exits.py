@@ -5,13 +5,17 @@ from __future__ import annotations
 import asyncio
 import math
 import time
+from functools import partial
 
 import pytest
 
-from quorumquake.cluster.docker.exits import ExitWatch, OrderedStops, explain_exit
-from quorumquake.cluster.docker.layout import NODE
+from quorumquake.cluster.hosts.docker.host import find_events
+from quorumquake.cluster.hosts.docker.labels import NODE
+from quorumquake.cluster.hosts.exits import ExitWatch, OrderedStops, explain_exit
+from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.harness.core.time import SECOND
 
+HABITS = TikvHabits(None)
 INFO = '[2026/08/22 10:00:01.000 +00:00] [INFO] [peer.rs:5111] ["leader changed"] [lease=None]'
 TIKV = (
     '[2026/08/22 10:00:02.000 +00:00] [FATAL] [lib.rs:563] ["monotonic time jumped back, 12 s"] '
@@ -43,13 +47,13 @@ FULL = TIKV.replace("monotonic time jumped back, 12 s", "raft log: IO error: No 
     ],
 )
 def test_a_crash_is_a_panic_or_a_signal_of_the_processor(code, log, cause):
-    assert explain_exit(code, log)[0] == cause
+    assert explain_exit(code, log, HABITS)[0] == cause
 
 
 def test_the_lines_of_an_exit_begin_at_the_panic():
     rest = [INFO] * 50
-    assert explain_exit(1, [INFO, TIKV, *rest])[1] == [TIKV, *rest[:9]]
-    assert explain_exit(137, [TIKV.replace("FATAL", "INFO"), *rest])[1] == rest[:10]
+    assert explain_exit(1, [INFO, TIKV, *rest], HABITS)[1] == [TIKV, *rest[:9]]
+    assert explain_exit(137, [TIKV.replace("FATAL", "INFO"), *rest], HABITS)[1] == rest[:10]
 
 
 SERVES = '[2026/08/22 10:00:01.000 +00:00] [INFO] [server.rs:422] ["TiKV is ready to serve"]'
@@ -68,8 +72,8 @@ class Events:
         self._old = api < "1.52"
         self.api = self
 
-    async def call(self, function, *arguments):
-        return function(*arguments)
+    def call_blocking(self, function, *arguments, **options):
+        return function(*arguments, **options)
 
     def events(self, since, until, _filters, decode):
         assert decode
@@ -91,8 +95,12 @@ class Events:
         return b"".join(self._log.splitlines(keepends=True)[-tail:])
 
 
+def watching(engine, stops):
+    return ExitWatch(partial(find_events, engine, "test"), stops, HABITS)
+
+
 async def find(events, stops, log=SERVES, *, api="1.52"):
-    watch = ExitWatch(Events(events, log.encode(), api=api), "test", stops)
+    watch = watching(Events(events, log.encode(), api=api), stops)
     watch._since = watch._begin = 0
     await watch.look()
     found = watch.found(0)
@@ -140,7 +148,7 @@ def test_failed_starts_in_a_row_are_one_entry_until_the_server_serves(monkeypatc
 
     async def check():
         events = [(5, "die", "kv1", 137), (6, "start", "kv1", 0), (7, "die", "kv1", 1), (8, "start", "kv1", 0)]
-        watch = ExitWatch(Events(events, NO_LEADER.encode()), "test", OrderedStops())
+        watch = watching(Events(events, NO_LEADER.encode()), OrderedStops())
         watch._since = watch._begin = 0
         await watch.look()
         (found,) = watch.found(0)
@@ -162,7 +170,7 @@ def test_failed_starts_in_a_row_are_one_entry_until_the_server_serves(monkeypatc
 
 def test_a_server_is_started_again_a_second_after_it_gave_up(monkeypatch):
     async def check():
-        watch = ExitWatch(Events([(50, "die", "kv1", 1)], NO_LEADER.encode()), "test", OrderedStops())
+        watch = watching(Events([(50, "die", "kv1", 1)], NO_LEADER.encode()), OrderedStops())
         watch._since = watch._begin = 0
         found = []
         for now in (50.5, 51.5):
@@ -177,7 +185,7 @@ def test_a_server_is_started_again_a_second_after_it_gave_up(monkeypatch):
 @pytest.mark.parametrize(("log", "again"), [(f"{SERVES}\n{TIKV}", {"kv1"}), (SERVES, set())])
 def test_a_server_that_crashed_is_started_again_and_one_that_ended_otherwise_is_not(monkeypatch, log, again):
     async def check():
-        watch = ExitWatch(Events([(50, "die", "kv1", 1)], log.encode()), "test", OrderedStops())
+        watch = watching(Events([(50, "die", "kv1", 1)], log.encode()), OrderedStops())
         watch._since = watch._begin = 0
         monkeypatch.setattr(time, "time_ns", lambda: 52 * SECOND)
         await watch.look()
@@ -193,13 +201,13 @@ def test_a_panic_is_found_before_the_stacks_of_ten_thousand_goroutines():
 
 
 def test_long_lines_of_a_log_are_cut():
-    (line,) = explain_exit(1, ["x" * 40_000])[1]
+    (line,) = explain_exit(1, ["x" * 40_000], HABITS)[1]
     assert len(line) < 700
     assert line.endswith(" ...")
 
 
 def test_the_place_of_a_panic_survives_a_long_backtrace():
     place = "[location=components/raftstore/src/store/peer.rs:1234] [thread_name=apply-0]"
-    (line,) = explain_exit(1, [f'[FATAL] [lib.rs:563] ["oops"] [backtrace="{"x" * 40_000}"] {place}'])[1]
+    (line,) = explain_exit(1, [f'[FATAL] [lib.rs:563] ["oops"] [backtrace="{"x" * 40_000}"] {place}'], HABITS)[1]
     assert len(line) < 1300
     assert line.endswith(place)

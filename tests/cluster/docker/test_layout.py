@@ -17,9 +17,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.images import pause_archive
-from quorumquake.cluster.docker.layout import Layout
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.images import pause_archive
+from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv.pd_api import encode_key
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.given_options import docker_options, read_options

@@ -22,24 +22,21 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.api import Cut, Degradation
-from quorumquake.cluster.docker import helper as helper_container
-from quorumquake.cluster.docker.cluster import DockerCluster, local_capabilities
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.helper import HelperRunner, runner_for
-from quorumquake.cluster.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, ensure_pause_image, pause_archive
-from quorumquake.cluster.docker.layout import CLUSTER, HELPER_PART, NODE, PART, Layout
-from quorumquake.cluster.docker.node import remove_container
-from quorumquake.cluster.docker.nodes import Nodes
-from quorumquake.cluster.docker.objects import create_network, find_cluster, remove_cluster
-from quorumquake.cluster.docker.ownership import own_identity
-from quorumquake.cluster.linux.netns import HostRunner, NetNode, is_privileged
-from quorumquake.cluster.linux.network import NodeNetworks
-from quorumquake.cluster.tikv.pd_api import PdApi
+from quorumquake.cluster.hosts.docker import helper as helper_container
+from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.helper import HelpedNamespace, local_capabilities
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, ensure_pause_image, pause_archive
+from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, NODE, PART
+from quorumquake.cluster.hosts.docker.objects import create_network, find_cluster, remove_cluster
+from quorumquake.cluster.hosts.docker.ownership import own_identity
+from quorumquake.cluster.linux.netns import is_privileged
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.options import DockerOptions
-from tests.cluster.docker.namespaces import inside, require
 from tests.cluster.docker.shell import cleaning
+from tests.cluster.linux.namespaces import inside, require
 
 pytestmark = [pytest.mark.long, cleaning]
 
@@ -81,18 +78,17 @@ def idle_servers():
 def nodes(engine):
     """Two nodes of a cluster whose creator has ended."""
     options = DockerOptions(pd=1, kv=1, subnet="198.18.62.0/24", pd_image=IMAGE, kv_image=IMAGE, version="1")
-    layout = Layout.of(NAME, options)
-    made = Nodes(engine, layout, PdApi(layout.pd_addresses))
+    made = DockerCluster(engine, Layout.of(NAME, options), "existing").hosts.values()
 
     async def make():
-        await made.create()
-        await made.start("pd")
-        await made.start("tikv")
+        for host in made:
+            await host.create("/empty", b"")
+            await host.order("start")
 
     try:
-        create_network(engine, layout, as_user(own_identity))
+        create_network(engine, NAME, options.subnet, msgspec.json.encode(options), as_user(own_identity))
         asyncio.run(make())
-        yield [node.network for node in made]
+        yield [host.network for host in made]
     finally:
         remove_cluster(engine, NAME)
 
@@ -128,18 +124,17 @@ def as_user(work):
     return result
 
 
-def with_networks(nodes, use):
-    """Call ``use`` with the nodes' networks, and with the runner that a run would use."""
+def with_networks(use):
+    """Call ``use`` with the nodes' networks, as a run would reach them."""
 
     async def main():
-        engine = Engine()
-        networks = NodeNetworks(lambda: nodes, runner_for(engine))
-        networks.cut_s = 0.1
+        cluster = DockerCluster.existing(NAME)
+        cluster.networks.cut_s = 0.1
         try:
-            return await use(networks)
+            await cluster.find_networks()
+            return await use(cluster.networks)
         finally:
-            await networks.close()
-            engine.close()
+            await cluster.close()
 
     return asyncio.run(main())
 
@@ -166,27 +161,27 @@ def helpers(engine):
 def test_a_user_without_root_can_cut_and_heal(engine, nodes):
     both = {("pd1", "kv1"), ("kv1", "pd1")}
     assert open_links(nodes) == both
-    made = as_user(lambda: with_networks(nodes, lambda networks: networks.partition(CUT)))
+    made = as_user(lambda: with_networks(lambda networks: networks.partition(CUT)))
     assert made.verified, made
     assert made.measured["before"] == {"datagrams": 2, "connections": 2}
     assert open_links(nodes) == set()
     assert helpers(engine) == []  # the cut stays without them
-    healed = as_user(lambda: with_networks(nodes, lambda networks: networks.heal(CUT)))
+    healed = as_user(lambda: with_networks(lambda networks: networks.heal(CUT)))
     assert healed.verified, healed
     assert open_links(nodes) == both
-    assert as_user(lambda: with_networks(nodes, lambda networks: networks.residue())) == []
+    assert as_user(lambda: with_networks(lambda networks: networks.residue())) == []
 
 
 def test_a_user_without_root_can_degrade_the_network(nodes):
     for how in (Degradation(loss_ppm=300_000), Degradation(kbit=2000), Degradation()):
-        made = as_user(lambda how=how: with_networks(nodes, lambda networks: networks.degrade(["kv1"], how)))
+        made = as_user(lambda how=how: with_networks(lambda networks: networks.degrade(["kv1"], how)))
         assert made.verified, made
 
 
 def test_a_user_without_root_needs_helpers_and_cannot_change_clocks(nodes):
     def try_host_runner():
         try:
-            asyncio.run(HostRunner().run(nodes[0], ["true"]))
+            asyncio.run(nodes[0].run(["true"]))
         except EnvironmentFailure as failure:
             return is_privileged(), str(failure), dict(local_capabilities())
         return None
@@ -202,28 +197,28 @@ def test_a_user_without_root_needs_helpers_and_cannot_change_clocks(nodes):
 
 def test_a_helper_has_the_labels_of_its_node_and_few_rights(engine, nodes, monkeypatch):
     monkeypatch.setattr(helper_container, "COMMAND_S", 0.5)
-    runner, node = HelperRunner(engine), nodes[1]
+    node = nodes[1]
+    runner = HelpedNamespace(engine, node.name, node.address, f"qq-{NAME}-kv1-net")
 
     async def main():
-        rights = await runner.run(node, ["grep", "CapEff", "/proc/self/status"])
+        rights = await runner.run(["grep", "CapEff", "/proc/self/status"])
         assert int(rights.out.split()[1], 16) == 1 << 12 | 1 << 13  # NET_ADMIN, NET_RAW
-        assert (await runner.run(node, ["touch", "/usr/bin/mine"])).complaint.endswith("Read-only file system")
-        assert (await runner.run(node, ["cat", "-"], "three\nlines\n$x")).out == "three\nlines\n$x"
+        assert (await runner.run(["touch", "/usr/bin/mine"])).complaint.endswith("Read-only file system")
+        assert (await runner.run(["cat", "-"], "three\nlines\n$x")).out == "three\nlines\n$x"
         (found,) = helpers(engine)
         assert {name: found["Labels"][name] for name in (CLUSTER, NODE)} == {CLUSTER: NAME, NODE: "kv1"}
         assert found["Names"][0].startswith(f"/qq-{NAME}-kv1-helper-")
         with pytest.raises(EnvironmentFailure, match="sleep did not end within"):
-            await runner.run(node, ["sleep", "20"])
+            await runner.run(["sleep", "20"])
         engine.api.remove_container(found["Id"], force=True)
-        sockets = await runner.open_sockets(node, 250)  # creates a new helper
+        sockets = await runner.open_sockets(250)  # creates a new helper
         assert len(sockets) == 251
         assert {each.getsockname()[0] for each in sockets} == {node.address}
         for each in sockets:
             each.close()
         (second,) = helpers(engine)
-        monkeypatch.setattr(helper_container, "_REPLACE_AFTER_S", -1)
-        runner._helpers = {key: (made, 0.0) for key, (made, _) in runner._helpers.items()}
-        assert (await runner.run(node, ["true"])).status == 0  # replaces the second one, which is too old
+        runner._replace_at = 0.0
+        assert (await runner.run(["true"])).status == 0  # replaces the second one, which is too old
         (third,) = helpers(engine)
         assert len({found["Id"], second["Id"], third["Id"]}) == 3
         await runner.close()
@@ -232,14 +227,14 @@ def test_a_helper_has_the_labels_of_its_node_and_few_rights(engine, nodes, monke
     asyncio.run(main())
 
 
-def test_a_helper_in_another_network_is_not_used(engine, nodes):
-    one, other = nodes
-    wrong = msgspec.structs.replace(one, container=other.container)
-    runner = HelperRunner(engine)
-    with pytest.raises(EnvironmentFailure, match=f"cannot use the address {one.address}"):
-        asyncio.run(runner.run(wrong, ["true"]))
-    with pytest.raises(EnvironmentFailure, match="the network namespace of pd1 is gone"):
-        asyncio.run(runner.run(msgspec.structs.replace(one, container="nosuchcontainer"), ["true"]))
+@pytest.mark.parametrize(
+    ("container", "message"),
+    [(f"qq-{NAME}-kv1-net", "cannot use the address 198.18.62.2"), ("none", "the network namespace of pd1 is gone")],
+)
+def test_a_helper_in_another_network_is_not_used(engine, nodes, container, message):
+    runner = HelpedNamespace(engine, "pd1", nodes[0].address, container)
+    with pytest.raises(EnvironmentFailure, match=message):
+        asyncio.run(runner.run(["true"]))
     assert helpers(engine) == []
     asyncio.run(runner.close())
 
@@ -253,11 +248,11 @@ def test_a_helper_never_changes_the_network_of_the_host(engine, monkeypatch):
     )  # fmt: skip
     host_config = engine.api.create_host_config(network_mode="host", auto_remove=True)
     made = engine.api.create_container(PAUSE_IMAGE, entrypoint=[PAUSE_PROGRAM], host_config=host_config)["Id"]
-    runner = HelperRunner(engine)
+    runner = HelpedNamespace(engine, "n1", "127.0.0.1", made)
     try:
         engine.api.start(made)
         with pytest.raises(EnvironmentFailure, match="n1 has no network namespace of its own: nothing was changed"):
-            asyncio.run(runner.run(NetNode("n1", "127.0.0.1", 0, 9, made), ["iptables-save"]))
+            asyncio.run(runner.run(["iptables-save"]))
     finally:
         remove_container(engine, made)
         asyncio.run(runner.close())
@@ -272,7 +267,7 @@ def test_a_user_without_root_can_heal_and_remove_what_a_killed_harness_left(engi
             assert evidence.verified
             os.kill(os.getpid(), signal.SIGKILL)
 
-        with_networks(nodes, use)
+        with_networks(use)
 
     def status():
         output = io.StringIO()

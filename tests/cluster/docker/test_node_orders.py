@@ -10,11 +10,9 @@ from types import SimpleNamespace
 import docker.errors
 import pytest
 
-from quorumquake.cluster.docker import cluster as module
-from quorumquake.cluster.docker.cluster import DockerCluster
-from quorumquake.cluster.docker.exits import OrderedStops
-from quorumquake.cluster.docker.layout import Layout
-from quorumquake.cluster.docker.node import DockerNode
+from quorumquake.cluster import tikv_in_docker as module
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.options import DockerOptions
 
 
@@ -45,13 +43,6 @@ class SlowApi:
         self.exit_code = 0 if self.needs_s < timeout else 137
 
 
-class Pd:
-    """PD, which has a leader."""
-
-    async def leader(self):
-        return "pd1"
-
-
 @pytest.fixture
 def api():
     return SlowApi()
@@ -73,17 +64,17 @@ def layout():
 
 @pytest.fixture
 def node(engine, layout):
-    return DockerNode(engine, layout, layout.nodes[-1], OrderedStops(), Pd())
+    return DockerCluster(engine, layout, "existing").servers["pd1"]
 
 
 def test_a_cancelled_stop_does_not_stop_a_server_that_starts_later(api, node):
     async def main():
-        stop = asyncio.create_task(node.stop())
+        stop = asyncio.create_task(node.order("stop"))
         await asyncio.to_thread(api.stopping.wait)
         stop.cancel()
         with pytest.raises(asyncio.CancelledError):
             await stop
-        assert (await node.start()).status == "running"
+        assert (await node.order("start")).status == "running"
         await asyncio.sleep(0.5)
         return await node.state()
 
@@ -92,9 +83,9 @@ def test_a_cancelled_stop_does_not_stop_a_server_that_starts_later(api, node):
 
 def test_a_call_that_is_cancelled_while_it_waits_has_no_effect(api, node):
     async def main():
-        stop = asyncio.create_task(node.stop())
+        stop = asyncio.create_task(node.order("stop"))
         await asyncio.to_thread(api.stopping.wait)
-        start = asyncio.create_task(node.start())
+        start = asyncio.create_task(node.order("start"))
         await asyncio.sleep(0.01)
         start.cancel()
         assert (await stop).status == "dead"
@@ -114,18 +105,18 @@ def test_a_stop_waits_for_tikv_and_says_whether_it_was_graceful(api, engine, lay
 
 def test_killing_a_missing_server_is_harmless(api, node):
     api.exists = False
-    assert asyncio.run(node.kill()).status == "gone"
+    assert asyncio.run(node.order("kill")).status == "gone"
 
 
 def test_a_network_that_is_being_created_during_an_interruption_is_removed(engine, layout, monkeypatch):
     begun, there = threading.Event(), []
 
-    def create_network(_engine, layout, _owner, **_):
+    def create_network(_engine, name, *_, **__):
         begun.set()
         time.sleep(0.3)
-        there.append(layout.name)
+        there.append(name)
 
-    async def ensure_images(_engine, _options):
+    async def ensure_images(*_):
         pass
 
     monkeypatch.setattr(module, "ensure_images", ensure_images)

@@ -7,10 +7,11 @@ import time
 
 import pytest
 
-from quorumquake.cluster.docker import exits, restarts
-from quorumquake.cluster.docker.cluster import DockerCluster
-from quorumquake.cluster.docker.layout import NODE, Layout
-from quorumquake.cluster.docker.node import DockerNode
+from quorumquake.cluster.hosts import exits, servers
+from quorumquake.cluster.hosts.docker.labels import NODE
+from quorumquake.cluster.hosts.server import Server
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.options import DockerOptions
 
@@ -37,6 +38,9 @@ class Engine:
         self.api = self
 
     async def call(self, function, *arguments, **options):
+        return function(*arguments, **options)
+
+    def call_blocking(self, function, *arguments, **options):
         return function(*arguments, **options)
 
     def start(self, container):
@@ -91,11 +95,10 @@ def made(monkeypatch, engine, pd=None):
     async def answers(node):
         return engine.running.get(node.name, False)
 
-    monkeypatch.setattr(DockerNode, "answers", answers)
+    monkeypatch.setattr(Server, "answers", answers)
     options = DockerOptions(pd=1, kv=1, pd_image="pd", kv_image="kv", version="1", subnet="198.18.0.0/24")
     cluster = DockerCluster(engine, Layout.of("test", options), "existing")
-    for node in cluster._members:
-        node._api = pd or Pd()
+    cluster.api.leader = (pd or Pd()).leader
     return cluster
 
 
@@ -142,8 +145,8 @@ def test_a_store_that_gave_up_waits_for_pd(monkeypatch):
     cluster = made(monkeypatch, engine)
 
     async def main():
-        await cluster._members["kv1"].start()
-        cluster._members["kv1"]._api = Pd(elects_after=2)
+        await cluster.servers["kv1"].order("start")
+        cluster.api.leader = Pd(elects_after=2).leader
         for starts in (1, 1, 2):
             await cluster.find_exits(0)
             assert len(engine.starts) == starts
@@ -156,7 +159,7 @@ def test_a_fault_holds_a_server_down_that_gave_up_before(monkeypatch):
     cluster = made(monkeypatch, engine)
 
     async def main():
-        await cluster._members["kv1"].start()
+        await cluster.servers["kv1"].order("start")
         evidence = await cluster.faults.kill("kv1")
         assert evidence.verified
         for _ in range(3):
@@ -189,9 +192,9 @@ def check_start(cluster, attempts=20):
     said = []
 
     async def main():
-        await cluster._members["kv1"].start()
+        await cluster.servers["kv1"].order("start")
         for _ in range(attempts):
-            await cluster._restarts.check(said.append)
+            await cluster.servers.check(said.append)
 
     asyncio.run(main())
     return said
@@ -207,7 +210,7 @@ def test_a_cluster_whose_server_gives_up_starts_nevertheless(monkeypatch):
 
 
 def test_a_cluster_does_not_start_if_a_server_gives_up_for_a_minute(monkeypatch):
-    monkeypatch.setattr(restarts, "START_S", 0)
+    monkeypatch.setattr(servers, "START_S", 0)
     with pytest.raises(EnvironmentFailure) as failure:
         check_start(made(monkeypatch, Engine(kv1=[PANIC + "x" * 40_000] * 50)))
     assert str(failure.value).startswith(

@@ -9,11 +9,11 @@ import sys
 import tempfile
 from pathlib import Path
 
-from quorumquake.cluster.docker.ownership import remove_abandoned_folders, temporary_folder
+from quorumquake.cluster.hosts.docker.ownership import remove_abandoned_folders, temporary_folder
 
 KILLED = """
 import os, signal
-from quorumquake.cluster.docker.ownership import temporary_folder
+from quorumquake.cluster.hosts.docker.ownership import temporary_folder
 folder = temporary_folder()
 open(folder.name + "/file", "w").close()
 print(folder.name, flush=True)

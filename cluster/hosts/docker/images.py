@@ -7,14 +7,17 @@ import io
 import platform
 import struct
 import tarfile
+from collections.abc import Sequence
 from typing import Any, Final
 
 import docker.errors
 import msgspec
 
-from quorumquake.cluster.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.engine import Engine, explanation, remove_container
+from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, PART
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.options import DockerOptions
+
+ANSWER_S: Final = 30  # for a short program to end
 
 # Each node has a pause container that holds its network. So the node keeps its address when its server is killed, and
 # clients notice the death at once instead of after 12 to 35 s. The image contains only a tiny program that sleeps
@@ -37,31 +40,32 @@ _LOAD_ADDRESS: Final = 0x400000
 _HEADERS: Final = 64 + 56
 
 
-async def ensure_images(engine: Engine, options: DockerOptions) -> None:
-    """Pull or build all images that are missing.
+async def ensure_images(engine: Engine, images: Sequence[str], advice: str) -> None:
+    """Pull these images, each ``NAME:TAG``, and build the pause image, unless they are there.
 
     Raises:
-        EnvironmentFailure: an image is missing and cannot be pulled.
+        EnvironmentFailure: an image is missing and cannot be pulled. The message ends with ``advice``.
     """
-    for image in (options.pd_image, options.kv_image):
+    for image in images:
         try:
-            await engine.call(engine.api.inspect_image, f"{image}:{options.version}")
+            await engine.call(engine.api.inspect_image, image)
         except docker.errors.NotFound:
-            await _pull(engine, image, options.version)
+            if reason := await _pull(engine, image):
+                raise EnvironmentFailure(
+                    f"the image {image} is missing and cannot be pulled ({reason}): {advice}"
+                ) from None
     await engine.call(ensure_pause_image, engine)
 
 
-async def _pull(engine: Engine, image: str, tag: str) -> None:
+async def _pull(engine: Engine, image: str) -> str:
+    """Pull an image; return why that failed, or nothing."""
+    name, _, tag = image.rpartition(":")
     try:
-        answer = await engine.call(engine.api.pull, image, tag=tag)
-        if complaint := _complaint(str(answer)):
-            raise EnvironmentFailure(complaint)  # noqa: TRY301 (one place says it)
-    except (docker.errors.NotFound, EnvironmentFailure) as error:
-        reason = " ".join(str(getattr(error, "explanation", None) or error).split()).removeprefix("Docker refuses: ")
-        raise EnvironmentFailure(
-            f"the image {image}:{tag} is missing and cannot be pulled ({reason}): "
-            "choose others with --pd-image, --kv-image and --version"
-        ) from None
+        return " ".join(_complaint(str(await engine.call(engine.api.pull, name, tag=tag))).split())
+    except docker.errors.NotFound as error:
+        return explanation(error)
+    except EnvironmentFailure as failure:
+        return str(failure).removeprefix("Docker refuses: ")
 
 
 def _complaint(answer: str) -> str:
@@ -77,6 +81,31 @@ def _complaint(answer: str) -> str:
 async def image_id(engine: Engine, image: str) -> str:
     """The id of an image, because a tag may mean another image later."""
     return str((await engine.call(engine.api.inspect_image, image))["Id"])
+
+
+async def run_once(engine: Engine, cluster: str, image: str, command: Sequence[str]) -> str:
+    """Run a short program of an image without a network; return its output. The cluster's network must exist.
+
+    Raises:
+        EnvironmentFailure: the engine refuses, or the program does not start.
+    """
+    return await engine.call(_run_once, engine, cluster, image, command)
+
+
+def _run_once(engine: Engine, cluster: str, image: str, command: Sequence[str]) -> str:
+    api, (program, *flags) = engine.api, command
+    labels = {CLUSTER: cluster, PART: HELPER_PART}
+    container = api.create_container(image, entrypoint=[program], command=flags, labels=labels, network_disabled=True)[
+        "Id"
+    ]
+    try:
+        api.start(container)
+        api.wait(container, timeout=ANSWER_S)
+        return api.logs(container).decode(errors="replace")
+    except docker.errors.APIError as error:  # the program is missing, for instance
+        raise EnvironmentFailure(f"{program} of the image {image} does not start: {explanation(error)}") from None
+    finally:
+        remove_container(engine, container)
 
 
 def ensure_pause_image(engine: Engine) -> None:

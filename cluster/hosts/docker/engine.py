@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
@@ -55,12 +56,26 @@ class Engine:
         except docker.errors.NotFound:
             raise
         except docker.errors.APIError as error:
-            raise EnvironmentFailure(f"Docker refuses: {_explanation(error)}") from None
+            raise EnvironmentFailure(f"Docker refuses: {explanation(error)}") from None
         except (docker.errors.DockerException, requests.exceptions.RequestException) as error:
             raise EnvironmentFailure(f"the Docker engine does not answer any more: {_cause(error)}") from None
 
 
-def _explanation(error: docker.errors.APIError) -> str:
+def remove_container(engine: Engine, container: str) -> None:
+    """Remove a container in any state, if it exists. Blocks."""
+    api = engine.api
+    with contextlib.suppress(docker.errors.APIError):
+        api.unpause(container)  # a frozen container cannot be removed
+    try:
+        api.remove_container(container, force=True, v=True)
+    except docker.errors.NotFound:
+        pass
+    except docker.errors.APIError as error:
+        if "already in progress" not in str(error):  # another process is removing it
+            raise
+
+
+def explanation(error: docker.errors.APIError) -> str:
     """The engine's explanation on one line."""
     return " ".join(str(error.explanation or error).split())
 

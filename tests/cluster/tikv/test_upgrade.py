@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorumquake.cluster import tikv_in_docker
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.docker import nodes as nodes_module
-from quorumquake.cluster.docker.layout import Layout
-from quorumquake.cluster.docker.node import DockerNode
-from quorumquake.cluster.docker.nodes import Nodes
+from quorumquake.cluster.hosts.docker.host import DockerHost
+from quorumquake.cluster.hosts.server import Server
 from quorumquake.cluster.tikv import upgrade as module
+from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv.pd_api import MemberInfo, Region, StoreInfo
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import ProgramVersion
@@ -45,7 +45,9 @@ class FakeCluster:
         self.pd_leader = "pd1"
         self.leaders = [1, 2, 3]  # the store that leads each region
         self.failing: dict[str, ServerExit] = {}
-        self.upgrades = NodeUpgrades(self, self, self, self, "v2")  # pyright: ignore[reportArgumentType]
+        self.servers = self.pd = self.api = self.exits = self
+        self.upgrades = NodeUpgrades(self, "v2", self.replace)
+        self.upgrades.images = {"pd": "pd:v2", "tikv": "kv:v2"}
         self.upgrades.versions = {"pd": ProgramVersion("v2.0.0"), "tikv": ProgramVersion("2.0.0")}
 
     async def _do(self, call: str) -> Evidence:
@@ -68,13 +70,16 @@ class FakeCluster:
         async def answers():
             return True
 
-        return SimpleNamespace(name=name, spec=spec, state=state, answers=answers)
+        return SimpleNamespace(name=name, host=spec, host_port=spec.host_port, state=state, answers=answers)
+
+    def of(self, role: str):
+        return [spec for spec in self.layout.nodes if spec.role == role]
 
     def name_at(self, address: str) -> str:
         return next(spec.name for spec in self.layout.nodes if spec.host_port == address)
 
-    async def replace(self, name: str, tag: str) -> None:
-        await self._do(f"replace {name} {tag}")
+    async def replace(self, name: str, image: str) -> None:
+        await self._do(f"replace {name} {image}")
         if self.comes_up:
             self.versions[name] = "2.0.0"
 
@@ -126,7 +131,7 @@ def cluster():
 
 def test_a_store_loses_its_leaders_before_it_stops(cluster):
     evidence = asyncio.run(cluster.upgrades.upgrade("kv1"))
-    assert cluster.calls == ["evict 1", "stop kv1", "replace kv1 v2", "start kv1", "stop evicting 1"]
+    assert cluster.calls == ["evict 1", "stop kv1", "replace kv1 kv:v2", "start kv1", "stop evicting 1"]
     assert evidence.verified
     assert evidence.measured | {"seconds": None} == {
         "seconds": None, "image": "kv:v2", "leaders_left": 0, "version": "2.0.0",
@@ -137,11 +142,11 @@ def test_a_store_loses_its_leaders_before_it_stops(cluster):
 @pytest.mark.parametrize(("node", "before"), [("pd1", ["resign"]), ("pd3", [])])
 def test_a_member_of_pd_resigns_before_it_stops(cluster, node, before):
     evidence = asyncio.run(cluster.upgrades.upgrade(node))
-    assert cluster.calls == [*before, f"stop {node}", f"replace {node} v2", f"start {node}"]
+    assert cluster.calls == [*before, f"stop {node}", f"replace {node} pd:v2", f"start {node}"]
     assert evidence.verified
 
 
-@pytest.mark.parametrize("stuck", ["evict 1", "stop kv1", "replace kv1 v2", "start kv1"])
+@pytest.mark.parametrize("stuck", ["evict 1", "stop kv1", "replace kv1 kv:v2", "start kv1"])
 def test_the_scheduler_is_removed_if_the_run_is_interrupted(cluster, stuck):
     cluster.stuck = stuck
 
@@ -155,7 +160,7 @@ def test_the_scheduler_is_removed_if_the_run_is_interrupted(cluster, stuck):
     assert cluster.calls[-1] == "stop evicting 1"
 
 
-@pytest.mark.parametrize("refused", ["stop kv1", "replace kv1 v2"])
+@pytest.mark.parametrize("refused", ["stop kv1", "replace kv1 kv:v2"])
 def test_the_old_server_starts_again_if_it_cannot_be_replaced(cluster, refused):
     cluster.refused = refused
     with pytest.raises(EnvironmentFailure, match=refused):
@@ -180,11 +185,11 @@ def test_a_store_that_joins_is_not_older_than_all_others(monkeypatch, tags, expe
     async def nothing(*_):
         return Evidence(verified=True)
 
-    for name in ("create", "find_network", "start"):
-        monkeypatch.setattr(DockerNode, name, nothing)
-    monkeypatch.setattr(nodes_module, "wait_for_store", nothing)
-    nodes = Nodes(None, Layout.of("fake", replace(OPTIONS, kv=2)), None)  # pyright: ignore[reportArgumentType]
+    monkeypatch.setattr(DockerHost, "create", nothing)
+    monkeypatch.setattr(Server, "order", nothing)
+    monkeypatch.setattr(tikv_in_docker, "wait_for_store", nothing)
+    cluster = tikv_in_docker.DockerCluster(None, Layout.of("fake", replace(OPTIONS, kv=2)), "existing")
     for name, tag in zip(("kv1", "kv2"), tags, strict=True):
-        nodes[name].tag = tag
-    asyncio.run(nodes.add_store("kv3"))
-    assert nodes["kv3"].tag == expected
+        cluster.hosts[name].image = f"kv:{tag}"
+    asyncio.run(cluster.faults.add_store("kv3"))
+    assert cluster.hosts["kv3"].image == f"kv:{expected}"

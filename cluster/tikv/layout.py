@@ -1,43 +1,31 @@
-"""What a cluster in Docker consists of: names, addresses, labels and command lines. This module never calls Docker."""
+"""What a cluster consists of that the harness creates: nodes, addresses, images, command lines and configuration."""
 
 from __future__ import annotations
 
+import importlib.resources
 import ipaddress
 import re
 from collections.abc import Mapping
-from typing import Final, Literal
+from pathlib import Path
+from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.api import Node, Role
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
 from quorumquake.harness.core.options import DockerOptions
-
-# The labels of all our objects in Docker. `quorumquake cluster clean` and `down` find them by the first one.
-CLUSTER: Final = "quorumquake.cluster"
-NODE: Final = "quorumquake.node"
-ROLE: Final = "quorumquake.role"
-PART: Final = "quorumquake.part"  # NETWORK_PART, SERVER_PART or HELPER_PART
-OPTIONS: Final = "quorumquake.options"  # of the network: the DockerOptions as JSON
-OWNER: Final = "quorumquake.owner"  # of the network: the process that created it
-STAYS: Final = "quorumquake.stays"  # of the network: not empty if the cluster may outlive that process
-
-Part = Literal["network", "server"]
-NETWORK_PART: Final = "network"
-SERVER_PART: Final = "server"
-HELPER_PART: Final = "helper"  # see helper.py
 
 PD_CLIENT_PORT: Final = 2379
 PD_PEER_PORT: Final = 2380
 KV_PORT: Final = 20160
 KV_STATUS_PORT: Final = 20180
 
-# A volume holds the files of a server, so that an upgrade can replace its container. Docker removes the volume together
-# with the last container that uses it.
-VOLUME: Final = "/quorumquake"
-CONFIG: Final = f"{VOLUME}/config.toml"
-DATA: Final = f"{VOLUME}/data"
-PROGRAMS: Final[Mapping[Role, str]] = {"pd": "/pd-server", "tikv": "/tikv-server"}
+FOLDER: Final = "/quorumquake"  # the files of a server
+CONFIG: Final = f"{FOLDER}/config.toml"
+DATA: Final = f"{FOLDER}/data"
+PROGRAMS: Final[Mapping[str, str]] = {"pd": "/pd-server", "tikv": "/tikv-server"}
+
+REPLICAS: Final = 3
 
 _FIRST_HOST: Final = 2  # after the addresses of the network and of the host
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,30}")
@@ -47,7 +35,7 @@ class NodeSpec(msgspec.Struct, frozen=True):
     """The name, the role and the fixed IPv4 address of a node."""
 
     name: str
-    role: Role
+    role: str
     address: str
 
     @property
@@ -59,11 +47,6 @@ class NodeSpec(msgspec.Struct, frozen=True):
     def host_port(self) -> str:
         """``HOST:PORT`` for clients."""
         return f"{self.address}:{self.port}"
-
-    @property
-    def node(self) -> Node:
-        """The node as the nemesis sees it."""
-        return Node(self.name, self.role)
 
 
 class Layout(msgspec.Struct, frozen=True):
@@ -95,11 +78,6 @@ class Layout(msgspec.Struct, frozen=True):
         return Layout(name, options, (*pds, *stores))
 
     @property
-    def network(self) -> str:
-        """The name of the cluster's network."""
-        return f"qq-{self.name}"
-
-    @property
     def pds(self) -> list[NodeSpec]:
         """The members of PD."""
         return [node for node in self.nodes if node.role == "pd"]
@@ -108,14 +86,6 @@ class Layout(msgspec.Struct, frozen=True):
     def pd_addresses(self) -> tuple[str, ...]:
         """``HOST:PORT`` of each member of PD, for clients."""
         return tuple(node.host_port for node in self.pds)
-
-    def container(self, node: str, part: Part) -> str:
-        """The name of a container of a node."""
-        return f"qq-{self.name}-{node}" + ("-net" if part == NETWORK_PART else "")
-
-    def labels(self, node: NodeSpec, part: Part) -> dict[str, str]:
-        """The labels of a container of a node."""
-        return {CLUSTER: self.name, NODE: node.name, ROLE: node.role, PART: part}
 
     def new_store(self, name: str) -> NodeSpec:
         """A store that joins later, with the first unused address.
@@ -130,16 +100,40 @@ class Layout(msgspec.Struct, frozen=True):
                 return NodeSpec(name, "tikv", address)
         raise UsageError(f"no address is left in {self.options.subnet}")
 
-    def image(self, role: Role, tag: str = "") -> str:
+    def image(self, role: str, tag: str = "") -> str:
         """The image of a server, with this tag or that of the options."""
         name = self.options.pd_image if role == "pd" else self.options.kv_image
         return f"{name}:{tag or self.options.version}"
+
+    def images(self, tag: str = "") -> dict[str, str]:
+        """Both images, for the report."""
+        return {"pd": self.image("pd", tag), "kv": self.image("tikv", tag)}
 
     def command(self, node: NodeSpec) -> list[str]:
         """The command line of a server."""
         common = [f"--data-dir={DATA}", f"--config={CONFIG}"]
         flags = _pd_flags(node, self.pds) if node.role == "pd" else _kv_flags(node, self.pd_addresses)
         return [PROGRAMS[node.role], *common, *flags]
+
+
+def config_of(options: DockerOptions, role: str) -> bytes:
+    """The configuration file of a server: the user's, or else ours for small machines.
+
+    Raises:
+        EnvironmentFailure: the user's file cannot be read.
+        UsageError: it is too large.
+    """
+    if own := options.pd_config if role == "pd" else options.kv_config:
+        try:
+            with Path(own).open("rb") as file:
+                return read_limited(file, Path(own), TOML_SIZE)
+        except OSError as error:
+            raise EnvironmentFailure(f"cannot read {own}: {error.strerror}") from None
+    content = importlib.resources.files("quorumquake.cluster.tikv").joinpath("config", f"{role}.toml").read_bytes()
+    if role == "pd":
+        replicas = REPLICAS if options.kv >= REPLICAS else 1
+        content += f"\n[replication]\nmax-replicas = {replicas}\n".encode()
+    return content
 
 
 def _address(subnet: str, number: int) -> str:

@@ -34,7 +34,7 @@ from quorumquake.cluster.linux.clock.vdso import (
 from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from tests.cluster.docker.clock_child import CPU_CLOCKS, Child
+from tests.cluster.linux.clock_child import CPU_CLOCKS, Child
 from tests.properties import examples
 
 HOUR = 3600 * SECOND

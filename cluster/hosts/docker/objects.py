@@ -11,8 +11,8 @@ import docker.errors
 import docker.types
 import msgspec
 
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.layout import (
+from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.labels import (
     CLUSTER,
     NETWORK_PART,
     NODE,
@@ -22,28 +22,27 @@ from quorumquake.cluster.docker.layout import (
     ROLE,
     SERVER_PART,
     STAYS,
-    Layout,
-    NodeSpec,
 )
-from quorumquake.cluster.docker.node import remove_container
-from quorumquake.cluster.docker.ownership import is_alive
+from quorumquake.cluster.hosts.docker.ownership import is_alive
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.options import DockerOptions
 
 
 class FoundCluster(msgspec.Struct, frozen=True):
-    """A cluster that exists, completely or in parts.
+    """A cluster that exists, completely or in parts. Without its network it has only a name.
 
     Attributes:
-        layout: its layout; None if its network is missing or has no valid options.
+        options: those with which it was created, as JSON.
+        nodes: the name, the role and the address of each node, ordered by role and address.
+        started: how many servers were ever started.
         stays: whether it was created to outlive its creator.
-        orphaned: whether its creator has ended, and it was created for one run or never completed.
     """
 
     name: str
-    layout: Layout | None
-    stays: bool
-    orphaned: bool
+    options: str = ""
+    nodes: tuple[tuple[str, str, str], ...] = ()
+    started: int = 0
+    stays: bool = False
+    creator_runs: bool = False
 
 
 def new_name() -> str:
@@ -68,18 +67,16 @@ def find_cluster(engine: Engine, name: str) -> FoundCluster | None:
 
 def _describe(name: str, network: dict[str, Any] | None, containers: list[dict[str, Any]]) -> FoundCluster:
     if network is None:
-        return FoundCluster(name, None, stays=False, orphaned=True)
+        return FoundCluster(name)
     labels = network["Labels"]
-    stays = bool(labels.get(STAYS))
-    layout = None
-    completed = False
-    with contextlib.suppress(msgspec.MsgspecError, KeyError):
-        options = msgspec.json.decode(labels[OPTIONS], type=DockerOptions)
-        layout = Layout(name, options, _nodes(network, _parts(name, NETWORK_PART, containers)))
-        started = [server for server in _parts(name, SERVER_PART, containers) if server["State"] != "created"]
-        completed = len(started) >= options.pd + options.kv
-    orphaned = not is_alive(labels.get(OWNER, "")) and not (stays and completed)
-    return FoundCluster(name, layout, stays, orphaned)
+    return FoundCluster(
+        name,
+        labels.get(OPTIONS, ""),
+        _nodes(network, _parts(name, NETWORK_PART, containers)),
+        sum(server["State"] != "created" for server in _parts(name, SERVER_PART, containers)),
+        stays=bool(labels.get(STAYS)),
+        creator_runs=is_alive(labels.get(OWNER, "")),
+    )
 
 
 def _parts(cluster: str, part: str, containers: list[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -87,38 +84,38 @@ def _parts(cluster: str, part: str, containers: list[dict[str, Any]]) -> list[di
     return [each for each in containers if (each["Labels"][CLUSTER], each["Labels"].get(PART)) == (cluster, part)]
 
 
-def _nodes(network: dict[str, Any], pause_containers: list[dict[str, Any]]) -> tuple[NodeSpec, ...]:
+def _nodes(network: dict[str, Any], pause_containers: list[dict[str, Any]]) -> tuple[tuple[str, str, str], ...]:
     nodes = []
     for container in pause_containers:
         labels = container["Labels"]
         endpoint = container["NetworkSettings"]["Networks"].get(network["Name"], {})
         address = endpoint.get("IPAddress") or (endpoint.get("IPAMConfig") or {}).get("IPv4Address", "")
-        nodes.append(NodeSpec(labels[NODE], labels[ROLE], address))
-    return tuple(sorted(nodes, key=lambda node: (node.role, ipaddress.IPv4Address(node.address or "0.0.0.0"))))  # noqa: S104
+        nodes.append((labels[NODE], labels[ROLE], address))
+    return tuple(sorted(nodes, key=lambda node: (node[1], ipaddress.IPv4Address(node[2] or "0.0.0.0"))))  # noqa: S104
 
 
-def create_network(engine: Engine, layout: Layout, owner: str, *, stays: bool = False) -> None:
-    """Create the network of a cluster for the process ``owner``. Blocks.
+def create_network(engine: Engine, name: str, subnet: str, options: bytes, owner: str, *, stays: bool = False) -> None:
+    """Create the network of a cluster for the process ``owner``, with its options as a label. Blocks.
 
     Raises:
         EnvironmentFailure: the name or the subnet is in use.
     """
-    if find_cluster(engine, layout.name) is not None:
+    if find_cluster(engine, name) is not None:
         raise EnvironmentFailure(
-            f"the cluster {layout.name!r} exists already: remove it with `quorumquake cluster down {layout.name}`"
+            f"the cluster {name!r} exists already: remove it with `quorumquake cluster down {name}`"
         )
-    pool = docker.types.IPAMPool(subnet=layout.options.subnet)
+    pool = docker.types.IPAMPool(subnet=subnet)
     labels = {
-        CLUSTER: layout.name,
+        CLUSTER: name,
         PART: NETWORK_PART,
-        OPTIONS: msgspec.json.encode(layout.options).decode(),
+        OPTIONS: options.decode(),
         OWNER: owner,
         STAYS: "yes" if stays else "",
     }
     try:
         engine.call_blocking(
             engine.api.create_network,
-            layout.network,
+            f"qq-{name}",
             driver="bridge",
             ipam=docker.types.IPAMConfig(pool_configs=[pool]),
             labels=labels,
@@ -129,9 +126,7 @@ def create_network(engine: Engine, layout: Layout, owner: str, *, stays: bool = 
             raise
         names = ", ".join(found.name for found in find_clusters(engine))
         hint = f", or remove an old cluster ({names}) with `quorumquake cluster clean` or `down`" if names else ""
-        raise EnvironmentFailure(
-            f"the subnet {layout.options.subnet} is in use: choose another one with --subnet{hint}"
-        ) from None
+        raise EnvironmentFailure(f"the subnet {subnet} is in use: choose another one with --subnet{hint}") from None
 
 
 def remove_cluster(engine: Engine, name: str) -> list[str]:

@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.api import ASPECTS, Cut, Degradation
 from quorumquake.cluster.linux import netfilter, netns, shaping
-from quorumquake.cluster.linux.netns import HostRunner
+from quorumquake.cluster.linux.netns import try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
-from tests.cluster.docker.namespaces import inside, require
+from tests.cluster.linux.namespaces import inside, require
 from tests.properties import examples
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
@@ -24,7 +24,7 @@ NAMES = ["n1", "n2", "n3", "n4", "n5"]
 
 @pytest.fixture
 def networks(lab):
-    return NodeNetworks(lambda: lab.nodes, HostRunner())
+    return NodeNetworks(lambda: lab.nodes, try_commands)
 
 
 def arrivals(source, destination, count=600):
@@ -157,7 +157,7 @@ def test_clear_keeps_the_disciplines_of_others(lab, networks):
     one, other = lab.nodes[:2]
     asyncio.run(networks.degrade(["n1"], Degradation(kbit=64, loss_ppm=10_000)))
     lab.run(other, "tc", "qdisc", "replace", "dev", "eth0", "root", "handle", "77:", "pfifo")
-    asyncio.run(NodeNetworks(lambda: lab.nodes, HostRunner()).clear())
+    asyncio.run(NodeNetworks(lambda: lab.nodes, try_commands).clear())
     assert "tbf" not in lab.run(one, "tc", "qdisc", "show", "dev", "eth0")
     assert "77:" in lab.run(other, "tc", "qdisc", "show", "dev", "eth0")
     assert asyncio.run(networks.residue()) == []
@@ -180,14 +180,14 @@ _GRAMMAR = ("What is", "Illegal", "Usage", "Garbage", "invalid", "must be")
 def test_tc_understands_every_command(hows):
     require("tc")
     commands = [["tc", "qdisc", "replace", "dev", "lo", "root", *shaping.discipline(how)] for how in hows]
-    for command, done in zip(commands, HostRunner().try_commands(commands), strict=True):
+    for command, done in zip(commands, try_commands(commands), strict=True):
         assert done.status == 0 or "qdisc kind is unknown" in done.complaint, (command, done)
         assert not any(word in done.err for word in _GRAMMAR)
 
 
 def test_tc_detects_a_wrong_command():
     require("tc")
-    (done,) = HostRunner().try_commands([["tc", "qdisc", "replace", "dev", "lo", "root", "netem", "delay", "soon"]])
+    (done,) = try_commands([["tc", "qdisc", "replace", "dev", "lo", "root", "netem", "delay", "soon"]])
     assert done.status != 0
     assert any(word in done.err for word in _GRAMMAR)
 
@@ -197,10 +197,7 @@ def test_capabilities_agree_with_the_kernel(lab, networks):
     assert set(capabilities) == {"partition", "degrade", *ASPECTS}
     disciplines = {"netem": "netem delay 1ms", "tbf": "tbf rate 1mbit burst 2kb latency 1ms"}
     commands = [["tc", "qdisc", "add", "dev", "lo", "root", *words.split()] for words in disciplines.values()]
-    tried = {
-        name: HostRunner().try_commands([command])[0].status == 0
-        for name, command in zip(disciplines, commands, strict=True)
-    }
+    tried = {name: try_commands([command])[0].status == 0 for name, command in zip(disciplines, commands, strict=True)}
     for name in ("delay", "duplicate", "reorder"):
         assert capabilities[name].available == tried["netem"]
     assert capabilities["rate"].available == tried["tbf"]
@@ -216,7 +213,7 @@ def test_missing_programs_are_reported(monkeypatch):
     monkeypatch.setattr(netns, "_PATH", "")
     monkeypatch.setenv("PATH", "/nowhere")
     require()
-    capabilities = NodeNetworks(list, HostRunner()).capabilities()
+    capabilities = NodeNetworks(list, try_commands).capabilities()
     assert capabilities["partition"].reason == "iptables-save is not installed (Debian: apt install iptables)"
     assert capabilities["rate"].reason == "tc is not installed (Debian: apt install iproute2)"
     assert not capabilities["degrade"].available

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorumquake.cluster.docker.layout import Layout
+from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv.versions import ProgramVersion, check_tags, compare, refuse_downgrade
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.options import DockerOptions

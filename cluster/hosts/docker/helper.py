@@ -15,27 +15,22 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import docker.errors
 
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.images import PAUSE_IMAGE, ensure_pause_image
-from quorumquake.cluster.docker.layout import CLUSTER, HELPER_PART, NODE, PART
-from quorumquake.cluster.docker.node import remove_container
-from quorumquake.cluster.docker.ownership import temporary_folder
-from quorumquake.cluster.linux.netns import (
-    COMMAND_S,
-    NOT_INSTALLED,
-    CommandResult,
-    HostRunner,
-    NamespaceRunner,
-    NetNode,
-    find_program,
-    is_privileged,
-    no_own_namespace,
-)
+from quorumquake.cluster.api import ASPECTS, Capability
+from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
+from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, NODE, PART
+from quorumquake.cluster.hosts.docker.ownership import temporary_folder
+from quorumquake.cluster.linux import netns
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks
+from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, TIMED_OUT, CommandResult
+from quorumquake.cluster.linux.netns import find_program, is_privileged, no_own_namespace
+from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -43,7 +38,6 @@ T = TypeVar("T")
 
 LIFETIME_S: Final = 600
 _REPLACE_AFTER_S: Final = LIFETIME_S - 60
-TIMED_OUT: Final = 124  # the status of timeout(1) for a command that did not end
 
 _FOLDER: Final = "/quorumquake"  # where the helper sees the folder for sockets
 _HOST_PATHS: Final = ("/usr", "/lib", "/lib32", "/lib64", "/sbin", "/bin", "/etc/alternatives", "/etc/ld.so.cache")
@@ -139,7 +133,7 @@ class HelperContainer:
         return CommandResult(status, out, err)
 
     def open_sockets(self, address: str, streams: int) -> list[socket.socket]:
-        """Create sockets in the container, as ``NamespaceRunner.open_sockets`` describes them.
+        """Create sockets in the container, as ``SharesSockets.open_sockets`` describes them.
 
         Raises:
             EnvironmentFailure: the sockets cannot be created, for instance because the address is another node's.
@@ -182,60 +176,79 @@ def _close_sockets(sockets: Any) -> None:
             each.close()
 
 
-def runner_for(engine: Engine) -> NamespaceRunner:
-    """A runner that works with the rights of this process."""
-    return HostRunner() if is_privileged() else HelperRunner(engine)
+def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[CommandResult]:
+    """Implements ``TryCommands``; without root, in a helper that belongs to no node.
+
+    Raises:
+        EnvironmentFailure: helper containers do not work here.
+    """
+    if is_privileged():
+        return netns.try_commands(commands)
+    engine.call_blocking(ensure_pause_image, engine)
+    with temporary_folder() as folder:
+        helper = HelperContainer(engine, "none", {}, Path(folder))
+        try:
+            _close_sockets(helper.open_sockets("127.0.0.1", 0))
+            return [helper.execute(command) for command in commands]
+        finally:
+            helper.remove()
 
 
-class HelperRunner:
-    """Implements ``NamespaceRunner`` with one helper container for each node, created when it is needed."""
+def local_capabilities() -> list[tuple[str, Capability]]:
+    """Which faults this machine supports in a cluster in Docker, for ``quorumquake doctor``."""
+    try:
+        engine, reason = Engine(), Capability(available=True)
+    except EnvironmentFailure as failure:
+        engine, reason = None, Capability(available=False, reason=str(failure))
+    if engine or is_privileged():
+        found = NodeNetworks(list, partial(try_commands, engine) if engine else netns.try_commands).capabilities()
+    else:
+        found = dict.fromkeys(("partition", "degrade", *ASPECTS), reason)
+    found |= {"clock": ProcessClocks().capability(), "kill, stop, pause": reason}
+    if engine:
+        engine.close()
+    return sorted(found.items())
 
-    def __init__(self, engine: Engine) -> None:
+
+class HelpedNamespace:
+    """The network of a node, entered by a helper that is created when it is needed. ``container`` holds the network."""
+
+    def __init__(self, engine: Engine, node: str, address: str, container: str) -> None:
         self._engine = engine
-        self._helpers: dict[str, tuple[HelperContainer, float]] = {}  # by pause container; with the time to replace it
-        self._locks: dict[str, asyncio.Lock] = {}
+        self._node = node
+        self._address = address
+        self._container = container
+        self._helper: HelperContainer | None = None
+        self._replace_at = 0.0
+        self._lock = asyncio.Lock()
         self._folder: tempfile.TemporaryDirectory[str] | None = None
 
-    async def run(self, node: NetNode, command: Sequence[str], stdin: str = "") -> CommandResult:
-        """Run it in the node's helper."""
-        result = await self._in_helper(node, lambda helper: helper.execute(command, stdin))
+    async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
+        """Run a program of this machine in the helper."""
+        result = await self._in_helper(lambda helper: helper.execute(command, stdin))
         if result.status == TIMED_OUT:
-            raise EnvironmentFailure(f"{command[0]} did not end within {COMMAND_S:g} s on {node.name}")
+            raise EnvironmentFailure(f"{command[0]} did not end within {COMMAND_S:g} s on {self._node}")
         return result
 
-    async def open_sockets(self, node: NetNode, streams: int) -> list[socket.socket]:
-        """Create them in the node's helper."""
-        return await self._in_helper(node, lambda helper: helper.open_sockets(node.address, streams))
-
-    def try_commands(self, commands: Sequence[Sequence[str]]) -> list[CommandResult]:
-        """Run them in a helper that belongs to no node.
-
-        Raises:
-            EnvironmentFailure: helper containers do not work here.
-        """
-        self._engine.call_blocking(ensure_pause_image, self._engine)
-        with temporary_folder() as folder:
-            helper = HelperContainer(self._engine, "none", {}, Path(folder))
-            try:
-                _close_sockets(helper.open_sockets("127.0.0.1", 0))
-                return [helper.execute(command) for command in commands]
-            finally:
-                helper.remove()
+    async def open_sockets(self, streams: int) -> list[socket.socket]:
+        """Create sockets in the helper."""
+        return await self._in_helper(lambda helper: helper.open_sockets(self._address, streams))
 
     async def close(self) -> None:
-        """Remove the helpers. One that cannot be removed ends by itself."""
-        helpers = [helper for helper, _ in self._helpers.values()]
-        self._helpers.clear()
-        await asyncio.gather(*(asyncio.to_thread(helper.remove) for helper in helpers), return_exceptions=True)
+        """Remove the helper. One that cannot be removed ends by itself."""
+        helper, self._helper = self._helper, None
+        if helper is not None:
+            with contextlib.suppress(EnvironmentFailure):
+                await asyncio.to_thread(helper.remove)
         if self._folder is not None:
             self._folder.cleanup()
             self._folder = None
 
-    async def _in_helper(self, node: NetNode, work: Callable[[HelperContainer], T]) -> T:
+    async def _in_helper(self, work: Callable[[HelperContainer], T]) -> T:
         """Do the work in a thread. A cancelled call waits for it, so that it cannot overlap with the next call."""
         self._folder = self._folder or temporary_folder()
-        async with self._locks.setdefault(node.container, asyncio.Lock()):
-            task = asyncio.create_task(asyncio.to_thread(self._work, node, Path(self._folder.name), work))
+        async with self._lock:
+            task = asyncio.create_task(asyncio.to_thread(self._work, Path(self._folder.name), work))
             try:
                 return await shield(task)
             except asyncio.CancelledError:
@@ -244,42 +257,34 @@ class HelperRunner:
                     _close_sockets(task.result())
                 raise
 
-    def _work(self, node: NetNode, folder: Path, work: Callable[[HelperContainer], T]) -> T:
+    def _work(self, folder: Path, work: Callable[[HelperContainer], T]) -> T:
         try:
-            return work(self._helper_of(node, folder))
+            return work(self._current(folder))
         except docker.errors.NotFound:  # the helper was removed
-            self._helpers.pop(node.container, None)
-            return work(self._helper_of(node, folder))
+            self._helper = None
+            return work(self._current(folder))
 
-    def _helper_of(self, node: NetNode, folder: Path) -> HelperContainer:
-        helper, replace_at = self._helpers.get(node.container, (None, 0.0))
-        if helper is None or time.monotonic() > replace_at:
-            if helper is not None:
-                helper.remove()
-            replace_at = time.monotonic() + _REPLACE_AFTER_S
-            helper = self._create(node, folder)
-            self._helpers[node.container] = (helper, replace_at)
-        return helper
+    def _current(self, folder: Path) -> HelperContainer:
+        if self._helper is None or time.monotonic() > self._replace_at:
+            if self._helper is not None:
+                self._helper.remove()
+            self._replace_at = time.monotonic() + _REPLACE_AFTER_S
+            self._helper = self._create(folder)
+        return self._helper
 
-    def _create(self, node: NetNode, folder: Path) -> HelperContainer:
-        """Create a helper in the node's namespace, and make sure that it is the node's."""
+    def _create(self, folder: Path) -> HelperContainer:
+        """Create a helper in the node's namespace, and make sure that this is the node's own."""
         try:
-            inspected = self._engine.call_blocking(self._engine.api.inspect_container, node.container)
+            inspected = self._engine.call_blocking(self._engine.api.inspect_container, self._container)
             labels = inspected["Config"].get("Labels") or {}
-            helper = HelperContainer(self._engine, f"container:{node.container}", labels, folder)
+            helper = HelperContainer(self._engine, f"container:{self._container}", labels, folder)
         except docker.errors.NotFound:
-            raise EnvironmentFailure(f"the network namespace of {node.name} is gone: so is its container") from None
-        try:
-            _check_namespace(helper, node)
-        except BaseException:
-            helper.remove()
-            raise
+            raise EnvironmentFailure(f"the network namespace of {self._node} is gone: so is its container") from None
+        with contextlib.ExitStack() as on_failure:
+            on_failure.callback(helper.remove)
+            namespace = helper.execute(["readlink", "/proc/self/ns/net"])
+            if namespace.status or namespace.out.strip() == os.readlink("/proc/self/ns/net"):  # noqa: PTH115
+                raise no_own_namespace(self._node)
+            _close_sockets(helper.open_sockets(self._address, 0))
+            on_failure.pop_all()
         return helper
-
-
-def _check_namespace(helper: HelperContainer, node: NetNode) -> None:
-    """Make sure that a helper is in the node's own network namespace."""
-    namespace = helper.execute(["readlink", "/proc/self/ns/net"])
-    if namespace.status or namespace.out.strip() == os.readlink("/proc/self/ns/net"):  # noqa: PTH115
-        raise no_own_namespace(node)
-    _close_sockets(helper.open_sockets(node.address, 0))

@@ -1,43 +1,30 @@
-"""Finds servers that end by themselves: the Docker engine reports each exit, and their logs give the reason.
+"""Finds servers that end by themselves: their hosts report each exit, and their logs give the reason.
 
-The engine keeps its last 256 events. Asking once a second therefore misses nothing, not even a server that was started
-again at once.
-
-A server that ends before it has served has given up its start. ``restarts.py`` starts it again, and after a crash.
+A server that ends before it has served has given up its start. ``servers.py`` starts it again, and after a crash.
 """
 
 from __future__ import annotations
 
+import asyncio
 import math
 import re
 import threading
 import time
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
-import docker.errors
 from msgspec.structs import replace
 
-from quorumquake.cluster.docker.engine import Engine
-from quorumquake.cluster.docker.layout import CLUSTER, NODE, PART, SERVER_PART
+from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import Cause, ServerExit
 
-# TiKV logs a panic as [FATAL] with a backtrace and exits with 1. PD logs it as [FATAL] [panic], or leaves it to Go,
-# which prints "panic: " and exits with 2. [FATAL] alone can be an error such as a wrong configuration.
-_PANIC: Final = re.compile(
-    r"\[FATAL\].*\[backtrace="
-    r'|"level":"FATAL".*"backtrace":'
-    r'|\[FATAL\] \[[^]]*\] \["?panic"?\]'
-    r"|^thread '.*' panicked at"
-    r"|^panic: |^fatal error: |^SIG(?:SEGV|BUS|FPE|ILL|ABRT): "
-)
 # A server that lacks resources may panic, too, but that is no defect of the server.
 _NO_RESOURCES: Final = re.compile(
     r"out of memory|memory allocation of \d+ bytes failed|Cannot allocate memory|No space left on device"
     r"|Too many open files|os error (?:12|24|28)\b",
     re.IGNORECASE,
 )
-_SERVES: Final = "ready to serve"  # in a line that TiKV logs, and PD's etcd
 _CRASHES: Final = frozenset({132, 134, 135, 136, 139})  # SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV
 _ORDERED: Final = frozenset({0, 137, 143})  # how servers end after SIGTERM and SIGKILL
 RESTART_AFTER_NS: Final = SECOND  # between the failed start of a server and the next one
@@ -45,7 +32,24 @@ RESTART_AFTER_NS: Final = SECOND  # between the failed start of a server and the
 # prints some 20 lines for each goroutine, and a busy server has many thousands of them.
 _READ: Final = (10_000, 1_000_000)
 _LINES: Final = 10
-_LENGTH: Final = 600  # characters of a line; TiKV logs a backtrace, or its whole configuration, on one line
+_LENGTH: Final = 600  # characters of a line; a server may log a backtrace, or its whole configuration, on one line
+
+
+class Event(NamedTuple):
+    """A start of a server, or an exit. All times are in ns since 1970.
+
+    Attributes:
+        code: the exit code; None for a start.
+        read_log: returns what the server has logged between two times, at most so many of the last lines.
+    """
+
+    at: int
+    node: str
+    code: int | None
+    read_log: Callable[[int, int, int], bytes]
+
+
+Events = Callable[[int, int], list[Event]]  # returns those between two times, in order; it may block
 
 
 class OrderedStops:
@@ -79,12 +83,14 @@ class ExitWatch:
     """Finds the exits of the servers of one cluster, from ``begin`` on.
 
     Attributes:
+        sees: whether the hosts report starts and exits.
         failing: the servers that gave up while they started and have not served since, with times since 1970.
     """
 
-    def __init__(self, engine: Engine, cluster: str, stops: OrderedStops) -> None:
-        self._engine = engine
-        self._labels = [f"{CLUSTER}={cluster}", f"{PART}={SERVER_PART}"]
+    def __init__(self, events: Events | None, stops: OrderedStops, habits: Habits) -> None:
+        self.sees = events is not None
+        self._events = events
+        self._habits = habits
         self._stops = stops
         self._exits: list[ServerExit] = []  # with times since 1970
         self.failing: dict[str, ServerExit] = {}
@@ -102,9 +108,12 @@ class ExitWatch:
         """Take note of all exits so far.
 
         Raises:
-            EnvironmentFailure: the engine does not answer. The next call finds the same exits.
+            EnvironmentFailure: the hosts do not answer. The next call finds the same exits.
         """
-        await self._engine.call(self._update)
+        if self._events is None:
+            self._last_service.clear()  # any server may have started anew
+        else:
+            await asyncio.to_thread(self._update, self._events)
 
     def found(self, origin_ns: int) -> list[ServerExit]:
         """Return the exits that the harness has not ordered, with times since ``origin_ns``."""
@@ -134,30 +143,25 @@ class ExitWatch:
         ended = {node: self._last_exit.get(node, latest) for node in (*self.failing, *crashed)}
         return {node for node, at in ended.items() if self._last_start.get(node, 0) < at < latest}
 
-    def _update(self) -> None:
-        filters = {"type": "container", "event": ["die", "start"], "label": self._labels}
-        api: Any = self._engine.api  # its types allow only whole seconds, but the engine accepts fractions
+    def _update(self, events: Events) -> None:
         with self._one_at_a_time:
-            for event in list(api.events(_seconds(self._since), _seconds(time.time_ns()), filters, decode=True)):
+            for event in events(self._since, time.time_ns()):
                 self._take(event)
-                self._since = event["timeNano"] + 1
+                self._since = event.at + 1
 
-    def _take(self, event: dict[str, Any]) -> None:
-        # Read only ``Actor``: since Docker Engine 29, events have no ``id``, ``status`` and ``from`` beside it.
-        actor = event["Actor"]
-        node, at = actor["Attributes"][NODE], event["timeNano"]
-        if event["Action"] == "start":
+    def _take(self, event: Event) -> None:
+        at, node, code, _ = event
+        if code is None:
             self._last_start[node] = at
             for each in self._exits:
                 if each.node == node and each.restarted is None and not each.failed_starts:
                     each.restarted = at
             return
-        code = int(actor["Attributes"]["exitCode"])
         ordered = self._stops.include(node, at)
         if not ordered or code not in _ORDERED:
-            log = self._log(actor["ID"], self._last_exit.get(node, self._begin), at)
-            cause, lines = explain_exit(code, log)
-            if self.has_served(node) or any(_SERVES in line for line in log):
+            log = self._log(event)
+            cause, lines = explain_exit(code, log, self._habits)
+            if self.has_served(node) or self._habits.has_served(log):
                 if not ordered or cause == "crash":
                     self._exits.append(ServerExit(at, node, code, cause, lines))
             elif not ordered:
@@ -173,35 +177,28 @@ class ExitWatch:
             entry.failed_starts += 1
             entry.exit_code, entry.cause, entry.lines = latest.exit_code, latest.cause, latest.lines
 
-    def _log(self, container: str, since: int, until: int) -> list[str]:
-        """What a server has logged between two times, in ns since 1970: the last lines, back to a panic."""
+    def _log(self, event: Event) -> list[str]:
+        """What a server has logged since its exit before this one: the last lines, back to a panic."""
         log: list[str] = []
         for tail in _READ:
-            try:
-                text: bytes = self._engine.api.logs(container, since=since / SECOND, until=until / SECOND, tail=tail)
-            except docker.errors.NotFound:  # the store has left the cluster
-                return []
+            text = event.read_log(self._last_exit.get(event.node, self._begin), event.at, tail)
             log = text.decode(errors="replace").splitlines()
-            if len(log) < tail or any(map(_PANIC.search, log)):
+            if len(log) < tail or any(map(self._habits.panic.search, log)):
                 break
         return log
 
 
-def explain_exit(code: int, log: list[str]) -> tuple[Cause, list[str]]:
+def explain_exit(code: int, log: list[str], habits: Habits) -> tuple[Cause, list[str]]:
     """Return whether a server has crashed, and the lines of its log that show why it ended."""
-    panic = next((number for number, line in enumerate(log) if _PANIC.search(line)), None)
+    panic = next((number for number, line in enumerate(log) if habits.panic.search(line)), None)
     lines = log[-_LINES:] if panic is None else log[panic : panic + _LINES]
     crashed = (panic is not None or code in _CRASHES) and not any(_NO_RESOURCES.search(line) for line in lines)
     return "crash" if crashed else "other", [cut(line) for line in lines]
 
 
 def cut(line: str) -> str:
-    """Shorten a line of a log for a message. What TiKV writes after a backtrace remains: where it panicked."""
+    """Shorten a line of a log for a message. The place of a panic remains, even after a long backtrace."""
     if len(line) <= _LENGTH:
         return line
     end = line.rfind(" [location=", _LENGTH)
     return f"{line[:_LENGTH]} ..." + (line[end : end + _LENGTH] if end >= 0 else "")
-
-
-def _seconds(time_ns: int) -> str:
-    return f"{time_ns // SECOND}.{time_ns % SECOND:09d}"

@@ -1,6 +1,7 @@
 """Cuts between real network namespaces, verified with independent code."""
 
 import asyncio
+import dataclasses
 import os
 import random
 from pathlib import Path
@@ -12,10 +13,10 @@ from hypothesis import strategies as st
 from quorumquake.cluster.api import Cut
 from quorumquake.cluster.linux import netfilter
 from quorumquake.cluster.linux.netfilter import Rule, Rules
-from quorumquake.cluster.linux.netns import HostRunner, NetNode
+from quorumquake.cluster.linux.netns import Namespace, try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
-from tests.cluster.docker.namespaces import inside
+from tests.cluster.linux.namespaces import inside
 from tests.properties import examples
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
@@ -23,7 +24,7 @@ NAMES = ["n1", "n2", "n3", "n4", "n5"]
 
 @pytest.fixture
 def networks(lab):
-    made = NodeNetworks(lambda: lab.nodes, HostRunner())
+    made = NodeNetworks(lambda: lab.nodes, try_commands)
     made.cut_s = 0.1
     return made
 
@@ -113,30 +114,30 @@ def test_established_connections_are_interrupted_and_recover(lab, networks):
 
 
 def test_a_dead_server_does_not_prevent_the_verification(lab, networks):
-    dead = NetNode(**{**_fields(lab.nodes[0]), "port": 9})  # nobody listens there
-    networks = NodeNetworks(lambda: [dead, *lab.nodes[1:]], HostRunner())
+    dead = dataclasses.replace(lab.nodes[0], port=9)  # nobody listens there
+    networks = NodeNetworks(lambda: [dead, *lab.nodes[1:]], try_commands)
     cut = Cut.between(["n2"], ["n1"])
     evidence = asyncio.run(networks.partition(cut))
     assert evidence.verified
     assert evidence.measured["before"] == {"datagrams": 2, "connections": 2}
 
 
-def _fields(node):
-    return {name: getattr(node, name) for name in node.__struct_fields__}
-
-
-class _IgnoresRules(HostRunner):
+class _IgnoresRules(Namespace):
     """Pretends to write rules."""
 
-    async def run(self, node, command, stdin=""):
+    async def run(self, command, stdin=""):
         if command[0] == "iptables-restore":
             command, stdin = ["iptables-restore", "--version"], ""
-        return await super().run(node, command, stdin)
+        return await super().run(command, stdin)
 
 
 def test_missing_rules_are_detected(lab):
     with pytest.raises(EnvironmentFailure, match="does not contain the rules that were written"):
-        asyncio.run(NodeNetworks(lambda: lab.nodes, _IgnoresRules()).partition(Cut.between(["n1"], ["n2"])))
+        asyncio.run(
+            NodeNetworks(lambda: [_IgnoresRules(**vars(node)) for node in lab.nodes]).partition(
+                Cut.between(["n1"], ["n2"])
+            )
+        )
 
 
 def test_a_cut_that_misses_a_link_is_not_verified(lab, networks, monkeypatch):
@@ -182,7 +183,7 @@ def test_a_healing_without_effect_is_not_verified(lab, networks, monkeypatch):
 
 def test_clear_removes_the_rules_of_another_harness(lab, networks):
     asyncio.run(networks.partition(Cut.between(["n1"], ["n2", "n3"])))
-    survivor = NodeNetworks(lambda: lab.nodes, HostRunner())
+    survivor = NodeNetworks(lambda: lab.nodes, try_commands)
     assert sorted(asyncio.run(survivor.residue())) == [
         "n1 drops all packets from n2",
         "n1 drops all packets from n3",
@@ -198,7 +199,7 @@ def test_clear_removes_the_rules_of_another_harness(lab, networks):
 def test_another_harness_can_heal_a_cut(lab, networks):
     cut = Cut.between(["n1"], ["n2"])
     asyncio.run(networks.partition(cut))
-    assert asyncio.run(NodeNetworks(lambda: lab.nodes, HostRunner()).heal(cut)).verified
+    assert asyncio.run(NodeNetworks(lambda: lab.nodes, try_commands).heal(cut)).verified
     assert heard(lab) == all_links()
 
 
@@ -254,24 +255,24 @@ def test_missing_nodes_are_reported(lab, networks):
 
 
 def test_the_namespace_of_the_host_is_never_changed():
-    node = NetNode("n1", "127.0.0.1", os.getpid(), 1)
+    node = Namespace("n1", "127.0.0.1", os.getpid(), 1)
     with pytest.raises(EnvironmentFailure, match="no network namespace of its own"):
-        asyncio.run(netfilter.write(HostRunner(), node, Rules((Rule("192.0.2.1"),))))
+        asyncio.run(netfilter.write(node, Rules((Rule("192.0.2.1"),))))
     with pytest.raises(EnvironmentFailure, match="no network namespace of its own"):
-        asyncio.run(HostRunner().open_sockets(node, 0))
+        asyncio.run(node.open_sockets(0))
 
 
 def test_the_namespace_of_another_node_is_never_changed(lab):
     mine, other = lab.nodes[:2]
-    node = NetNode("n1", mine.address, other.pid, 1)  # as if the pid had been reused
+    node = Namespace("n1", mine.address, other.pid, 1)  # as if the pid had been reused
     with pytest.raises(EnvironmentFailure, match="does not belong to"):
-        asyncio.run(HostRunner().run(node, ["iptables-save"]))
+        asyncio.run(node.run(["iptables-save"]))
 
 
 def test_a_missing_namespace_is_an_error(lab):
-    node = NetNode("n1", lab.nodes[0].address, 2**22 - 1, 1)
+    node = Namespace("n1", lab.nodes[0].address, 2**22 - 1, 1)
     with pytest.raises(EnvironmentFailure, match="namespace of n1 is gone"):
-        asyncio.run(HostRunner().run(node, ["iptables-save"]))
+        asyncio.run(node.run(["iptables-save"]))
 
 
 _LINK = st.sampled_from(sorted(all_links(NAMES[:3])))
@@ -281,7 +282,7 @@ _CUT = st.lists(_LINK, min_size=1, max_size=4, unique=True).map(lambda links: Cu
 @given(pool=st.lists(_CUT, min_size=1, max_size=3), data=st.data())
 @settings(max_examples=examples(8), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_any_sequence_of_cuts_leaves_the_right_links(lab, pool, data):
-    networks = NodeNetworks(lambda: lab.nodes[:3], HostRunner())
+    networks = NodeNetworks(lambda: lab.nodes[:3], try_commands)
     networks.cut_s = 0.05
     held = set()
 
@@ -316,19 +317,19 @@ _RULES = st.builds(
 @given(targets=st.lists(_RULES, min_size=1, max_size=3))
 @settings(max_examples=examples(25), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_rules_are_read_as_they_were_written(lab, targets):
-    node, runner = lab.nodes[0], HostRunner()
+    node = lab.nodes[0]
 
     async def main():
         for target in targets:
-            state = await netfilter.write(runner, node, target)
+            state = await netfilter.write(node, target)
             assert state.rules == target
-            assert netfilter.changes_to(await netfilter.read(runner, node), target) == ""
+            assert netfilter.changes_to(await netfilter.read(node), target) == ""
 
     asyncio.run(main())
 
 
 def test_this_process_stays_in_its_own_namespace(lab):
     before = Path("/proc/self/ns/net").stat().st_ino
-    asyncio.run(NodeNetworks(lambda: lab.nodes, HostRunner()).residue())
+    asyncio.run(NodeNetworks(lambda: lab.nodes, try_commands).residue())
     assert Path("/proc/self/ns/net").stat().st_ino == before
     assert inside(lab.nodes[0].pid, lambda: Path("/proc/thread-self/ns/net").stat().st_ino) != before

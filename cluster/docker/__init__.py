@@ -1,1 +1,0 @@
-"""Real clusters in Docker."""

@@ -1,0 +1,105 @@
+"""The ability ``Clocks`` for servers that are processes of this machine."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.hosts.servers import Servers
+from quorumquake.cluster.linux.clock.clocks import ProcessClocks, has_true_clocks
+
+TRUE_MS: Final = 1.0  # a clock that is off by less counts as true
+HARMLESS_MS: Final = 1000.0  # what a drift may have left on a monotonic clock, which is returning to true time
+
+Witness = Callable[[str, int], Awaitable[dict[str, object]]]
+
+
+class ServerClocks:
+    """Changes the clocks of servers.
+
+    Args:
+        servers: the servers.
+        witness: gets a node and the offset of its wall clock, and returns further measurements of that skew.
+    """
+
+    restart_resets_clocks = True
+
+    def __init__(self, servers: Servers, witness: Witness | None = None) -> None:
+        self._servers = servers
+        self._witness = witness
+        self._clocks = ProcessClocks()
+        self.capability = self._clocks.capability
+        servers.on_end = self._clocks.forget  # the next process has true time
+
+    async def skew(self, node: str, offset_ns: int) -> Evidence:
+        """Skew the wall clock of the server; verified by its own reading."""
+
+        async def skew(pid: int) -> Evidence:
+            evidence = await self._clocks.skew(pid, offset_ns)
+            evidence.measured |= await self._witness(node, offset_ns) if self._witness else {}
+            return evidence
+
+        return await self._change(node, skew, undone=offset_ns == 0)
+
+    async def drift(self, node: str, ppm: int) -> Evidence:
+        """Change the rate of the server's clocks."""
+        return await self._change(node, lambda pid: self._clocks.drift(pid, ppm), undone=ppm == 0)
+
+    async def step_monotonic(self, node: str, offset_ns: int) -> Evidence:
+        """Step the monotonic clocks of the server."""
+
+        async def step(pid: int) -> Evidence:
+            if offset_ns < 0 and self._clocks.needs_restart(pid):
+                evidence = await self._restart(node)
+                evidence.measured["restarted"] = "a monotonic clock that was ahead is undone by a restart"
+                return evidence
+            return await self._clocks.step_monotonic(pid, offset_ns)
+
+        return await self._change(node, step, undone=False)
+
+    async def _restart(self, node: str) -> Evidence:
+        """A running process must not see its monotonic clock go back, and a new process has true time."""
+        await self._servers.kill(node)
+        return await self._servers.start(node)
+
+    async def _change(self, node: str, change: Callable[[int], Awaitable[Evidence]], *, undone: bool) -> Evidence:
+        """Change the clocks of the server's process; a frozen one is resumed for the few milliseconds that this takes.
+
+        Args:
+            node: the node.
+            change: changes the clocks of the process with this number.
+            undone: whether the change removes a fault: then it is verified if there is no process.
+        """
+        server = self._servers[node]
+        state = await server.state()
+        if state.status == "dead":
+            return Evidence(undone, {"state": "dead"})
+        if state.status != "paused":
+            return await change(state.pid)
+        await server.order("resume")
+        try:
+            evidence = await self._change(node, change, undone=undone)
+        finally:
+            await server.order("pause")
+        evidence.measured["thawed"] = "for as long as the change took"
+        return evidence
+
+    async def correct(self, node: str, pid: int) -> None:
+        """Return the clocks of a running server to true time, whoever has changed them."""
+        if await self.errors(pid):
+            await self._clocks.drift(pid, 0)
+            await self._clocks.skew(pid, 0)
+            if await self.errors(pid):
+                await self._restart(node)
+
+    async def errors(self, pid: int, least_ms: float = TRUE_MS) -> dict[str, float]:
+        """The clocks of a process that are wrong, each with its error in milliseconds. None without root.
+
+        Measuring a clock stops the process, so processes with true clocks are left out.
+        """
+        if not self.capability().available or has_true_clocks(pid):
+            return {}
+        measured = (await self._clocks.look(pid)).measured
+        errors = {clock: float(measured[f"{clock}_ms"]) for clock in ("wall", "monotonic")}
+        return {clock: ms for clock, ms in errors.items() if abs(ms) >= least_ms}

@@ -1,0 +1,156 @@
+"""A cluster of any servers on hosts, with the faults of processes and of the network."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+from quorumquake.cluster.api import (
+    ABILITIES,
+    CUT_CONNECTIONS,
+    KILL_CLIENT,
+    Capability,
+    CombinedFaults,
+    Node,
+    OnStep,
+    Store,
+    ignore_step,
+)
+from quorumquake.cluster.hosts.clocks import TRUE_MS, ServerClocks
+from quorumquake.cluster.hosts.exits import Events
+from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.hosts.servers import Servers
+from quorumquake.cluster.linux.network import NodeNetworks, TryCommands
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.time import RealClock
+from quorumquake.harness.history.server_exits import ServerExit
+
+T = TypeVar("T")
+
+
+class HostCluster:
+    """Implements ``cluster.api.Cluster`` for servers that run already. A subclass adds clients and more abilities.
+
+    Args:
+        hosts: the nodes.
+        habits: what is known about the servers.
+        events: reports their starts and exits. Without it, the harness does not see a crash.
+        try_commands: finds out before the run which faults of the network the nodes support.
+
+    Attributes:
+        clocks: skews the clocks of the servers; None unless these are processes of this machine.
+    """
+
+    name = "hosts"
+    deterministic = False
+    pd_addresses: tuple[str, ...] = ()
+
+    def __init__(
+        self,
+        hosts: Sequence[Host],
+        habits: Habits | None = None,
+        events: Events | None = None,
+        try_commands: TryCommands | None = None,
+    ) -> None:
+        self.clock = RealClock()
+        self.servers = Servers(hosts, habits or Habits(), events)
+        self.networks = NodeNetworks(self.reachable, try_commands)
+        self.clocks: ServerClocks | None = None
+        self.faults = CombinedFaults(self.servers, self.networks)
+
+    def reachable(self) -> list[Host]:
+        """Return the hosts that can run commands now."""
+        return [server.host for server in self.servers]
+
+    @property
+    def nodes(self) -> tuple[Node, ...]:
+        """The servers that faults can aim at."""
+        return tuple(Node(server.name, server.host.role) for server in self.servers)
+
+    def run(self, main: Coroutine[Any, Any, T]) -> T:
+        """Run the coroutine on the event loop of the standard library."""
+        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+            return runner.run(main)
+
+    def capabilities(self) -> Mapping[str, Capability]:
+        """Which faults work depends on the kernel, on the installed programs and on the rights of this process."""
+        found = dict.fromkeys((KILL_CLIENT, CUT_CONNECTIONS, *ABILITIES), Capability(False, self.faults.reason))
+        found |= self.faults.capabilities() | self.networks.capabilities()
+        if self.clocks is not None:
+            found |= dict.fromkeys(("skew", "drift", "step_monotonic"), self.clocks.capability())
+        return found
+
+    async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
+        """Begin to watch the servers."""
+        del split_keys, on_step
+        self.servers.exits.begin()
+
+    async def stop(self) -> None:
+        """Do nothing: the servers continue."""
+
+    def store(self, client: str) -> Store:
+        """Not supported: the clients connect by themselves."""
+        raise NotImplementedError(client)
+
+    async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:
+        """Return the servers that have ended since ``start`` although no fault had stopped them.
+
+        Those that crashed, or gave up while they started, are started again.
+        """
+        if not self.servers.exits.sees:
+            return None
+        await self.servers.watch()
+        return self.servers.exits.found(origin_ns)
+
+    async def save_logs(self, folder: Path) -> None:
+        """Do nothing: where the logs are depends on the hosts."""
+
+    def describe(self) -> dict[str, Any]:
+        """The addresses, for the report."""
+        return {"kind": self.name, "nodes": {server.name: server.host_port for server in self.servers}}
+
+    # These need no record of the faults, and no ``start``.
+
+    async def residue(self, least_ms: float = TRUE_MS) -> list[str]:
+        """Return one sentence for each fault in force, also for those of other programs.
+
+        Clock errors below ``least_ms`` do not count.
+
+        Raises:
+            EnvironmentFailure: the state of a node cannot be read.
+        """
+        found = await self.networks.residue()
+        for server in self.servers:
+            state = await server.state()
+            if state.status != "running":
+                found.append(f"{server.name} is {state.status}")
+            elif self.clocks is not None:
+                errors = await self.clocks.errors(state.pid, least_ms)
+                found += [f"the {clock} clock of {server.name} is off by {ms:g} ms" for clock, ms in errors.items()]
+        return found
+
+    async def heal(self) -> list[str]:
+        """Remove all faults, including those of other programs; return one sentence for each failure."""
+        failures = []
+        try:
+            await self.networks.clear()
+        except EnvironmentFailure as failure:
+            failures.append(str(failure))
+        for server in self.servers:
+            try:
+                await self._heal_server(server.name)
+            except EnvironmentFailure as failure:
+                failures.append(f"{server.name}: {failure}")
+        return failures
+
+    async def _heal_server(self, name: str) -> None:
+        if (await self.servers[name].order("resume")).status == "dead":
+            await self.servers.start(name)
+        state = await self.servers[name].state()
+        if state.status != "running":
+            raise EnvironmentFailure(f"the server is {state.status}")
+        if self.clocks is not None:
+            await self.clocks.correct(name, state.pid)

@@ -1,0 +1,253 @@
+"""A node in Docker: a pause container, which holds its network, and the container of its server."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import socket
+from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import docker.errors
+import docker.types
+import msgspec
+
+from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.helper import HelpedNamespace
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, tar_archive
+from quorumquake.cluster.hosts.docker.labels import CLUSTER, NETWORK_PART, NODE, PART, ROLE, SERVER_PART
+from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
+from quorumquake.cluster.linux.machine import CommandResult
+from quorumquake.cluster.linux.netns import Namespace, is_privileged
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.time import SECOND
+
+_LOG_OPTIONS: Final = {"max-size": "500m", "max-file": "2"}
+
+
+class HostSpec(msgspec.Struct, frozen=True):
+    """A node, and what runs on it.
+
+    Attributes:
+        volume: the folder with the files of the server. It outlasts the replacement of the server's container. Docker
+            removes it together with the last container that uses it.
+    """
+
+    name: str
+    role: str
+    address: str
+    port: int
+    image: str
+    command: Sequence[str]
+    volume: str
+
+
+class DockerHost:
+    """Implements ``Host`` by the two containers of a node.
+
+    Attributes:
+        image: the current image of the server.
+        network: the node's network, once ``find_network`` has found it.
+    """
+
+    def __init__(self, engine: Engine, cluster: str, spec: HostSpec) -> None:
+        self.name, self.role, self.address, self.port = spec.name, spec.role, spec.address, spec.port
+        self.image = spec.image
+        self.network: Namespace | HelpedNamespace | None = None
+        self._engine = engine
+        self._cluster = cluster
+        self._spec = spec
+        self._server = f"qq-{cluster}-{spec.name}"
+        self._pause = f"{self._server}-net"
+
+    async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
+        """Run a program of this machine in the node's network."""
+        assert self.network is not None
+        return await self.network.run(command, stdin)
+
+    async def open_sockets(self, streams: int) -> list[socket.socket]:
+        """Create sockets in the node's network."""
+        assert self.network is not None
+        return await self.network.open_sockets(streams)
+
+    async def state(self) -> ServerState:
+        """Ask the engine for the server's state."""
+        try:
+            state = (await self._engine.call(self._engine.api.inspect_container, self._server))["State"]
+        except docker.errors.NotFound:
+            return ServerState("gone")
+        running = state["Running"]
+        status: Status = "paused" if state["Paused"] else "running" if running else "dead"
+        return ServerState(status, state["Pid"] if running else 0, state["ExitCode"])
+
+    async def order(self, order: Order) -> None:
+        """Give the order to the engine. Without root, a frozen server runs for a moment before it is killed."""
+        api, call = self._engine.api, self._engine.call
+        match order:
+            case "start":
+                await call(api.start, self._server)
+            case "stop":
+                await call(api.stop, self._server, timeout=STOP_S)
+            case "pause":
+                await call(api.pause, self._server)
+            case "resume":
+                with contextlib.suppress(EnvironmentFailure):  # it was killed while it was frozen
+                    await call(api.unpause, self._server)
+            case "kill":
+                await self._kill()
+
+    async def _kill(self) -> None:
+        state = await self.state()
+        if state.status == "paused":
+            if state.pid and os.geteuid() == 0:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(state.pid, signal.SIGKILL)  # it takes effect on resuming; the engine would refuse it
+            await self.order("resume")
+        with contextlib.suppress(EnvironmentFailure):  # it has just ended
+            await self._engine.call(self._engine.api.kill, self._server, "SIGKILL")
+
+    async def create(self, path: str, content: bytes) -> None:
+        """Create both containers, give the server this file, and start the pause container.
+
+        Raises:
+            EnvironmentFailure: Docker refuses.
+        """
+        await self._engine.call(self._create, path, content)
+        await self.find_network()
+
+    def _create(self, path: str, content: bytes) -> None:
+        api = self._engine.api
+        endpoint = api.create_endpoint_config(ipv4_address=self.address)
+        api.create_container(
+            PAUSE_IMAGE,
+            name=self._pause,
+            entrypoint=[PAUSE_PROGRAM],
+            hostname=self.name,
+            labels=self._labels(NETWORK_PART),
+            networking_config=api.create_networking_config({f"qq-{self._cluster}": endpoint}),
+            host_config=api.create_host_config(),
+        )
+        api.start(self._pause)
+        self._create_server(self.image)
+        api.put_archive(self._server, "/", tar_archive(path, content))
+
+    def _create_server(self, image: str, predecessor: str = "") -> None:
+        """Create the container of the server, with the files of its predecessor if there is one."""
+        api = self._engine.api
+        program, *flags = self._spec.command
+        api.create_container(
+            image,
+            name=self._server,
+            entrypoint=[program],
+            command=flags,
+            labels=self._labels(SERVER_PART),
+            volumes=None if predecessor else [self._spec.volume],
+            host_config=api.create_host_config(
+                network_mode=f"container:{self._pause}",
+                log_config=docker.types.LogConfig(type="json-file", config=_LOG_OPTIONS),
+                volumes_from=[predecessor] if predecessor else None,
+            ),
+        )
+
+    def _labels(self, part: str) -> dict[str, str]:
+        return {CLUSTER: self._cluster, NODE: self.name, ROLE: self.role, PART: part}
+
+    async def replace(self, image: str) -> None:
+        """Replace the container of a stopped server by one of this image. Harmless if it has that already.
+
+        The log of the old container is lost.
+        """
+        await self._engine.call(self._replace, image)
+
+    def _replace(self, image: str) -> None:
+        api, old = self._engine.api, f"{self._server}-old"
+        if image != self.image:
+            api.rename(self._server, old)
+            try:
+                self._create_server(image, old)
+            except BaseException:
+                api.rename(old, self._server)
+                raise
+            self.image = image
+        remove_container(self._engine, old)  # the volume stays, because the new container uses it
+
+    async def find_network(self) -> None:
+        """Find the process that holds the node's network, and a way into it that works with our rights.
+
+        Raises:
+            EnvironmentFailure: there is none, for instance because the machine was restarted.
+        """
+        found: dict[str, Any] = {}
+        with contextlib.suppress(docker.errors.NotFound):
+            found = await self._engine.call(self._engine.api.inspect_container, self._pause)
+        if not found or not found["State"]["Running"]:
+            raise EnvironmentFailure(
+                f"the network of {self.name} is gone: "
+                f"remove the cluster with `quorumquake cluster down {self._cluster}`"
+            )
+        if is_privileged():
+            self.network = Namespace(self.name, self.address, found["State"]["Pid"], self.port)
+        elif self.network is None:
+            self.network = HelpedNamespace(self._engine, self.name, self.address, found["Id"])
+
+    async def close(self) -> None:
+        """Remove the node's helper, if it has one."""
+        if isinstance(self.network, HelpedNamespace):
+            await self.network.close()
+
+    async def remove(self) -> None:
+        """Remove all containers."""
+        await self.close()
+        await self._engine.call(remove_container, self._engine, self._server)
+        await self._engine.call(remove_container, self._engine, self._pause)
+
+    async def save_log(self, path: Path, since: float) -> None:
+        """Append the server's log since a time (s since 1970; 0: all) to a file. Lines start with the true time."""
+        await self._engine.call(self._save_log, path, since)
+
+    def _save_log(self, path: Path, since: float) -> None:
+        try:
+            chunks: Iterator[bytes] = self._engine.api.logs(
+                self._server, stream=True, timestamps=True, since=since or None, follow=False
+            )
+        except docker.errors.NotFound:
+            return
+        with path.open("ab") as file:
+            for chunk in chunks:
+                file.write(chunk)
+
+
+def find_events(engine: Engine, cluster: str, since: int, until: int) -> list[Event]:
+    """Implements ``Events`` for the servers of a cluster.
+
+    The engine keeps its last 256 events. Asking once a second therefore misses nothing, not even a server that was
+    started again at once.
+    """
+    filters = {
+        "type": "container",
+        "event": ["die", "start"],
+        "label": [f"{CLUSTER}={cluster}", f"{PART}={SERVER_PART}"],
+    }
+    api: Any = engine.api  # its types allow only whole seconds, but the engine accepts fractions
+    found = []
+    for event in engine.call_blocking(lambda: list(api.events(_seconds(since), _seconds(until), filters, decode=True))):
+        # Read only ``Actor``: since Docker Engine 29, events have no ``id``, ``status`` and ``from`` beside it.
+        container, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
+        code = None if event["Action"] == "start" else int(attributes["exitCode"])
+        found.append(Event(event["timeNano"], attributes[NODE], code, partial(_read_log, engine, container)))
+    return found
+
+
+def _read_log(engine: Engine, container: str, since: int, until: int, lines: int) -> bytes:
+    try:
+        return engine.call_blocking(engine.api.logs, container, since=since / SECOND, until=until / SECOND, tail=lines)
+    except docker.errors.NotFound:  # the node has left the cluster
+        return b""
+
+
+def _seconds(time_ns: int) -> str:
+    return f"{time_ns // SECOND}.{time_ns % SECOND:09d}"

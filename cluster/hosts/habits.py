@@ -1,0 +1,29 @@
+"""What the harness has to know about a kind of server."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import ClassVar
+
+
+class Habits:
+    """Fits any server. A subclass knows more about one kind.
+
+    Attributes:
+        panic: finds the line of a log at which a crash begins; here those of Rust and Go.
+    """
+
+    panic: ClassVar[re.Pattern[str]] = re.compile(
+        r"^thread '.*' panicked at|^panic: |^fatal error: |^SIG(?:SEGV|BUS|FPE|ILL|ABRT): "
+    )
+
+    def has_served(self, log: Sequence[str]) -> bool:
+        """Return whether the log shows that the server had completed its start."""
+        del log
+        return False
+
+    async def may_start(self, role: str) -> bool:
+        """Return whether the other servers are ready for one of this role to start."""
+        del role
+        return True

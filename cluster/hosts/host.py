@@ -1,0 +1,59 @@
+"""A way to reach a node. CONTRIBUTING.md shows how to add one."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, Protocol
+
+import msgspec
+
+from quorumquake.cluster.linux.machine import Machine
+
+# From SIGTERM to SIGKILL. A database may first hand its work to its peers: one needed 22 s for that.
+STOP_S: Final = 40
+KILLED: Final = 137  # the exit code after SIGKILL
+
+Status = Literal["running", "paused", "dead", "gone"]
+Order = Literal["start", "stop", "kill", "pause", "resume"]
+
+
+class ServerState(msgspec.Struct, frozen=True):
+    """What a server does now.
+
+    Attributes:
+        status: what the process does; ``gone`` if the node has been removed.
+        pid: the number of the process, 0 if there is none.
+        exit_code: the exit code of the last process that ended.
+    """
+
+    status: Status
+    pid: int = 0
+    exit_code: int = 0
+
+
+class Host(Machine, Protocol):
+    """A node with one server. Besides ``run``, it needs two methods. The harness calls these one at a time.
+
+    Attributes:
+        role: what the server is, in any word. A majority counts among the servers of one role.
+    """
+
+    role: str
+
+    async def state(self) -> ServerState:
+        """Ask for the state of the server.
+
+        Raises:
+            EnvironmentFailure: the node cannot be reached.
+        """
+        ...
+
+    async def order(self, order: Order) -> None:
+        """Start the server from its disk, end it, freeze it or let it continue. The harness then waits for its state.
+
+        ``stop`` sends SIGTERM, and SIGKILL after ``STOP_S``. ``kill`` sends SIGKILL. Both also end a frozen server.
+        The harness gives no order if the server is in that state already, but it may end by itself at any time.
+
+        Raises:
+            EnvironmentFailure: the node cannot be reached, or refuses.
+        """
+        ...

@@ -1,0 +1,178 @@
+"""The servers of a cluster, with the ability ``Processes``. Each fault is measured before and after.
+
+Servers that crash, or give up while they start, are started again, as systemd and Kubernetes do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.hosts.exits import Events, ExitWatch, OrderedStops
+from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.host import KILLED, Host, Order, ServerState, Status
+from quorumquake.cluster.hosts.server import Server
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.server_exits import START_S, ServerExit
+
+ANSWER_S: Final = 10.0  # for a started server to accept connections
+RESTARTS_S: Final = 40.0  # the same if it gives up meanwhile; an operation of the nemesis may take 60 s
+_PAUSE_S: Final = 0.1
+
+# A server with such an error will never start.
+_MISCONFIGURED: Final = re.compile(
+    r"(?:invalid|unknown|unrecognized|unexpected|parse|load)\b.{0,60}\b(?:config|flag|argument|option|toml)"
+    r"|--config\b|\btoml: |^near line \d",
+    re.IGNORECASE,
+)
+
+
+class Servers:
+    """The servers by name. An unknown name raises a KeyError.
+
+    Attributes:
+        exits: finds those that end by themselves.
+        on_end: gets the number of each process that a fault has ended.
+    """
+
+    def __init__(self, hosts: Sequence[Host], habits: Habits, events: Events | None) -> None:
+        self._habits = habits
+        self._stops = OrderedStops()
+        self._servers = {host.name: Server(host, self._stops, habits) for host in hosts}
+        self.exits = ExitWatch(events, self._stops, habits)
+        self.on_end: Callable[[int], None] = lambda _: None
+
+    def __getitem__(self, name: str) -> Server:
+        return self._servers[name]
+
+    def __delitem__(self, name: str) -> None:
+        del self._servers[name]
+
+    def __iter__(self) -> Iterator[Server]:
+        return iter(list(self._servers.values()))
+
+    def add(self, host: Host) -> None:
+        """Add a node that joins the cluster."""
+        self._servers[host.name] = Server(host, self._stops, self._habits)
+
+    def of(self, role: str) -> list[Server]:
+        """Return the servers with this role."""
+        return [server for server in self if server.host.role == role]
+
+    def name_at(self, address: str) -> str:
+        """The name of the node at ``HOST:PORT``, or the address itself if there is none."""
+        return next((server.name for server in self if server.host.address == address.rpartition(":")[0]), address)
+
+    async def start_all(self, role: str) -> None:
+        """Start all servers of a role, without waiting for their answers."""
+        await asyncio.gather(*(server.order("start") for server in self.of(role)))
+
+    async def kill(self, node: str) -> Evidence:
+        """Send SIGKILL."""
+        return await self._change(node, "kill", "dead")
+
+    async def stop(self, node: str) -> Evidence:
+        """Send SIGTERM, and wait. ``graceful`` in the evidence says whether the server ended by itself in time."""
+        began = time.monotonic()
+        evidence = await self._change(node, "stop", "dead")
+        exit_code = (await self[node].state()).exit_code
+        evidence.measured |= {
+            "graceful": exit_code != KILLED,
+            "exit_code": exit_code,
+            "stopped_after_ms": round((time.monotonic() - began) * 1000),
+        }
+        return evidence
+
+    async def start(self, node: str) -> Evidence:
+        """Start the server from its disk, and wait until it accepts connections."""
+        evidence = await self._change(node, "start", "running")
+        began = time.monotonic()
+        answers = await self._wait_for_service(node)
+        evidence.measured |= {"answers": answers, "answered_after_ms": round((time.monotonic() - began) * 1000)}
+        # An answer is not required, because other faults may prevent it. But the server may have ended meanwhile.
+        state = await self[node].state()
+        return Evidence(state.status == "running", {**evidence.measured, "after": _measured(state)})
+
+    async def pause(self, node: str) -> Evidence:
+        """Freeze the server."""
+        return await self._change(node, "pause", "paused")
+
+    async def resume(self, node: str) -> Evidence:
+        """Resume the server."""
+        return await self._change(node, "resume", "running")
+
+    async def _change(self, node: str, order: Order, wanted: Status) -> Evidence:
+        before = await self[node].state()
+        after = await self[node].order(order)
+        if wanted == "dead" and before.pid:
+            self.on_end(before.pid)
+        return Evidence(after.status == wanted, {"before": _measured(before), "after": _measured(after)})
+
+    async def watch(self) -> None:
+        """Take note of new exits and of servers that serve, and start those again that gave up.
+
+        Raises:
+            EnvironmentFailure: the hosts do not answer.
+        """
+        await self.exits.look()
+        await asyncio.gather(*(self._note_service(node) for node in self))
+        given_up = self.exits.given_up()
+        await asyncio.gather(*(node.start_again() for node in self if node.name in given_up))
+
+    async def _note_service(self, node: Server) -> bool:
+        if not self.exits.has_served(node.name) and await node.answers():
+            self.exits.note_service(node.name)
+        return self.exits.has_served(node.name)
+
+    async def _wait_for_service(self, name: str) -> bool:
+        """Wait until a server that was just started accepts connections; return whether it does.
+
+        It may take longer if it gives up and is started again.
+        """
+        node, began = self[name], time.monotonic()
+        await self.watch()  # it may have served before this start
+        while not await self._note_service(node):
+            passed = time.monotonic() - began
+            if passed > (RESTARTS_S if name in self.exits.failing else ANSWER_S):
+                return False
+            if (await node.state()).status == "dead":
+                await self.watch()
+            await asyncio.sleep(_PAUSE_S)
+        return True
+
+    async def check(self, report: Callable[[str], None]) -> None:
+        """Do the same as ``watch`` while the cluster starts; ``report`` receives a sentence about each failed start.
+
+        Raises:
+            EnvironmentFailure: a server cannot start, or it has ended after it had served. The message contains the
+                lines of its log that say why.
+        """
+        before = {name: entry.failed_starts for name, entry in self.exits.failing.items()}
+        await self.watch()
+        for each in self.exits.found(0):
+            if each.restarted is not None:
+                continue
+            lines = "\n".join(each.lines)
+            if not each.failed_starts or _is_misconfigured(each):
+                raise EnvironmentFailure(f"{each.node} ended with exit code {each.exit_code}; its last lines:\n{lines}")
+            if time.time_ns() - each.time > START_S * SECOND:
+                failed = f"failed starts: {each.failed_starts}, last exit code: {each.exit_code}"
+                raise EnvironmentFailure(
+                    f"{each.node} did not start within {START_S} s ({failed}); its last lines:\n{lines}"
+                )
+            if before.get(each.node, 0) < each.failed_starts:
+                report(f"{each.node} gave up while it started (exit code {each.exit_code}): starting it again")
+
+
+def _measured(state: ServerState) -> dict[str, object]:
+    return {"state": state.status, "pid": state.pid}
+
+
+def _is_misconfigured(each: ServerExit) -> bool:
+    """Whether the first of its lines that explain the exit, or the last one, is about its configuration."""
+    return any(_MISCONFIGURED.search(line[:300]) for line in (*each.lines[:1], *each.lines[-1:]))

@@ -1,0 +1,124 @@
+"""PD and TiKV on any hosts."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from quorumquake.cluster.api import (
+    ABILITIES,
+    CUT_CONNECTIONS,
+    KILL_CLIENT,
+    Capability,
+    CombinedFaults,
+    OnStep,
+    ignore_step,
+)
+from quorumquake.cluster.hosts.cluster import HostCluster
+from quorumquake.cluster.hosts.exits import Events
+from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.linux.network import TryCommands
+from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.habits import TikvHabits
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.cluster.tikv.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
+from quorumquake.harness.core.time import MILLISECOND
+
+TSO_S: Final = 3.0  # for the TSO to follow the clock of PD's leader; 0.1 s is enough on an idle machine
+TSO_TOLERANCE_MS: Final = 200  # PD saves the TSO every 50 ms
+
+
+class TikvCluster(HostCluster):
+    """Adds leaders and regions to the faults of hosts with the roles ``pd`` and ``tikv``.
+
+    ``client`` is the name of the library that will use the cluster. Clients run in processes of their own, and connect
+    to ``pd_addresses``.
+
+    Attributes:
+        facts: what ``describe`` returns besides the addresses and the client.
+    """
+
+    def __init__(
+        self,
+        hosts: Sequence[Host],
+        client: str = library.DEFAULT,
+        events: Events | None = None,
+        try_commands: TryCommands | None = None,
+    ) -> None:
+        self.pd_addresses = tuple(f"{host.address}:{host.port}" for host in hosts if host.role == "pd")
+        self.api = PdApi(self.pd_addresses)
+        super().__init__(hosts, TikvHabits(self.api), events, try_commands)
+        self.pd = PdFaults(self.api, self.servers.name_at)
+        self.faults = CombinedFaults(*self.faults.parts, self.pd)
+        self.facts: dict[str, Any] = {}
+        self._client = client
+
+    def capabilities(self) -> Mapping[str, Capability]:
+        """Add what PD and the client library can do."""
+        found = {**super().capabilities(), **dict.fromkeys((KILL_CLIENT, *ABILITIES), Capability(available=True))}
+        found[CUT_CONNECTIONS] = Capability(False, "it needs --cluster pd://HOST:PORT or an SQL database")
+        if len(self.pd_addresses) == 1:
+            found["transfer_pd_leader"] = Capability(available=False, reason="PD has only one member")
+        return found | library.abilities(self._client)
+
+    async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
+        """Get a cluster ready whose servers run."""
+        await self.get_ready(split_keys, on_step, boot=False)
+
+    async def get_ready(self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool) -> None:
+        """Wait until the cluster serves, then split its regions and spread their leaders.
+
+        With ``boot``, first start PD and then the stores.
+
+        Raises:
+            EnvironmentFailure: the cluster does not start.
+        """
+        self.servers.exits.begin()
+        check = partial(self.servers.check, on_step)
+        stores = len(self.servers.of("tikv"))
+        if boot:
+            on_step("starting PD")
+            await self.servers.start_all("pd")
+            await wait_for_leader(self.api, check)
+            await self.servers.start_all("tikv")
+        on_step(f"waiting for PD and {stores} stores")
+        await wait_until_ready(self.api, stores, check)
+        if split_keys:
+            on_step("splitting regions and spreading their leaders")
+            await split_at(self.api, split_keys)
+            await wait_until_ready(self.api, stores, check)
+            await spread_leaders(self.api, split_keys)
+        with contextlib.suppress(PdError):
+            self.facts["pd_version"] = await self.api.version()
+            self.facts["stores"] = {
+                self.servers.name_at(each.address): each.version for each in await self.api.stores()
+            }
+            self.facts["cluster_id"] = await self.api.cluster_id()
+            self.facts["regions"] = len(await self.api.regions())
+        await self.pd.look()
+
+    async def stop(self) -> None:
+        """Close the connections to PD."""
+        await self.api.close()
+
+    def describe(self) -> dict[str, Any]:
+        """Addresses and versions, for the report."""
+        return {**super().describe(), "client": library.describe_library(self._client), **self.facts}
+
+    async def witness_skew(self, node: str, offset_ns: int) -> dict[str, object]:
+        """If the clock of PD's leader is ahead, measure the offset of the TSO from true time once it has followed."""
+        if offset_ns <= 0 or self.pd.pd_leader() != node:
+            return {}
+
+        async def read_offset_ms() -> float | None:
+            physical = await self.api.tso_physical_ms(self.servers[node].host_port)
+            return None if physical is None else round(physical - time.time_ns() / MILLISECOND, 1)
+
+        def has_followed(found_ms: float | None) -> bool:
+            return found_ms is not None and abs(found_ms - offset_ns / MILLISECOND) < TSO_TOLERANCE_MS
+
+        return {"tso_offset_ms": await until(read_offset_ms, has_followed, TSO_S)}

@@ -1,0 +1,33 @@
+"""How PD and TiKV start and crash."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.tikv.pd_api import PdApi
+
+
+class TikvHabits(Habits):
+    """The habits of both servers."""
+
+    # TiKV logs a panic as [FATAL] with a backtrace and exits with 1. PD logs it as [FATAL] [panic], or leaves it to Go,
+    # which prints "panic: " and exits with 2. [FATAL] alone can be an error such as a wrong configuration.
+    panic = re.compile(
+        r"\[FATAL\].*\[backtrace="
+        r'|"level":"FATAL".*"backtrace":'
+        r'|\[FATAL\] \[[^]]*\] \["?panic"?\]'
+        f"|{Habits.panic.pattern}"
+    )
+
+    def __init__(self, api: PdApi) -> None:
+        self._api = api
+
+    def has_served(self, log: Sequence[str]) -> bool:
+        """TiKV logs these words, and so does PD's etcd."""
+        return any("ready to serve" in line for line in log)
+
+    async def may_start(self, role: str) -> bool:
+        """TiKV panics if it starts while PD has no leader ("failed to get timestamp from PD")."""
+        return role == "pd" or bool(await self._api.leader())

@@ -1,0 +1,306 @@
+"""TiKV in Docker, created for one run or kept for several. Only this module knows both."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+import socket
+import tempfile
+import time
+from collections.abc import Coroutine, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, Final, Literal, TypeVar
+
+import msgspec
+
+from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, Evidence, OnStep, ignore_step
+from quorumquake.cluster.hosts.clocks import HARMLESS_MS, ServerClocks
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.helper import try_commands
+from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec, find_events
+from quorumquake.cluster.hosts.docker.images import ensure_images, image_id, run_once
+from quorumquake.cluster.hosts.docker.objects import (
+    FoundCluster,
+    create_network,
+    find_cluster,
+    new_name,
+    remove_cluster,
+)
+from quorumquake.cluster.hosts.docker.ownership import lock_cluster, own_identity, temporary_folder
+from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.linux.process import require_memory
+from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.cluster import TikvCluster
+from quorumquake.cluster.tikv.layout import CONFIG, FOLDER, PROGRAMS, Layout, NodeSpec, config_of
+from quorumquake.cluster.tikv.membership import drain_store, wait_for_store
+from quorumquake.cluster.tikv.placement import ZONES
+from quorumquake.cluster.tikv.upgrade import NodeUpgrades
+from quorumquake.cluster.tikv.versions import check_tags
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.options import DockerOptions
+
+T = TypeVar("T")
+Origin = Literal["for a run", "to stay", "existing"]
+
+MEMORY_PER_NODE_MB: Final = 200
+_OTHER_IMAGES: Final = "choose others with --pd-image, --kv-image and --version"
+
+
+class DockerCluster(TikvCluster):
+    """One cluster. Create it by ``new`` or ``existing``. It adds skewed clocks, new stores and upgrades.
+
+    Args:
+        engine: the Docker engine.
+        layout: the layout of the cluster. The attribute also has the stores that join later.
+        origin: whether ``start`` creates the cluster, and for how long, or it exists already.
+        client: the name of the client library that will use it.
+        upgrade_to: the tag of the images to which its nodes can be upgraded; empty: they cannot.
+
+    Attributes:
+        upgrades: upgrades the nodes; None if they cannot be upgraded.
+    """
+
+    name = "docker"
+
+    def __init__(
+        self, engine: Engine, layout: Layout, origin: Origin, client: str = library.DEFAULT, upgrade_to: str = ""
+    ) -> None:
+        self.layout = layout
+        self._engine = engine
+        self._origin: Origin = origin
+        self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
+        events = partial(find_events, engine, layout.name)
+        super().__init__(list(self.hosts.values()), client, events, partial(try_commands, engine))
+        self.clocks = ServerClocks(self.servers, self.witness_skew)
+        membership = SimpleNamespace(add_store=self.add_store, remove_store=self.remove_store)
+        self.faults = CombinedFaults(*self.faults.parts, self.clocks, membership)
+        self.upgrades = NodeUpgrades(self, upgrade_to, self._replace) if upgrade_to else None
+        self._logs_since = time.time()
+        self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
+        self._lock: socket.socket | None = None
+        self._created = False  # whether this object created it: another cluster with the same name must not be removed
+
+    def _host(self, node: NodeSpec, image: str) -> DockerHost:
+        spec = HostSpec(node.name, node.role, node.address, node.port, image, self.layout.command(node), FOLDER)
+        return DockerHost(self._engine, self.layout.name, spec)
+
+    @staticmethod
+    def new(
+        options: DockerOptions, name: str = "", client: str = library.DEFAULT, upgrade_to: str = ""
+    ) -> DockerCluster:
+        """A cluster that ``start`` creates: with a name it stays, without one it exists for one run.
+
+        Raises:
+            EnvironmentFailure: no engine answers.
+            UsageError: the name is not allowed, or the upgrade would be a downgrade.
+        """
+        if upgrade_to:
+            check_tags(options.version, upgrade_to)
+        layout = Layout.of(name or new_name(), options)
+        return DockerCluster(Engine(), layout, "to stay" if name else "for a run", client, upgrade_to)
+
+    @staticmethod
+    def existing(name: str, client: str = library.DEFAULT) -> DockerCluster:
+        """A cluster that was created before.
+
+        Raises:
+            EnvironmentFailure: no engine answers.
+            UsageError: there is no such cluster, or only a part of it.
+        """
+        engine = Engine()
+        found = find_cluster(engine, name)
+        if found is None:
+            raise UsageError(f"there is no cluster {name!r}: create it with `quorumquake cluster up --name {name}`")
+        if (layout := layout_of(found)) is None:
+            raise UsageError(f"the cluster {name!r} is incomplete: remove it with `quorumquake cluster down {name}`")
+        return DockerCluster(engine, layout, "existing", client)
+
+    def reachable(self) -> list[Host]:
+        """Leave out a store whose containers are just being created."""
+        return [host for host in self.hosts.values() if host.network]
+
+    def run(self, main: Coroutine[Any, Any, T]) -> T:
+        """Run the coroutine, and leave nothing of a cluster for one run."""
+        try:
+            return super().run(main)
+        finally:
+            if self._origin == "for a run" and self._created:
+                # After an interruption, a thread may have created objects that ``stop`` did not see. Now it has ended.
+                remove_cluster(self._engine, self.layout.name)
+                self._engine.close()
+
+    def capabilities(self) -> Mapping[str, Capability]:
+        """Placement needs enough stores."""
+        found = dict(super().capabilities())
+        if len(self.servers.of("tikv")) <= ZONES:
+            create = "use `quorumquake cluster up` with" if self._origin == "existing" else "add"
+            reason = f"placement needs more than {ZONES} stores; {create} --kv {ZONES + 1}"
+            found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
+        return found
+
+    async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
+        """Create the cluster unless it exists, and wait until it serves.
+
+        Raises:
+            EnvironmentFailure: the cluster does not start. ``stop`` removes what was created.
+        """
+        self.lock()
+        if self._origin == "existing":
+            await self.find_networks()
+            # Faults of a run that was killed would be blamed on the system under test.
+            if residue := await self.residue(HARMLESS_MS):
+                hint = f"heal the cluster first: `quorumquake cluster heal {self.layout.name}`"
+                raise EnvironmentFailure(f"{'; '.join(residue)}; {hint}")
+        else:
+            await self._create(on_step)
+        self._logs_since = time.time()
+        await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
+        self.facts |= await self._image_ids()
+
+    async def _create(self, on_step: OnStep) -> None:
+        layout, count = self.layout, len(self.hosts)
+        require_memory(count * MEMORY_PER_NODE_MB, f"{count} nodes", "choose fewer with --pd and --kv")
+        on_step("looking for the images, and pulling missing ones")
+        tags = ("", self.upgrades.tag) if self.upgrades else ("",)
+        await ensure_images(self._engine, [layout.image(role, tag) for tag in tags for role in PROGRAMS], _OTHER_IMAGES)
+        on_step(f"creating the containers of {count} nodes")
+        await self._engine.call(self._create_network)
+        if self.upgrades is not None:
+            facts = await self.upgrades.prepare(layout, partial(run_once, self._engine, layout.name))
+            self.facts["upgrade"] = facts | await self._image_ids(self.upgrades.tag)
+        await asyncio.gather(*(self._create_host(host) for host in self.hosts.values()))
+
+    def _create_network(self) -> None:
+        name, options = self.layout.name, self.layout.options
+        stays = self._origin == "to stay"
+        create_network(self._engine, name, options.subnet, msgspec.json.encode(options), own_identity(), stays=stays)
+        self._created = True  # set in this thread, because an interrupted caller does not wait for it
+
+    async def _create_host(self, host: DockerHost) -> None:
+        await host.create(CONFIG, config_of(self.layout.options, host.role))
+
+    async def _image_ids(self, tag: str = "") -> dict[str, str]:
+        images = self.layout.images(tag).items()
+        return {f"{kind}_image_id": await image_id(self._engine, image) for kind, image in images}
+
+    async def stop(self) -> None:
+        """Remove the cluster if it was created for this run; otherwise only close the connections."""
+        if self._origin == "for a run":
+            await self.undo_start()
+        await self.close()
+
+    async def undo_start(self) -> None:
+        """Remove everything that ``start`` has created."""
+        if self._created:
+            await self._engine.call(remove_cluster, self._engine, self.layout.name)
+
+    async def close(self) -> None:
+        """Close the connections and release the lock. The cluster does not change."""
+        await super().stop()
+        await asyncio.gather(*(host.close() for host in self.hosts.values()))
+        self._engine.close()
+        if self._lock is not None:
+            self._lock.close()
+            self._lock = None
+
+    def lock(self) -> None:
+        """Reserve the cluster for this process until ``close``.
+
+        Raises:
+            EnvironmentFailure: another process uses it.
+        """
+        self._lock = lock_cluster(self.layout.name)
+
+    async def find_networks(self) -> None:
+        """Find the networks of a cluster that exists, so that faults can be found and removed without ``start``.
+
+        Raises:
+            EnvironmentFailure: the network of a node is gone.
+        """
+        await asyncio.gather(*(host.find_network() for host in self.hosts.values()))
+
+    async def add_store(self, node: str) -> Evidence:
+        """Create and start a store, and wait until it serves a region."""
+        if node not in self.hosts:
+            spec, first = self.layout.new_store(node), self.layout.image("tikv")
+            images = [host.image for host in self.hosts.values() if host.role == "tikv"]
+            host = self._host(spec, first if first in images else images[0])  # PD refuses one older than all others
+            self.hosts[node] = host
+            self.servers.add(host)
+            self.layout = msgspec.structs.replace(self.layout, nodes=(*self.layout.nodes, spec))
+            await self._create_host(host)
+        await self.servers[node].order("start")
+        return await wait_for_store(self.api, self.servers[node].host_port)
+
+    async def remove_store(self, node: str) -> Evidence:
+        """Drain a store and remove it, if it exists."""
+        if node not in self.hosts:
+            return Evidence(verified=True, measured={"state": "gone"})
+        evidence = await drain_store(self.api, self.servers[node].host_port)
+        if evidence.verified:
+            await self.servers[node].order("kill")
+            await self._keep_log(node)
+            await self.hosts[node].remove()
+            del self.hosts[node], self.servers[node]
+            rest = tuple(spec for spec in self.layout.nodes if spec.name != node)
+            self.layout = msgspec.structs.replace(self.layout, nodes=rest)
+        return evidence
+
+    async def _replace(self, node: str, image: str) -> None:
+        """Replace the container of a stopped server by one of this image; keep its log and its files."""
+        await self._keep_log(node)
+        await self.servers[node].alone(partial(self.hosts[node].replace, image))
+
+    async def _keep_log(self, node: str) -> None:
+        """Keep the log of a container that is about to be removed."""
+        self._old_logs = self._old_logs or temporary_folder()
+        await self.hosts[node].save_log(Path(self._old_logs.name) / f"{node}.log", 0)
+
+    async def save_logs(self, folder: Path, *, whole: bool = False) -> None:
+        """Write ``NODE.log`` for each node since ``start``, and for each store that has left. Skips missing logs.
+
+        After an upgrade, a file begins with the log of the old server.
+        """
+        await asyncio.to_thread(self._prepare_logs, folder)
+        since = 0 if whole else self._logs_since
+        jobs = (host.save_log(folder / f"{host.name}.log", since) for host in self.hosts.values())
+        await asyncio.gather(*jobs, return_exceptions=True)
+
+    def _prepare_logs(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        for node in list(self.hosts):
+            (folder / f"{node}.log").unlink(missing_ok=True)
+        if self._old_logs is not None:
+            shutil.copytree(self._old_logs.name, folder, dirs_exist_ok=True)
+
+    def describe(self) -> dict[str, Any]:
+        """Images, versions and addresses, for the report."""
+        options, common = self.layout.options, super().describe()
+        return {
+            "kind": self.name,
+            "cluster": self.layout.name,
+            "nodes": common["nodes"],
+            "images": self.layout.images(),
+            "configuration": {"pd": options.pd_config or "small", "kv": options.kv_config or "small"},
+            "client": common["client"],
+            "engine": self._engine.version,
+            **self.facts,
+        }
+
+
+def layout_of(found: FoundCluster) -> Layout | None:
+    """The layout of a cluster that exists; None if its network is missing or has no valid options."""
+    with contextlib.suppress(msgspec.MsgspecError):
+        options = msgspec.json.decode(found.options, type=DockerOptions)
+        return Layout(found.name, options, tuple(NodeSpec(*node) for node in found.nodes))
+    return None
+
+
+def is_orphaned(found: FoundCluster) -> bool:
+    """Whether the creator of a cluster has ended, and it was created for one run or never completed."""
+    layout = layout_of(found)
+    completed = layout is not None and found.started >= layout.options.pd + layout.options.kv
+    return not found.creator_runs and not (found.stays and completed)
