@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
-from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.cluster.api import Evidence
 from quorumquake.harness.core.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Shuffling
@@ -40,12 +39,13 @@ class PdTransfer(InstantFault):
 
 
 class _RegionFault(InstantFault):
-    """A request to PD that concerns the region of one key.
+    """A request to PD that concerns the region of one key: the method of ``Faults`` that ``needs`` names.
 
     Attributes:
         attempt_s: how long one attempt may take.
     """
 
+    wording = _MOVE
     needs_majority = True
     real_ms = 10_000
     attempt_s: ClassVar[float] = ATTEMPT_S
@@ -55,7 +55,7 @@ class _RegionFault(InstantFault):
         return {"key": stream.below(max(1, topology.keys))}
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
-        """Without a key, it concerns the first region."""
+        """Without a key, it concerns the first possible one."""
         return {"key": complete_key(given, topology)}
 
     def max_count(self, topology: Topology) -> int | None:
@@ -69,31 +69,21 @@ class _RegionFault(InstantFault):
     async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
         """Try the region of the drawn key, then those of the following keys."""
         keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
-        return await _first_success(situation, keys, lambda key: self.request(situation.faults, key), self.attempt_s)
-
-    @abstractmethod
-    async def request(self, faults: Faults, key: bytes) -> Evidence:
-        """Send the request for the region of ``key``."""
+        return await _first_success(situation, keys, getattr(situation.faults, self.needs[0]), self.attempt_s)
 
 
 class LeaderTransfer(_RegionFault):
     """The leadership of a region moves to another of its stores."""
 
     kind = "leader-transfer"
-    wording = _MOVE
     needs = ("transfer_region_leader",)
     calm_ms = 100
-
-    async def request(self, faults: Faults, key: bytes) -> Evidence:
-        """Transfer the leadership."""
-        return await faults.transfer_region_leader(key)
 
 
 class RegionTransfer(_RegionFault):
     """A replica of a region moves to a store that has none."""
 
     kind = "region-transfer"
-    wording = _MOVE
     needs = ("transfer_region",)
     needs_roles = (TIKV,)
     attempt_s = MOVE_S
@@ -102,42 +92,26 @@ class RegionTransfer(_RegionFault):
         """Impossible if every store has a replica of every region."""
         return super().max_count(topology) if len(topology.stores) > REPLICAS else 0
 
-    async def request(self, faults: Faults, key: bytes) -> Evidence:
-        """Move a replica."""
-        return await faults.transfer_region(key)
-
 
 class Merge(_RegionFault):
     """Two neighbouring regions merge."""
 
     kind = "merge"
-    wording = _MOVE
     needs = ("merge_region",)
     calm_ms = 200
     attempt_s = MOVE_S  # PD first moves the replicas of both regions to the same stores
 
-    async def request(self, faults: Faults, key: bytes) -> Evidence:
-        """Merge the region with a neighbour."""
-        return await faults.merge_region(key)
 
-
-class Split(InstantFault):
+class Split(_RegionFault):
     """A region splits at a key at which no region starts yet."""
 
     kind = "split"
-    wording = _MOVE
     needs = ("split_region",)
-    needs_majority = True
-    real_ms = 10_000
     calm_ms = 300  # then a merge is possible, wherever the replicas are
 
     def draw(self, stream: Stream, topology: Topology) -> Plan:
         """Draw a key. If a region starts there at the moment of injection, the next possible key is used."""
         return {"key": stream.choice([key for key in range(topology.keys) if key not in topology.boundaries])}
-
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
-        """Without a key, the first possible one is used."""
-        return {"key": complete_key(given, topology)}
 
     def max_count(self, topology: Topology) -> int | None:
         """Once for each key at which no region starts."""
@@ -157,14 +131,11 @@ class Split(InstantFault):
                 situation.boundaries.add(possible[key])
             return evidence
 
-        return await _first_success(situation, list(possible), split)
+        return await _first_success(situation, list(possible), split, self.attempt_s)
 
 
 async def _first_success(
-    situation: Situation,
-    keys: Sequence[bytes],
-    request: Callable[[bytes], Awaitable[Evidence]],
-    attempt_s: float = ATTEMPT_S,
+    situation: Situation, keys: Sequence[bytes], request: Callable[[bytes], Awaitable[Evidence]], attempt_s: float
 ) -> tuple[list[str], Evidence]:
     """Send a request for the regions of these keys until one succeeds, at most once for each leader.
 

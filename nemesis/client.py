@@ -138,23 +138,20 @@ class NemesisClient:
             targets, evidence, error = [], Evidence(verified=False), f"{type(failure).__name__}: {failure}"
         return _completion(op, {**op.value, "targets": targets, "evidence": msgspec.to_builtins(evidence)}, error)
 
-    def _dispatch(self, op: Op) -> Awaitable[Performed]:
+    async def _dispatch(self, op: Op) -> Performed:
         if op.f in REQUESTS:
-            return self._answer(op)
+            return [], await answer(op.f, op.value, self._faults)
         if op.f == UPGRADE and self.upgrade is not None:
-            return self.upgrade.perform(op.value["node"], self._faults)
+            return await self.upgrade.perform(op.value["node"], self._faults)
         verb, _, kind = op.f.partition("-")
         if verb == "start" and isinstance(fault := FAULTS.get(kind), LastingFault):
-            return self._start(fault, dict(op.value))
+            return await self._start(fault, dict(op.value))
         if verb == "stop" and kind in FAULTS:
-            return self._stop(FAULTS[kind], op.value["id"])
+            return await self._stop(FAULTS[kind], op.value["id"])
         if isinstance(fault := FAULTS.get(op.f), InstantFault):
             left_s = (self._schedule.limit_ns + self._longer_ns - op.time) / SECOND
-            return self._perform(fault, dict(op.value), asyncio.get_running_loop().time() + left_s)
+            return await self._perform(fault, dict(op.value), asyncio.get_running_loop().time() + left_s)
         raise NotApplicable(f"no such fault: {op.f}")
-
-    async def _answer(self, op: Op) -> Performed:
-        return [], await answer(op.f, op.value, self._faults)
 
     def _require_majority(self, fault: Fault) -> None:
         """Raise NotApplicable if the fault would have to wait for servers that other faults hold down or cut off."""
@@ -214,11 +211,16 @@ class NemesisClient:
         """Heal what is still in force after an interrupted run: no fault may outlive the test."""
         await self.heal_all()
 
+    async def _begin(self, fault: Fault, fault_id: int) -> ActiveFault:
+        """Begin an attempt: undo what a failed attempt of the same fault may have left in force."""
+        if fault_id in self._active.by_id:
+            await self._undo(self._active.by_id[fault_id])
+        self._require_majority(fault)
+        return ActiveFault(fault_id, fault.kind, [])
+
     async def _start(self, fault: LastingFault, plan: dict[str, Any]) -> Performed:
         """Inject a lasting fault."""
-        await self._undo_earlier_attempt(plan["id"])
-        self._require_majority(fault)
-        active = ActiveFault(plan["id"], fault.kind, [])
+        active = await self._begin(fault, plan["id"])
         injection = fault.resolve(plan, await self._situation(active))
         active.targets = injection.targets
         self._write_to_journal(active, [*injection.effects, *injection.then])
@@ -239,12 +241,11 @@ class NemesisClient:
 
     async def _perform(self, fault: InstantFault, plan: dict[str, Any], ends_at: float) -> Performed:
         """Carry out an instant fault, and undo what it leaves behind if it fails."""
-        await self._undo_earlier_attempt(plan["id"])
-        self._require_majority(fault)
-        active = ActiveFault(plan["id"], fault.kind, [])
+        active = await self._begin(fault, plan["id"])
         situation = await self._situation(active, ends_at)
         try:
-            targets, evidence = await self._perform_in_time(fault, plan, situation)
+            async with asyncio.timeout(fault.timeout_s(self._topology) * self._timeout_factor):
+                targets, evidence = await fault.perform(plan, situation)
         except Exception:
             await self._undo_leftovers(active)  # after a cancellation, heal_all does this
             raise
@@ -266,15 +267,6 @@ class NemesisClient:
         for entry, leftover in list(self._to_undo_again.items()):
             if leftover.id == fault.id:
                 await self._undo_again(entry, leftover)
-
-    async def _perform_in_time(self, fault: InstantFault, plan: dict[str, Any], situation: Situation) -> Performed:
-        async with asyncio.timeout(fault.timeout_s(self._topology) * self._timeout_factor):
-            return await fault.perform(plan, situation)
-
-    async def _undo_earlier_attempt(self, fault_id: int) -> None:
-        """Undo what a failed attempt of the same fault may have left in force."""
-        if fault_id in self._active.by_id:
-            await self._undo(self._active.by_id[fault_id])
 
     async def _undo(self, fault: ActiveFault) -> Evidence:
         effects = list(fault.effects)

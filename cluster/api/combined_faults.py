@@ -43,8 +43,10 @@ class CombinedFaults:
         return next((getattr(part, name) for part in self.parts if hasattr(part, name)), None)
 
     def capabilities(self) -> dict[str, Capability]:
-        """Return for each of ``INJECTIONS`` whether a part has this method."""
-        return {name: Capability(True) if self.find(name) else Capability(False, self.reason) for name in INJECTIONS}
+        """Return for each of ``INJECTIONS`` whether a part or a subclass has this method."""
+        own = [name for name in INJECTIONS if getattr(type(self), name) is not getattr(CombinedFaults, name)]
+        yes, no = Capability(True), Capability(False, self.reason)
+        return {name: yes if name in own or self.find(name) else no for name in INJECTIONS}
 
     kill = _handed_on("kill")
     stop = _handed_on("stop")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, ReadSource
+from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.cluster.api.errors import KeyExists
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import PessimisticLocks, collect_garbage
@@ -57,25 +57,16 @@ class SimTxn:
         self, connection: Connection, locks: Locks, commit: CommitMode, read_from: ReadFrom, start_ts: int
     ) -> None:
         self._connection = connection
-        self._start_ts = start_ts
+        self.start_ts = start_ts
         self._began = connection.loop.now()
         self._commit_mode: CommitMode = commit
         self._snapshot = SimSnapshot(connection, start_ts, read_from)
+        self.read_sources = self._snapshot.read_sources
         self._writes: dict[bytes, wire.Mutation] = {}  # in the order of the first write to each key
         self._locks = PessimisticLocks(connection, start_ts) if locks == "pessimistic" else None
         self._ended = False
         self.for_update_ts: int | None = None
         self.committed_by: CommitMode | None = None
-
-    @property
-    def start_ts(self) -> int:
-        """The timestamp of the snapshot."""
-        return self._start_ts
-
-    @property
-    def read_sources(self) -> list[ReadSource]:
-        """Who answered the reads at start_ts."""
-        return self._snapshot.read_sources
 
     # Reading.
 
@@ -175,7 +166,7 @@ class SimTxn:
             mutations = {key: self._mutation("lock", key) for key in self._locks.values} | mutations
         if not mutations:
             return None
-        committer = Committer(self._connection, mutations, self._start_ts, self._began, self._locks, self._commit_mode)
+        committer = Committer(self._connection, mutations, self.start_ts, self._began, self._locks, self._commit_mode)
         commit_ts = await self._connection.to_the_end(self._finish(committer))
         self.committed_by = committer.committed_by
         return commit_ts

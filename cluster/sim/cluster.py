@@ -13,7 +13,6 @@ from typing import Any, Final, TypeVar
 from quorumquake.cluster.api import (
     ABILITIES,
     ASPECTS,
-    INJECTIONS,
     KILL_CLIENT,
     PLACE_REPLICAS,
     Capability,
@@ -27,8 +26,8 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, PESSIMISTIC_TTL_MS
 from quorumquake.cluster.sim.client_rpc import CALL_BUDGET_NS, RPC_TIMEOUT_NS, Connection
-from quorumquake.cluster.sim.faults import MODELLED, SimFaults
-from quorumquake.cluster.sim.leaders import NOT_MODELLED, wait_until
+from quorumquake.cluster.sim.faults import SimFaults
+from quorumquake.cluster.sim.leaders import wait_until
 from quorumquake.cluster.sim.network import Network
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.tikv import TikvServer
@@ -85,11 +84,10 @@ class SimCluster:
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Return for each kind of fault whether the simulation models it."""
-        unsupported = Capability(available=False, reason=NOT_MODELLED)
-        supported = Capability(available=True)
-        faults = {name: supported if name in MODELLED else unsupported for name in (*INJECTIONS, *ASPECTS, KILL_CLIENT)}
+        unsupported = dict.fromkeys((*ASPECTS, KILL_CLIENT), Capability(available=False, reason=self.faults.reason))
+        supported = dict.fromkeys(("loss", "delay", *ABILITIES), Capability(available=True))
         no_rules = Capability(available=False, reason="the simulated cluster has no placement rules")
-        return faults | dict.fromkeys(ABILITIES, supported) | {PLACE_REPLICAS: no_rules}
+        return self.faults.capabilities() | unsupported | supported | {PLACE_REPLICAS: no_rules}
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Start all servers, with regions split at these keys; wait until PD and every region have a leader."""

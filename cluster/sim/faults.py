@@ -12,22 +12,6 @@ from quorumquake.cluster.sim.network import Network
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.harness.core.time import MILLISECOND
 
-MODELLED: Final = (
-    "partition",
-    "kill",
-    "pause",
-    "skew",
-    "drift",
-    "step_monotonic",
-    "degrade",
-    "transfer_pd_leader",
-    "transfer_region_leader",
-    "split_region",
-    "merge_region",
-    "loss",
-    "delay",
-)
-
 _MAX_LATENCY_NS: Final = 3 * MILLISECOND  # more than any message takes on a link without faults and of latency 1
 _TRIES: Final = 20  # of messages that may be lost
 _PROBES_PER_NODE: Final = 100

@@ -22,7 +22,6 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 
 CONTROL: Final = "control"  # the machine from which faults are injected; its links have no faults
-NOT_MODELLED: Final = "the simulated cluster does not model this fault"
 _LIMIT_NS: Final = 5 * SECOND
 _RPC_TIMEOUT_NS: Final = SECOND
 
@@ -41,7 +40,7 @@ class Leaders(CombinedFaults):
     """The methods of ``cluster.api.Faults`` about leaders and regions."""
 
     def __init__(self, network: Network, nodes: Sequence[SimNode]) -> None:
-        super().__init__(reason=NOT_MODELLED)
+        super().__init__(reason="the simulated cluster does not model this fault")
         self._loop = network.loop
         self._network = network
         self._stream = network.streams("control")

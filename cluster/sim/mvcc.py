@@ -23,7 +23,6 @@ WriteKind = Literal["put", "delete", "lock", "rollback"]
 DEFAULT: Final = 0
 LOCK: Final = 1
 WRITE: Final = 2
-_REPLACED: Final = 3  # only in the journal: a change of the whole content
 
 _COMMIT_TS = attrgetter("commit_ts")
 
@@ -146,10 +145,6 @@ class Mvcc:
         first = bisect_left(keys, start)
         return keys[first:] if end == wire.INFINITY else keys[first : bisect_left(keys, end, first)]
 
-    def locked_keys(self, start_ts: int) -> list[bytes]:
-        """Return the keys that a transaction has locked, in order."""
-        return sorted(key for key, lock in self.lock.items() if lock.start_ts == start_ts)
-
     # Changing.
 
     def apply(self, batch: Batch) -> None:
@@ -198,22 +193,17 @@ class Mvcc:
         return records
 
     def split(self, key: bytes) -> Mvcc:
-        """Remove all keys from ``key`` on, and return them as the data of a new region.
-
-        This change is not flushed: ``lose_unflushed`` restores the keys here.
-        """
+        """Remove all keys from ``key`` on, and return them as the data of a new region. Flushes both."""
         whole = self.snapshot()
         right = Mvcc()
-        right._load(_cut(whole, key, keep_left=False))
-        self._journal.append((_REPLACED, None, whole, None))
-        self._load(_cut(whole, key, keep_left=True))
+        right.restore(_cut(whole, key, keep_left=False))
+        self.restore(_cut(whole, key, keep_left=True))
         return right
 
     def add(self, other: Mvcc) -> None:
-        """Add the data of another region. Like any other change, this one is not flushed."""
+        """Add the data of another region, and flush."""
         own, new = self.snapshot(), other.snapshot()
-        self._journal.append((_REPLACED, None, own, None))
-        self._load(MvccSnapshot(own.default | new.default, own.lock | new.lock, own.write | new.write))
+        self.restore(MvccSnapshot(own.default | new.default, own.lock | new.lock, own.write | new.write))
 
     def collect_garbage(self, safe_point: int) -> None:
         """Remove what no snapshot at or after ``safe_point`` shows. Everything must be flushed; so is this change."""
@@ -238,8 +228,6 @@ class Mvcc:
         for family, key, previous, commit_ts in reversed(journal):
             if family == WRITE:
                 self._undo_record(key, previous, commit_ts)
-            elif family == _REPLACED:
-                self._load(previous)
             else:
                 contents: dict[Any, Any] = self.lock if family == LOCK else self.default
                 if previous is None:
@@ -262,11 +250,8 @@ class Mvcc:
         )
 
     def restore(self, snapshot: MvccSnapshot) -> None:
-        """Replace the data by a snapshot. Like any other change, this one is not flushed."""
-        self._journal.append((_REPLACED, None, self.snapshot(), None))
-        self._load(snapshot)
-
-    def _load(self, snapshot: MvccSnapshot) -> None:
+        """Replace the data by a snapshot, and flush."""
+        self.flush()
         self.default = dict(snapshot.default)
         self.lock = dict(snapshot.lock)
         self.write = {key: list(records) for key, records in snapshot.write.items()}

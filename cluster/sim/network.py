@@ -57,15 +57,6 @@ class _Link:
         self.delay = 0  # added to each latency, in nanoseconds
 
 
-class _Call:
-    __slots__ = ("dst", "on_reply", "src")
-
-    def __init__(self, src: SimNode, dst: str, on_reply: Callable[[Any], object]) -> None:
-        self.src = src
-        self.dst = dst
-        self.on_reply = on_reply
-
-
 class Network:
     """All nodes and links of a cluster, with its time and its randomness.
 
@@ -84,7 +75,7 @@ class Network:
         self.streams = streams
         self._links: dict[tuple[str, str], _Link] = {}
         self._nodes: dict[str, SimNode] = {}
-        self._calls: dict[int, _Call] = {}
+        self._calls: dict[int, tuple[str, str, Callable[[Any], object]]] = {}  # open: src, dst, on_reply
         self._next_call = 0
         self.leading: Counter[str] = Counter()
         self.reached: Counter[str] = Counter()
@@ -134,7 +125,7 @@ class Network:
         if not node.alive:  # the code of a killed client may still run
             return
         number = self._next_call = self._next_call + 1
-        self._calls[number] = _Call(node, dst, on_reply)
+        self._calls[number] = (src, dst, on_reply)
         node.after(timeout_ns, self._finish, number, _TIMEOUT)  # does nothing if the response comes first
         self._transmit(src, dst, self._request_arrives, (number, src, dst, request))
 
@@ -154,15 +145,16 @@ class Network:
     def _finish(self, number: int, response: Any) -> None:
         call = self._calls.pop(number, None)
         if call is not None:
-            call.on_reply(response)
+            _, _, on_reply = call
+            on_reply(response)
 
     def break_connections(self, dead: str) -> None:
         """Fail the requests that a killed node was serving, and forget those it had sent."""
-        for number, call in list(self._calls.items()):
-            if call.src.name == dead:
+        for number, (src, dst, _) in list(self._calls.items()):
+            if src == dead:
                 del self._calls[number]
-            elif call.dst == dead:
-                self.send(dead, call.src.name, self._finish, number, RpcError("broken"))
+            elif dst == dead:
+                self.send(dead, src, self._finish, number, RpcError("broken"))
 
     # Faults.
 

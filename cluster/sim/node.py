@@ -25,13 +25,13 @@ class NodeClocks:
     Pausing a process does not stop its clocks. Stepping a clock does not move timers, as in a real kernel.
     """
 
-    __slots__ = ("_base_true", "_mono_base", "_ppm", "_wall_base")
+    __slots__ = ("_base_true", "_mono_base", "_wall_base", "ppm")
 
     def __init__(self) -> None:
         self._base_true = 0
         self._mono_base = 0
         self._wall_base = EPOCH_NS
-        self._ppm = 0
+        self.ppm = 0  # how much faster than true time both clocks run, in parts per million
 
     def monotonic(self, true: int) -> int:
         """Return the reading of CLOCK_MONOTONIC_RAW in nanoseconds."""
@@ -43,7 +43,7 @@ class NodeClocks:
 
     def true_delay(self, local: int) -> int:
         """Return how much true time passes while this node's clocks advance by ``local`` nanoseconds."""
-        return -(-local * _MILLION // (_MILLION + self._ppm))
+        return -(-local * _MILLION // (_MILLION + self.ppm))
 
     def set_wall_offset(self, true: int, offset: int) -> None:
         """Set the wall clock to true time plus ``offset`` nanoseconds."""
@@ -58,19 +58,14 @@ class NodeClocks:
     def set_rate(self, true: int, ppm: int) -> None:
         """Make both clocks run ``ppm`` parts per million faster than true time, from now on."""
         self._rebase(true)
-        self._ppm = ppm
+        self.ppm = ppm
 
     def wall_offset(self, true: int) -> int:
         """Return how many nanoseconds the wall clock is ahead of true time."""
         return self.wall(true) - EPOCH_NS - true
 
-    @property
-    def ppm(self) -> int:
-        """How much faster than true time both clocks run, in parts per million."""
-        return self._ppm
-
     def _local(self, elapsed: int) -> int:
-        return elapsed + elapsed * self._ppm // _MILLION
+        return elapsed + elapsed * self.ppm // _MILLION
 
     def _rebase(self, true: int) -> None:
         mono, wall = self.monotonic(true), self.wall(true)

@@ -353,23 +353,15 @@ class PdMember(RaftNode):
         elif request_type is wire.GetRegion:
             reply(self._regions.find(request.key))
         elif request_type is wire.AskSplit:
-            self._allocate_id(reply)
+            self._replicate(AllocateId(), reply, lambda state: wire.SplitId(state.next_id - 1))
         elif request_type is wire.RaiseSafePoint:
-            self._raise_safe_point(request.ts, reply)
+            self._replicate(SaveSafePoint(request.ts), reply, lambda state: wire.SafePoint(state.safe_point))
         else:
             raise TypeError(f"{self.name} does not serve {request!r}")
 
-    def _allocate_id(self, reply: Reply) -> None:
-        def done(applied: bool) -> None:
-            reply(wire.SplitId(self._machine.state.next_id - 1) if applied else wire.PdNotLeader(None))
-
-        self._raft.propose(AllocateId(), done)
-
-    def _raise_safe_point(self, ts: int, reply: Reply) -> None:
-        def done(applied: bool) -> None:
-            reply(wire.SafePoint(self._machine.state.safe_point) if applied else wire.PdNotLeader(None))
-
-        self._raft.propose(SaveSafePoint(ts), done)
+    def _replicate(self, change: object, reply: Reply, answer: Callable[[PdState], object]) -> None:
+        """Reply with the answer for the state after a change."""
+        self._raft.propose(change, lambda done: reply(answer(self._machine.state) if done else wire.PdNotLeader(None)))
 
     # Timestamps.
 

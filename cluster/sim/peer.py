@@ -168,7 +168,7 @@ class Peer:
         if error is not None:
             reply(error)
             return
-        keys = latch_keys(command, self.machine.data)
+        keys = latch_keys(command)
         region = self.machine.region
         assert region is not None
         for key in keys or read_keys(command):
@@ -176,7 +176,7 @@ class Peer:
                 reply(wire.KeyNotInRegion(key))
                 return
         if keys:
-            self._queue(request, keys, reply)
+            self._latches.acquire(keys, lambda ticket: self.raft.read(partial(self._write, ticket, request, reply)))
         else:
             self.raft.read(partial(self._read, request, reply))
 
@@ -210,17 +210,7 @@ class Peer:
         if isinstance(command, wire.ScanLocks) and self._server.concurrency.search(command):
             reply(wire.ServerIsBusy("a lock is still in memory only"))
             return
-        evaluation = evaluate(self.machine.data, command)
-        if evaluation.batch is None:
-            reply(evaluation.answer)
-        else:  # a ResolveLock that found no lock when it arrived, but does now
-            self._queue(request, latch_keys(request.command, self.machine.data), reply)
-
-    def _queue(self, request: wire.StoreRequest, keys: tuple[bytes, ...], reply: Reply) -> None:
-        def latched(ticket: Ticket) -> None:
-            self.raft.read(partial(self._write, ticket, request, reply))
-
-        self._latches.acquire(keys, latched)
+        reply(evaluate(self.machine.data, command).answer)
 
     def _write(self, ticket: Ticket, request: wire.StoreRequest, reply: Reply, confirmed: bool) -> None:
         """Evaluate a writing command, and propose its changes."""
@@ -228,21 +218,15 @@ class Peer:
         if error is not None:
             self._finish(ticket, reply, error)
             return
-        data, command = self.machine.data, request.command
-        if isinstance(command, wire.ResolveLock):  # the locks may have changed while it waited
-            keys = latch_keys(command, data)
-            if not set(keys) <= set(ticket.keys):
-                self._queue(request, keys, reply)
-                self._latches.release(ticket)
-                return
-        elif isinstance(command, _CHECK_KEYS):
+        command = request.command
+        if isinstance(command, _CHECK_KEYS):
             self._server.concurrency.raise_max_ts(max(command.start_ts, command.for_update_ts))
             if isinstance(command, wire.Prewrite) and command.early is not None:
                 if not self._check_max_ts():
                     self._finish(ticket, reply, wire.ServerIsBusy("the new leader waits for a timestamp from PD"))
                     return
                 command = self._server.concurrency.choose_commit_ts(command, command.early)
-        evaluation = evaluate(data, command)
+        evaluation = evaluate(self.machine.data, command)
         if evaluation.batch is None:
             self._finish(ticket, reply, evaluation.answer)
             return

@@ -331,7 +331,7 @@ def _resolve_lock(mvcc: Mvcc, command: wire.ResolveLock) -> Evaluation:
     """Commit or roll back a transaction's locks, as its primary decided. Keys without a lock stay as they are."""
     start_ts, commit_ts = command.start_ts, command.commit_ts
     changes: list[Change] = []
-    for key in command.keys or mvcc.locked_keys(start_ts):
+    for key in command.keys:
         if not commit_ts:
             _rollback_key(mvcc, changes, key, start_ts)
             continue
@@ -472,19 +472,12 @@ READS: Final = (wire.Get, wire.BatchGet, wire.Scan)
 _ABOUT_PRIMARY: Final = (wire.CheckTxnStatus, wire.TxnHeartBeat)
 
 
-def latch_keys(command: wire.Command, mvcc: Mvcc) -> tuple[bytes, ...]:
-    """Return the sorted keys that a command may write; none for a read.
-
-    A ResolveLock without keys writes whatever its transaction has locked. If it had to wait for its latches, that may
-    have changed: call this function again before evaluating it.
-    """
+def latch_keys(command: wire.Command) -> tuple[bytes, ...]:
+    """Return the sorted keys that a command may write; none for a read."""
     if isinstance(command, (*READS, wire.ScanLocks)):
         return ()
     if isinstance(command, wire.Prewrite):
         return tuple(sorted({mutation.key for mutation in command.mutations}))
     if isinstance(command, _ABOUT_PRIMARY):
         return (command.primary,)
-    keys = command.keys
-    if isinstance(command, wire.ResolveLock) and not keys:
-        keys = mvcc.locked_keys(command.start_ts)
-    return tuple(sorted(set(keys)))
+    return tuple(sorted(set(command.keys)))

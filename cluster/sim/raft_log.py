@@ -22,6 +22,7 @@ class RaftLog:
         base_index, base_term: the last compacted entry; 0 and 0 if there is none.
         last_index, last_term: the end of the log as written.
         stable: the log is durable up to this index.
+        position: the number of records ever written. An fsync requested now covers all of them.
     """
 
     __slots__ = (
@@ -29,12 +30,12 @@ class RaftLog:
         "_durable_hard_state",
         "_entries",
         "_origin",
-        "_position",
         "_records",
         "base_index",
         "base_term",
         "last_index",
         "last_term",
+        "position",
         "stable",
         "term",
         "vote",
@@ -50,7 +51,7 @@ class RaftLog:
         self._durable: list[Entry] = []
         self._durable_hard_state: tuple[int, str | None] = (base_term, None)
         self._records: deque[list[Entry] | tuple[int, str | None]] = deque()  # written, not yet synced
-        self._position = 0  # number of records ever written
+        self.position = 0
 
     # Reading.
 
@@ -97,7 +98,7 @@ class RaftLog:
         """Write the term and the vote."""
         self.term, self.vote = term, vote
         self._records.append((term, vote))
-        self._position += 1
+        self.position += 1
 
     def write_entries(self, entries: list[Entry]) -> None:
         """Write entries without a gap. They replace all entries from the first new index on."""
@@ -109,17 +110,12 @@ class RaftLog:
         last = entries[-1]
         self.last_index, self.last_term = last.index, last.term
         self._records.append(entries)
-        self._position += 1
-
-    @property
-    def position(self) -> int:
-        """The end of the write-ahead log. An fsync requested now covers everything before it."""
-        return self._position
+        self.position += 1
 
     def persist(self, position: int) -> None:
         """Mark everything before ``position`` as durable, because an fsync requested there has completed."""
         records = self._records
-        for _ in range(len(records) - (self._position - position)):
+        for _ in range(len(records) - (self.position - position)):
             record = records.popleft()
             if isinstance(record, tuple):
                 self._durable_hard_state = record

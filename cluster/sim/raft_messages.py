@@ -43,20 +43,25 @@ class VoteReply(Struct, frozen=True, gc=False):
     granted: bool
 
 
-class AppendEntries(Struct, frozen=True, gc=False):
-    """Entries that follow the entry at ``prev_index``. An empty list asks how long the follower's log is."""
+class _Numbered(Struct, frozen=True, gc=False):
+    """A message of a leader, or the reply to it."""
 
     src: str
     term: int
     seq: int
     sent: int
+
+
+class AppendEntries(_Numbered, frozen=True, gc=False):
+    """Entries that follow the entry at ``prev_index``. An empty list asks how long the follower's log is."""
+
     prev_index: int
     prev_term: int
     entries: list[Entry]
     commit: int
 
 
-class AppendReply(Struct, frozen=True, gc=False):
+class AppendReply(_Numbered, frozen=True, gc=False):
     """Reply to an Append or an InstallSnapshot.
 
     If ``accepted``, the follower's log is durable up to ``index``. Otherwise its log does not match the leader's at
@@ -64,43 +69,27 @@ class AppendReply(Struct, frozen=True, gc=False):
     leader's: the logs may match there.
     """
 
-    src: str
-    term: int
-    seq: int
-    sent: int
     accepted: bool
     prev_index: int
     index: int
     log_term: int
 
 
-class Heartbeat(Struct, frozen=True, gc=False):
+class Heartbeat(_Numbered, frozen=True, gc=False):
     """Show a follower that the leader is alive. ``commit`` is not beyond the entries that the follower acknowledged."""
 
-    src: str
-    term: int
-    seq: int
-    sent: int
     commit: int
 
 
-class HeartbeatReply(Struct, frozen=True, gc=False):
+class HeartbeatReply(_Numbered, frozen=True, gc=False):
     """Reply to a Heartbeat. ``last_index`` is the end of the follower's log: the leader finds lost messages by it."""
 
-    src: str
-    term: int
-    seq: int
-    sent: int
     last_index: int
 
 
-class InstallSnapshot(Struct, frozen=True, gc=False):
+class InstallSnapshot(_Numbered, frozen=True, gc=False):
     """The state after the entry at ``index``, for a follower that needs entries which the leader has compacted."""
 
-    src: str
-    term: int
-    seq: int
-    sent: int
     index: int
     log_term: int
     state: Any

@@ -122,7 +122,6 @@ class RegionMachine:
         self.merging: Merging | None = None
         self.merged: tuple[int, ...] = ()
         self._index = index
-        self._flushed_region = region
         self._flushed_index = index
         self._on_split = on_split
         self._on_restore = on_restore
@@ -160,7 +159,6 @@ class RegionMachine:
         epoch = wire.Epoch(whole.epoch.conf_ver, whole.epoch.version + 1)
         right = wire.Region(split.new_id, split.key, whole.end, epoch, whole.peers)
         data = self.data.split(split.key)
-        data.flush()
         self.region = wire.Region(whole.id, whole.start, split.key, epoch, whole.peers)
         self.flush()
         self._on_split(right, data)
@@ -196,7 +194,6 @@ class RegionMachine:
         """Make the applied state durable."""
         self.data.flush()
         self._flushed_index = self._index
-        self._flushed_region = self.region
 
     def collect_garbage(self, safe_point: int) -> None:
         """Remove old versions, except while the region is merging. Each replica does this by itself, as in TiKV."""
@@ -212,7 +209,6 @@ class RegionMachine:
         """Return to the last flush, because the process was killed."""
         self.data.lose_unflushed()
         self._index = self._flushed_index
-        self.region = self._flushed_region
 
     def snapshot(self) -> RegionSnapshot:
         """Return a copy of the state."""

@@ -27,20 +27,15 @@ class SimSnapshot:
 
     def __init__(self, connection: Connection, ts: int, read_from: ReadFrom = "leader") -> None:
         self._connection = connection
-        self._ts = ts
+        self.ts = ts
         self._read_from: ReadFrom = read_from
         self.read_sources: list[ReadSource] = []
-
-    @property
-    def ts(self) -> int:
-        """The timestamp."""
-        return self._ts
 
     async def get(self, key: bytes) -> bytes | None:
         """Read one key."""
         connection = self._connection
         budget = connection.budget()
-        command = wire.Get(key, self._ts)
+        command = wire.Get(key, self.ts)
         read_from = self._read_from
         while True:
             answer = await self._read(await connection.cache.locate(key, budget), command, budget, read_from)
@@ -83,7 +78,7 @@ class SimSnapshot:
             route = await connection.cache.locate(at, budget)
             # The server answers only if its region has exactly these bounds, so the scan skips no key.
             stop = _earlier(route.region.end, end)
-            command = wire.Scan(at, stop, limit - len(pairs), self._ts)
+            command = wire.Scan(at, stop, limit - len(pairs), self.ts)
             answer = await self._read(route, command, budget, read_from)
             if isinstance(answer, wire.Locked):
                 await resolve_locks(connection, (answer,), budget)
@@ -135,7 +130,7 @@ class SimSnapshot:
         return answers + by_leaders
 
     def _batch(self, share: list[bytes]) -> wire.BatchGet:
-        return wire.BatchGet(tuple(share), self._ts)
+        return wire.BatchGet(tuple(share), self.ts)
 
     def _choose_replica(self, route: Route, read_from: ReadFrom) -> str | None:
         """Draw the replica for a read that need not ask the leader."""

@@ -313,14 +313,11 @@ class CheckSecondaryLocks(Struct, frozen=True):
 
 
 class ResolveLock(Struct, frozen=True):
-    """Commit (``commit_ts`` > 0) or roll back the locks of a transaction. Answer: Done.
-
-    If ``keys`` is empty, this applies to all locks of the transaction in the region.
-    """
+    """Commit (``commit_ts`` > 0) or roll back the locks of a transaction on these keys. Answer: Done."""
 
     start_ts: int
     commit_ts: int
-    keys: tuple[bytes, ...] = ()
+    keys: tuple[bytes, ...]
 
 
 class ScanLocks(Struct, frozen=True):

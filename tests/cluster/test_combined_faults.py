@@ -42,3 +42,10 @@ def test_the_capabilities_are_those_of_the_parts():
     found = CombinedFaults(Part("kill", "start"), Part("partition", "heal"), reason="no way").capabilities()
     assert [name for name, each in found.items() if each.available] == ["partition", "kill"]
     assert found["skew"].reason == "no way"
+
+
+def test_the_methods_of_a_subclass_count_as_capabilities():
+    class Own(CombinedFaults):
+        pause = Part.echo
+
+    assert [name for name, each in Own(Part("kill")).capabilities().items() if each.available] == ["kill", "pause"]

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.sim.faults import MODELLED
+from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.op import HEAL_ALL, INFO
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
@@ -20,6 +20,7 @@ from quorumquake.nemesis.situation import Topology
 from tests.properties import examples
 
 LASTING = [kind for kind, fault in FAULTS.items() if isinstance(fault, LastingFault)]
+MODELLED = [name for name, each in SimCluster(Streams(0)).capabilities().items() if each.available]
 SIMULATED = [kind for kind in LASTING if set(FAULTS[kind].needs) <= set(MODELLED)]
 PDS = ("pd1", "pd2", "pd3")
 STORES = ("kv1", "kv2", "kv3", "kv4", "kv5")

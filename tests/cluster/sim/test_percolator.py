@@ -230,10 +230,8 @@ class Model:
         return wire.TxnStatus(), lambda: self.roll_back(*at)
 
     def do_ResolveLock(self, c: wire.ResolveLock) -> tuple[object, Any]:  # noqa: N802
-        keys = c.keys or tuple(key for key in KEYS if self.mine(key, c.start_ts))
-
         def make() -> None:
-            for key in keys:
+            for key in c.keys:
                 if not c.commit_ts:
                     self.roll_back(key, c.start_ts)
                 elif self.mine(key, c.start_ts):
@@ -288,7 +286,7 @@ def command_of(b: bytes) -> wire.Command:
         lambda: wire.TxnHeartBeat(key, start, ttl),
         lambda: wire.CheckTxnStatus(key, start, later, bool(b[4] & 1), force_two_phase=bool(b[5] & 1)),
         lambda: wire.CheckSecondaryLocks(keys, start),
-        lambda: wire.ResolveLock(start, pick((0, end), b[4]), pick(((), keys), b[5])),
+        lambda: wire.ResolveLock(start, pick((0, end), b[4]), keys),
     )
     return pick(makers, b[0])()
 
@@ -360,7 +358,7 @@ def test_commands_are_idempotent(sequence: list[wire.Command]) -> None:
 def test_commands_write_only_keys_that_they_latch(sequence: list[wire.Command]) -> None:
     mvcc = Mvcc()
     for command in sequence:
-        latched = latch_keys(command, mvcc)
+        latched = latch_keys(command)
         assert list(latched) == sorted(set(latched))
         evaluation = execute(mvcc, command)
         written = {key[0] if isinstance(key, tuple) else key for _, key, _ in evaluation.batch or ()}

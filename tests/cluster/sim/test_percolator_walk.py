@@ -56,7 +56,8 @@ class World:
         assert not isinstance(status, wire.TxnNotFound)
         assert isinstance(status, wire.TxnStatus)
         if not status.ttl_ms:
-            keys = (lock.key,) if self.stream.chance(1, 2) else ()
+            own = tuple(key for key, other in self.mvcc.lock.items() if other.start_ts == lock.start_ts)
+            keys = (lock.key,) if self.stream.chance(1, 2) else own
             self.execute(wire.ResolveLock(lock.start_ts, status.commit_ts, keys))
 
     def ask(self, command: wire.Command) -> Iterator[Any]:

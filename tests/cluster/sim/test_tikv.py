@@ -184,7 +184,7 @@ def test_a_resolve_lock_that_waited_finds_new_locks(world):
     more = wire.Prewrite((wire.Mutation("put", b"b", b"1"), wire.Mutation("put", b"a", b"1")), b"a", 10, 3000)
     answers = [
         world.send("kv1", wire.StoreRequest(context, command))
-        for command in (more, wire.ResolveLock(10, 0), wire.ResolveLock(10, 0))
+        for command in (more, *[wire.ResolveLock(10, 0, (b"a", b"b"))] * 2)
     ]
     world.run(100 * MILLISECOND)
     assert answers == [[wire.Done()]] * 3
