@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+import warnings
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ import pytest
 
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import find_clusters
+from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
 from tests.forked import quorumquake
 
@@ -47,6 +49,19 @@ class Shell:
 
     def run(self, *words: str, limit_s: float = 300) -> subprocess.CompletedProcess[str]:
         return quorumquake(*words, cwd=self.folder, timeout=limit_s, PYTHONPATH=str(ROOT))
+
+    def run_until_known(self, *words: str) -> subprocess.CompletedProcess[str]:
+        """Run, and repeat a run that proves nothing, at most twice. An anomaly or an error is never repeated.
+
+        The seed does not determine what real servers do under faults. On a busy machine too few operations may succeed,
+        and the stand-in's PD has stayed without a leader for minutes. A defect that makes each run unknown still fails.
+        """
+        for _ in range(2):
+            done = self.run(*words, limit_s=600)
+            if done.returncode != ExitCode.UNKNOWN:
+                return done
+            warnings.warn(f"a run is repeated: {done.stdout}", stacklevel=2)
+        return self.run(*words, limit_s=600)
 
     def newest(self) -> RunFolder:
         return RunFolder.open(self.folder / "runs" / "latest")

@@ -51,7 +51,7 @@ def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine, sign
         container.wait()
         container.start()  # before the harness looks
     out, err = run.communicate(timeout=300)
-    assert run.returncode == code, (out, err)
+    assert run.returncode == code, out + err
     assert verdict in " ".join(out.split())
     assert ("down until the end" in " ".join(out.split())) != again
     assert "kv2 " in err  # reported during the run
@@ -100,7 +100,7 @@ def test_a_gate_with_a_known_panic_is_green_and_with_another_one_red(shell, dock
         server(docker_engine, cluster, node).kill(signal)
         time.sleep(5)  # the harness starts it again
     out, err = gate.communicate(timeout=300)
-    assert gate.returncode == code, (out, err)
+    assert gate.returncode == code, out + err
     assert "known: tikv#12345 (server-crash): 1 anomaly, accepted until 2099-12-31" in " ".join(out.split())
     assert ("SIGABRT" in out) == (code == ExitCode.ANOMALY)
     checked = shell.run("check", str(shell.newest().path))  # the run folder has the entries

@@ -32,12 +32,12 @@ LATE_S = 15  # on a busy machine, a reading of another process may be this old; 
 def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     # Without --time-limit, the run ends as soon as it has shown enough, after a minute at the earliest.
     # tikv-client could drop a part of a commit of unknown outcome. Such commits are not read back.
-    done = shell.run(
+    done = shell.run_until_known(
         "run", "bank", "--cluster", "docker", "--client", "client-go", "--nemesis", "partition,kill,pause,clock",
-        "--seed", "4", *SMALL, *shell.images, limit_s=600,
+        "--seed", "4", *SMALL, *shell.images,
     )  # fmt: skip
     results = shell.results()
-    assert done.returncode == 0, (done.stdout, done.stderr, results["verdicts"])
+    assert done.returncode == 0, done.stdout + done.stderr
     folder = shell.newest()
     history = History.load(folder.path)
     seen = {op.f for op in history.nemesis_ops()}
@@ -58,12 +58,11 @@ def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
 
 
 def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
-    done = shell.run(
+    done = shell.run_until_known(
         "run", "bank", "--cluster", "docker", "--nemesis", "membership,client-kill,network,stop,pd",
         "--time-limit", "120", "--seed", "5", "--client-anomalies", "ignore", *SMALL[:2], *shell.images,
     )  # fmt: skip
-    results = shell.results()
-    assert done.returncode == 0, (done.stdout, done.stderr, results["verdicts"])
+    assert done.returncode == 0, done.stdout + done.stderr
     history = History.load(shell.newest().path)
     verified = {op.f for op in history.nemesis_ops() if (op.value or {}).get("evidence", {}).get("verified")}
     assert verified >= {"start-store-replacement", "rolling-restart", "client-kill", "start-network", "start-stop"}
@@ -73,7 +72,7 @@ def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
 
 @pytest.mark.parametrize("bug", ["none", "application:move-by-hand"])
 def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, bug):
-    done = shell.run(
+    done = shell.run_until_known(
         "run", "placement", "--cluster", "docker", "--kv", "4", "--time-limit", "25", "--nemesis", "none",
         *(() if bug == "none" else ("--bug", bug)), "--client-anomalies", "ignore", *SMALLEST, *shell.images,
     )  # fmt: skip
@@ -184,8 +183,10 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
         checked = shell.run("check", str(folder.path))
         expected = {ExitCode.VALID, ExitCode.UNKNOWN} if begun else {ExitCode.USAGE}
         assert checked.returncode in expected, (checked.stdout, checked.stderr)
-    sound = shell.run("run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "20", *SMALL[2:])
-    assert sound.returncode == 0, (sound.stdout, sound.stderr)
+    sound = shell.run_until_known(
+        "run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "20", *SMALL[2:]
+    )
+    assert sound.returncode == 0, sound.stdout + sound.stderr
     assert shell.run("cluster", "clean").returncode == 0
     assert shell.clusters() != []  # a kept cluster stays
     assert shell.run("cluster", "down", "kept").returncode == 0

@@ -15,11 +15,11 @@ UPGRADE = ("--version", "v1", "--upgrade-to", "v2-mistake", "--pd", "1", "--time
 
 
 def test_the_upgrade_shows_the_mistake_and_the_report_where(shell):
-    done = shell.run(
+    done = shell.run_until_known(
         "run", "bank", "--cluster", "docker", *UPGRADE, "--client", "client-go", "--fail-fast", "--seed", "1",
-        *SMALL, *shell.images[:4], limit_s=600,
+        *SMALL, *shell.images[:4],
     )  # fmt: skip
-    assert done.returncode == ExitCode.ANOMALY, (done.stdout, done.stderr)
+    assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
     text = " ".join(done.stdout.split())
     place = re.search(r"Its operations stretch over steps? .* of the upgrade\.|It appeared (between|after) .*\.", text)
     assert place, text

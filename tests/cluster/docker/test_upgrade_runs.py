@@ -26,7 +26,7 @@ def upgrade(shell, docker_engine):
         return {each.id for each in docker_engine.volumes.list(filters={"dangling": True})}
 
     before = unused_volumes()
-    yield lambda *words: shell.start("run", "append", "--cluster", "docker", *images, *UPGRADE, *SMALL, *words)
+    yield lambda *words, by=shell.start: by("run", "append", "--cluster", "docker", *images, *UPGRADE, *SMALL, *words)
     assert shell.clusters() == []
     deadline = time.monotonic() + 30  # in another lane, a volume may be between two containers
     while left := unused_volumes() - before:
@@ -35,8 +35,8 @@ def upgrade(shell, docker_engine):
 
 
 def test_all_nodes_are_upgraded_while_the_workload_runs(shell, upgrade):
-    out, err = upgrade("--pd", "3", "--time-limit", "140", "--nemesis", "partition,pause").communicate(timeout=600)
-    assert shell.results()["exit_code"] == ExitCode.VALID, (out, err)
+    done = upgrade("--pd", "3", "--time-limit", "140", "--nemesis", "partition,pause", by=shell.run_until_known)
+    assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     folder = shell.newest()
     history = History.load(folder.path)
     steps = [fault for fault in faults_of(history) if fault.kind == "upgrade"]
