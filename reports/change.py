@@ -11,7 +11,7 @@ import math
 from collections.abc import Sequence
 from functools import cache, reduce
 from statistics import median
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -85,9 +85,10 @@ def seeds_needed(error: float) -> int:
 
 def is_more_frequent(a: int, of_a: int, b: int, of_b: int, error: float) -> bool:
     """Return whether Fisher's exact test shows that an event is more frequent in B: ``b`` times in ``of_b`` trials."""
-    events = a + b
-    ways = sum(math.comb(of_b, k) * math.comb(of_a, events - k) for k in range(b, min(events, of_b) + 1))
-    return ways / math.comb(of_a + of_b, events) <= error
+    from scipy.stats import fisher_exact  # noqa: PLC0415 (slow to import; only anomalies of A need it)
+
+    found: Any = fisher_exact([[b, of_b - b], [a, of_a - a]], alternative="greater")
+    return bool(found.pvalue <= error)
 
 
 @cache

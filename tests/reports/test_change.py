@@ -1,12 +1,13 @@
 """Intervals for the change between two sets of runs, held against all ways to deal the runs, and against scipy."""
 
 import itertools
+import math
 
 import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from scipy.stats import fisher_exact, mannwhitneyu
+from scipy.stats import mannwhitneyu
 
 from quorumquake.reports.change import is_more_frequent, measure_change, seeds_needed
 
@@ -66,7 +67,8 @@ def test_fewer_runs_than_needed_have_no_interval(error):
 
 
 @pytest.mark.parametrize(("a", "b"), [(0, 1), (1, 1), (1, 8), (1, 9), (1, 20), (19, 20), (20, 20)])
-def test_frequencies_are_compared_as_by_scipy(a, b):
-    expected = fisher_exact([[b, 20 - b], [a, 25 - a]], alternative="greater").pvalue
+def test_frequencies_are_compared_as_by_counting_the_ways_to_deal_the_events(a, b):
+    ways = sum(math.comb(20, in_b) * math.comb(25, a + b - in_b) for in_b in range(b, a + b + 1))
+    expected = ways / math.comb(45, a + b)
     for error in (0.1, 0.01, 0.001):
         assert is_more_frequent(a, 25, b, 20, error) == (expected <= error)
