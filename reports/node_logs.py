@@ -15,7 +15,7 @@ from typing import BinaryIO, Final
 
 import msgspec
 
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.run_folder import RunFolder, open_regular, read_regular
 from quorumquake.reports.operations import OpView
@@ -204,13 +204,8 @@ class LogWindows:
 
     def of_operations(self, ops: Sequence[OpView]) -> list[LogWindow]:
         """Return the lines around operations, one window for those that are close together."""
-        spans: list[tuple[int, int]] = []
-        for op in sorted(ops, key=lambda op: op.begin_ns):
-            end = op.begin_ns if op.end_ns is None else min(op.end_ns, op.begin_ns + _LONGEST_NS)
-            if spans and op.begin_ns - spans[-1][1] <= 2 * AROUND_NS:
-                spans[-1] = spans[-1][0], max(spans[-1][1], end)
-            else:
-                spans.append((op.begin_ns, end))
+        times = ((op.begin_ns, min(op.end_ns or op.begin_ns, op.begin_ns + _LONGEST_NS)) for op in ops)
+        spans = merge_spans(times, gap=2 * AROUND_NS)
         titles = [(begin, end, period(begin, end)) for begin, end in spans[:_WINDOWS]]
         return [window for span in titles if (window := self._window(*span, first=()))]
 

@@ -18,7 +18,7 @@ from markupsafe import Markup
 
 from quorumquake.checkers.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.time import MILLISECOND, SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.leaders import Term
 from quorumquake.reports.statistics import Balances, Frame, Series
@@ -99,7 +99,6 @@ def _figure(name: str, title: str, heights: Sequence[float], draw: Callable[...,
         draw: takes the axes, from the top.
     """
     import matplotlib as mpl  # noqa: PLC0415 (slow to import; only a report needs it)
-    from matplotlib.backends.backend_svg import FigureCanvasSVG  # noqa: PLC0415
     from matplotlib.figure import Figure  # noqa: PLC0415
 
     gap = 0.45  # inches between two axes
@@ -108,7 +107,6 @@ def _figure(name: str, title: str, heights: Sequence[float], draw: Callable[...,
     style: Any = {key: value for key, value in mpl.rcParamsDefault.items() if key != "backend"} | _STYLE
     with mpl.rc_context(style):
         figure = Figure(figsize=(_WIDTH, total), dpi=100)
-        FigureCanvasSVG(figure)
         top, axes = total - _TOP, []
         for height in heights:
             axes.append(figure.add_axes((_LEFT, (top - height) / total, _RIGHT - _LEFT, height / total)))
@@ -349,20 +347,9 @@ def _share_time(axes: Sequence[Any], faults: Sequence[InjectedFault], end: int, 
         each.set_xlim(0, max(end, MILLISECOND) / SECOND)
         each.tick_params(axis="x", bottom=each is axes[-1], labelbottom=each is axes[-1], length=3)
     for each in shade:
-        for begin, finish in _spans(faults):
+        for begin, finish in merge_spans((fault.start_ns, fault.end_ns) for fault in faults if fault.lasting):
             each.axvspan(begin / SECOND, finish / SECOND, color=BAND, alpha=0.14, linewidth=0, zorder=0)
     axes[-1].set_xlabel("seconds since the start of the run", fontsize=9.5)
-
-
-def _spans(faults: Iterable[InjectedFault]) -> list[tuple[int, int]]:
-    """Return when at least one lasting fault was in force."""
-    spans: list[tuple[int, int]] = []
-    for fault in sorted((fault for fault in faults if fault.lasting), key=lambda fault: fault.start_ns):
-        if spans and fault.start_ns <= spans[-1][1]:
-            spans[-1] = spans[-1][0], max(spans[-1][1], fault.end_ns)
-        else:
-            spans.append((fault.start_ns, fault.end_ns))
-    return spans
 
 
 def _label(text: str) -> str:
