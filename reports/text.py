@@ -14,17 +14,15 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.core.errors import without_commands
+from quorumquake.harness.core.errors import CI_COMMAND, json_escape, without_commands
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 
 ELLIPSIS: Final = "\N{HORIZONTAL ELLIPSIS}"
 _LIMIT: Final = 400  # characters
 
-# C0 and C1 controls, zero-width and direction marks, separators, lone surrogates, non-characters. Also the beginning
-# of ``##[error]``: GitHub Actions and Azure Pipelines obey such a command anywhere in a line.
+# C0 and C1 controls, zero-width and direction marks, separators, lone surrogates, non-characters.
 _UNSAFE: Final = re.compile(
-    "[\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff\ufff9-\uffff]"
-    r"|#(?=#(?:vso)?\[)"
+    "[\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff\ufff9-\uffff]|" + CI_COMMAND
 )
 _STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what ``terminal.Page`` uses
 
@@ -38,11 +36,7 @@ def printable(value: Any, limit: int = _LIMIT) -> str:
 
 def escaped(text: str) -> str:
     """Write unsafe characters in the way of JSON: a line feed becomes ``u000a`` after a backslash."""
-    return _UNSAFE.sub(_escape, text)
-
-
-def _escape(match: re.Match[str]) -> str:
-    return f"\\u{ord(match[0]):04x}"
+    return _UNSAFE.sub(json_escape, text)
 
 
 def as_json(content: Any) -> str:

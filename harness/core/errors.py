@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection, Iterable
 from enum import IntEnum
 
+CI_COMMAND = r"#(?=#(?:vso)?\[)"  # begins ``##[error]``: GitHub Actions and Azure Pipelines obey it anywhere in a line
 _LINE_END = 1_000  # characters that stay at each end of a long line in a message
 
 
@@ -115,7 +116,12 @@ def similar_name(name: str, known: Iterable[str], likeness: float = 0.5) -> str:
     return next(iter(difflib.get_close_matches(name, list(known), n=1, cutoff=likeness)), "")
 
 
+def json_escape(match: re.Match[str]) -> str:
+    """Write the character that was found in the way of JSON."""
+    return f"\\u{ord(match[0]):04x}"
+
+
 def without_commands(text: str) -> str:
     """Escape what a terminal or a CI system would obey: control characters, ``##[error]``, and ``::`` in front."""
-    text = re.sub(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]|#(?=#(?:vso)?\[)", lambda match: f"\\u{ord(match[0]):04x}", text)
+    text = re.sub(rf"[\x00-\x08\x0b-\x1f\x7f-\x9f]|{CI_COMMAND}", json_escape, text)
     return re.sub(r"^([^\S\n]*+):(?=:)", r"\1\\u003a", text, flags=re.MULTILINE)
