@@ -51,8 +51,7 @@ class LiveLine:
         self._healed = self._final = self._extended = False
         self._step = ""
         self._step_since = 0.0
-        console = Console(file=stream or sys.stderr, highlight=False)
-        self._console = console
+        self._console = console = Console(file=stream or sys.stderr, highlight=False)
         self._live: Live | None = None
         if console.is_terminal and not console.is_dumb_terminal:
             self._live = Live(console=console, auto_refresh=False, transient=True, redirect_stdout=False)
@@ -98,9 +97,9 @@ class LiveLine:
         """Update the line now."""
         self._next = self._now() + self._every
         if self._live is not None:
-            self._live.update(self._styled(), refresh=True)
+            self._live.update(self.line(), refresh=True)
         else:
-            self._console.print(self._styled(), soft_wrap=True)
+            self._console.print(self.line(), soft_wrap=True)
 
     def step(self, what: str) -> None:
         """Show a step until the next one begins, or an operation."""
@@ -111,11 +110,8 @@ class LiveLine:
         """Print a sentence above the line."""
         self._console.print(Text(printable(sentence, 2000)), soft_wrap=True)
 
-    def line(self) -> str:
-        """Return the line as plain text."""
-        return self._styled().plain
-
-    def _styled(self) -> Text:
+    def line(self) -> Text:
+        """Return the line as it is now."""
         counts = self.counts
         text = Text(no_wrap=True, overflow="ellipsis")
         if self._step:

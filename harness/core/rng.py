@@ -18,17 +18,16 @@ T = TypeVar("T")
 class Stream:
     """A stream of random numbers."""
 
-    __slots__ = ("_bits", "bits")
+    __slots__ = ("bits",)
 
     def __init__(self, seed: int) -> None:
-        self._bits = random.Random(seed).getrandbits
-        self.bits = self._bits
+        self.bits = random.Random(seed).getrandbits
 
     def below(self, n: int) -> int:
         """Return a number from 0 to ``n - 1``. The bias is below n / 2**64."""
         if n <= 0:
             raise ValueError(f"cannot draw from an empty range of {n}")
-        return (self._bits(64) * n) >> 64
+        return (self.bits(64) * n) >> 64
 
     def between(self, low: int, high: int) -> int:
         """Return a number from ``low`` to ``high``, both included."""

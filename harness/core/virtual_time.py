@@ -24,10 +24,9 @@ T = TypeVar("T")
 class Timer:
     """A scheduled event."""
 
-    __slots__ = ("args", "fn", "when")
+    __slots__ = ("args", "fn")
 
-    def __init__(self, when: int, fn: Callable[..., object], args: tuple[Any, ...]) -> None:
-        self.when = when
+    def __init__(self, fn: Callable[..., object], args: tuple[Any, ...]) -> None:
         self.fn: Callable[..., object] | None = fn
         self.args = args
 
@@ -101,9 +100,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     def at(self, when: int, fn: Callable[..., object], *args: Any) -> Timer:
         """Call ``fn(*args)`` at ``when``, or now if that is past."""
-        timer = Timer(max(when, self.instant), fn, args)
+        timer = Timer(fn, args)
         self._sequence += 1
-        heapq.heappush(self._heap, (timer.when, self._sequence, None, timer))
+        heapq.heappush(self._heap, (max(when, self.instant), self._sequence, None, timer))
         return timer
 
     def post(self, when: int, fn: Callable[..., object], args: tuple[Any, ...]) -> None:

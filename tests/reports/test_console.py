@@ -144,7 +144,7 @@ def line_after(*given: tuple[Any, str, str, Any]) -> str:
     line = LiveLine(10 * SECOND, io.StringIO(), now=lambda: 0.0)
     for op in ops(*given):
         line.observe(op)
-    return line.line()
+    return line.line().plain
 
 
 def twice(f: str, identity: int) -> list[tuple[Any, str, str, Any]]:
@@ -173,7 +173,7 @@ def test_the_line_says_when_the_main_phase_goes_on_after_its_time_limit() -> Non
 
     def shown(at_s: float, process: int | str, type_: Any, f: str, **more: Any) -> str:
         line.observe(Op(0, round(at_s * SECOND), process, type_, f, **more))
-        return line.line().partition("  |  ")[2]
+        return line.line().plain.partition("  |  ")[2]
 
     assert shown(9.5, 1, "invoke", "append") == "no fault  |  1 s left"
     assert shown(11, 1, "ok", "append") == "no fault  |  0 s left"
@@ -208,8 +208,8 @@ def test_the_line_says_what_the_harness_does_before_the_first_operation() -> Non
         "waiting for PD and 3 stores  8 s",
     ]
     line.observe(Op(0, SECOND, 1, "invoke", "read"))
-    assert line.line().startswith("1 operations")
-    assert "9 s left" in line.line()
+    assert line.line().plain.startswith("1 operations")
+    assert "9 s left" in line.line().plain
 
 
 def test_closing_twice_and_observing_afterwards_is_harmless() -> None:
