@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorumquake.harness.core.generators import NextOp, Wrapper
-from quorumquake.harness.core.interfaces import Client, Context, Generator
+from quorumquake.harness.core.generators import Modified
+from quorumquake.harness.core.interfaces import Client, Generator
 from quorumquake.harness.core.interpreter import interpret
 from quorumquake.harness.core.op import OK, Op
 from quorumquake.harness.core.rng import Streams
@@ -61,7 +61,7 @@ def simulate(
     loop.run_until_complete(
         interpret(
             clock=loop,
-            generator=_Ending(generator, lambda: len(history) >= max_ops),
+            generator=Modified(generator, lambda ctx: None if len(history) >= max_ops else generator.next(ctx)),
             open_client=open_client,
             nemesis=client if nemesis else None,
             concurrency=concurrency,
@@ -85,12 +85,3 @@ class _SimulatedClient:
 
     async def close(self) -> None:
         pass
-
-
-class _Ending(Wrapper):
-    def __init__(self, inner: Generator, is_over: Callable[[], bool]) -> None:
-        super().__init__(inner)
-        self._is_over = is_over
-
-    def next(self, ctx: Context) -> NextOp:
-        return None if self._is_over() else self.inner.next(ctx)

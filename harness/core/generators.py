@@ -44,13 +44,6 @@ def is_taken(answer: NextOp, ctx: Context) -> TypeGuard[Op]:
     return isinstance(answer, Op) and answer.time <= ctx.time
 
 
-class Leaf:
-    """A generator that ignores what happens to its operations."""
-
-    def update(self, op: Op) -> None:
-        """Ignore the operation."""
-
-
 class Wrapper:
     """A generator that modifies another one."""
 
@@ -62,15 +55,23 @@ class Wrapper:
         self.inner.update(op)
 
 
+class Modified(Wrapper):
+    """A generator whose operations come from a function, which asks the inner generator for them."""
+
+    def __init__(self, inner: Generator, next_op: Callable[[Context], NextOp]) -> None:
+        super().__init__(inner)
+        self.next = next_op
+
+
 # Simple generators.
 
 
-class _Each(Leaf):
+class _Each:
     def __init__(self, make: Callable[[Context], NextOp]) -> None:
-        self._make = make
+        self.next = make
 
-    def next(self, ctx: Context) -> NextOp:
-        return self._make(ctx)
+    def update(self, op: Op) -> None:
+        """Ignore the operation."""
 
 
 def each(make: Callable[[Context], NextOp]) -> Generator:
@@ -103,131 +104,97 @@ def deferred(make: Callable[[], Generator]) -> Generator:
     return _Deferred(make)
 
 
-class _AtTimes(Leaf):
-    def __init__(self, schedule: Sequence[tuple[int, Op]]) -> None:
-        self._left = deque(sorted(schedule, key=lambda entry: entry[0]))
-        self._start: int | None = None
-
-    def next(self, ctx: Context) -> NextOp:
-        if self._start is None:
-            self._start = ctx.time
-        if not self._left:
-            return None
-        due, op = self._left[0]
-        if self._start + due > ctx.time:
-            return later(ctx, self._start + due)
-        for thread in ctx.free:
-            process = ctx.processes[thread]
-            if (process == NEMESIS) == (op.process == NEMESIS):
-                self._left.popleft()
-                return op.replace(time=ctx.time, process=process, type=INFO if process == NEMESIS else INVOKE)
-        return PENDING
-
-
 def at_times(schedule: Sequence[tuple[int, Op]]) -> Generator:
     """Give operations at fixed times, in nanoseconds since the first call of this generator.
 
     The nemesis carries out its own operations, and the first free process all others. An operation is late if no thread
     is free at its time.
     """
-    return _AtTimes(schedule)
+    left = deque(sorted(schedule, key=lambda entry: entry[0]))
+    start: int | None = None
 
-
-class _Written(Leaf):
-    def __init__(self, operations: Iterable[PlannedOp]) -> None:
-        self._left: dict[int | str, deque[PlannedOp]] = {}
-        for op in sorted(operations, key=lambda op: op.start):
-            self._left.setdefault(op.client, deque()).append(op)
-        self._start: int | None = None
-
-    def next(self, ctx: Context) -> NextOp:
-        if self._start is None:
-            self._start = ctx.time
-        if not self._left:
+    def next_op(ctx: Context) -> NextOp:
+        nonlocal start
+        if start is None:
+            start = ctx.time
+        if not left:
             return None
-        waiting = [thread for thread in ctx.free if thread in self._left]
-        if not waiting:
-            return PENDING
-        thread = min(waiting, key=lambda thread: self._left[thread][0].start)
-        op = self._left[thread][0]
-        if self._start + op.start > ctx.time:
-            return later(ctx, self._start + op.start)
-        self._left[thread].popleft()
-        if not self._left[thread]:
-            del self._left[thread]
-        return Op(-1, ctx.time, ctx.processes[thread], INVOKE, op.f, op.value, ext=op.modes or None)
+        due, op = left[0]
+        if start + due > ctx.time:
+            return later(ctx, start + due)
+        for thread in ctx.free:
+            process = ctx.processes[thread]
+            if (process == NEMESIS) == (op.process == NEMESIS):
+                left.popleft()
+                return op.replace(time=ctx.time, process=process, type=INFO if process == NEMESIS else INVOKE)
+        return PENDING
+
+    return each(next_op)
 
 
 def written(operations: Iterable[PlannedOp]) -> Generator:
     """Give each client its own operations at their times, or as soon as the client is free."""
-    return _Written(operations)
+    left: dict[int | str, deque[PlannedOp]] = {}
+    for op in sorted(operations, key=lambda op: op.start):
+        left.setdefault(op.client, deque()).append(op)
+    start: int | None = None
+
+    def next_op(ctx: Context) -> NextOp:
+        nonlocal start
+        if start is None:
+            start = ctx.time
+        if not left:
+            return None
+        waiting = [thread for thread in ctx.free if thread in left]
+        if not waiting:
+            return PENDING
+        thread = min(waiting, key=lambda thread: left[thread][0].start)
+        op = left[thread][0]
+        if start + op.start > ctx.time:
+            return later(ctx, start + op.start)
+        left[thread].popleft()
+        if not left[thread]:
+            del left[thread]
+        return Op(-1, ctx.time, ctx.processes[thread], INVOKE, op.f, op.value, ext=op.modes or None)
+
+    return each(next_op)
 
 
 # Modifiers.
 
 
-class _Limit(Wrapper):
-    def __init__(self, inner: Generator, count: int) -> None:
-        super().__init__(inner)
-        self._left = count
-
-    def next(self, ctx: Context) -> NextOp:
-        if self._left <= 0:
-            return None
-        answer = self.inner.next(ctx)
-        if is_taken(answer, ctx):
-            self._left -= 1
-        return answer
-
-
 def limit(generator: Generator, count: int) -> Generator:
     """Stop after ``count`` operations."""
-    return _Limit(generator, count)
 
-
-class _TimeLimit(Wrapper):
-    def __init__(self, inner: Generator, duration: int) -> None:
-        super().__init__(inner)
-        self._duration = duration
-        self._end: int | None = None
-
-    def next(self, ctx: Context) -> NextOp:
-        if self._end is None:
-            self._end = ctx.time + self._duration
-        if ctx.time >= self._end:
+    def next_op(ctx: Context) -> NextOp:
+        nonlocal count
+        if count <= 0:
             return None
-        answer = self.inner.next(ctx)
-        if isinstance(answer, Op) and answer.time > self._end:
-            # Not None: the inner generator may have an operation before the end, when a thread becomes free.
-            return later(ctx, self._end)
+        answer = generator.next(ctx)
+        if is_taken(answer, ctx):
+            count -= 1
         return answer
+
+    return Modified(generator, next_op)
 
 
 def time_limit(generator: Generator, duration: int) -> Generator:
     """Stop ``duration`` nanoseconds after the first call. Open operations can finish."""
-    return _TimeLimit(generator, duration)
+    end: int | None = None
 
-
-class _Stagger(Wrapper):
-    def __init__(self, inner: Generator, interval: int, name: str) -> None:
-        super().__init__(inner)
-        self._interval = interval
-        self._name = name
-        self._stream: Stream | None = None
-        self._at = 0
-
-    def next(self, ctx: Context) -> NextOp:
-        if self._stream is None:
-            self._stream = ctx.streams("generator", self._name)
-            self._at = ctx.time
-        if ctx.time < self._at:
-            return later(ctx, self._at)
-        answer = self.inner.next(ctx)
-        if is_taken(answer, ctx):
-            # A timer that fires a little late does not lower the rate, and no burst follows an outage.
-            base = max(self._at, ctx.time - self._interval)
-            self._at = base + self._stream.between(0, 2 * self._interval)
+    def next_op(ctx: Context) -> NextOp:
+        nonlocal end
+        if end is None:
+            end = ctx.time + duration
+        if ctx.time >= end:
+            return None
+        answer = generator.next(ctx)
+        if isinstance(answer, Op) and answer.time > end:
+            # Not None: the inner generator may have an operation before the end, when a thread becomes free.
+            return later(ctx, end)
         return answer
+
+    return Modified(generator, next_op)
 
 
 def stagger(generator: Generator, interval: int, name: str = "stagger") -> Generator:
@@ -235,7 +202,22 @@ def stagger(generator: Generator, interval: int, name: str = "stagger") -> Gener
 
     Several in one test need different names, because the name selects the stream of random numbers.
     """
-    return _Stagger(generator, interval, name)
+    stream: Stream | None = None
+    due = 0
+
+    def next_op(ctx: Context) -> NextOp:
+        nonlocal stream, due
+        if stream is None:
+            stream, due = ctx.streams("generator", name), ctx.time
+        if ctx.time < due:
+            return later(ctx, due)
+        answer = generator.next(ctx)
+        if is_taken(answer, ctx):
+            # A timer that fires a little late does not lower the rate, and no burst follows an outage.
+            due = max(due, ctx.time - interval) + stream.between(0, 2 * interval)
+        return answer
+
+    return Modified(generator, next_op)
 
 
 class _UntilOk(Wrapper):
@@ -264,17 +246,16 @@ def until_ok(generator: Generator) -> Generator:
     return _UntilOk(generator)
 
 
-class _MarkedFinal(Wrapper):
-    def next(self, ctx: Context) -> NextOp:
-        answer = self.inner.next(ctx)
+def marked_final(generator: Generator) -> Generator:
+    """Mark the operations as those of the final phase, unless they are marked already."""
+
+    def next_op(ctx: Context) -> NextOp:
+        answer = generator.next(ctx)
         if is_taken(answer, ctx) and not answer.is_final:
             return answer.replace(ext={**(answer.ext or {}), FINAL: True})
         return answer
 
-
-def marked_final(generator: Generator) -> Generator:
-    """Mark the operations as those of the final phase, unless they are marked already."""
-    return _MarkedFinal(generator)
+    return Modified(generator, next_op)
 
 
 class _OnThreads(Wrapper):
@@ -388,16 +369,12 @@ def sequence(*generators: Generator) -> Generator:
     return _Sequence(generators)
 
 
-class _Synchronize(Leaf):
-    def next(self, ctx: Context) -> NextOp:
-        return None if len(ctx.free) == len(ctx.processes) else PENDING
-
-
 def phases(*generators: Generator) -> Generator:
     """Run generators one after the other. Before each one, wait until all operations are complete."""
+    until_all_are_free = each(lambda ctx: None if len(ctx.free) == len(ctx.processes) else PENDING)
     parts: list[Generator] = []
     for generator in generators:
-        parts += [_Synchronize(), generator]
+        parts += [until_all_are_free, generator]
     return _Sequence(parts)
 
 

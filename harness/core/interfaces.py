@@ -52,7 +52,7 @@ class Context(msgspec.Struct):
 class Generator(Protocol):
     """Decides which operation comes next. It never waits and never reads a clock, so tests can simulate it."""
 
-    def next(self, ctx: Context) -> Op | Pending | None:
+    def next(self, ctx: Context, /) -> Op | Pending | None:
         """Return the next operation for a free process, or ``PENDING``, or None if there will be no more.
 
         If the time of the operation is ``ctx.time``, the caller must carry it out. If the time is in the future, the
