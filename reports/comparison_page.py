@@ -13,7 +13,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.change import Change, percent, rounded
 from quorumquake.reports.comparison import BETTER, THROUGHPUT, TOO_FEW, WORSE, Comparison, Difference, Side, Upgrade
-from quorumquake.reports.html import environment
+from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import runs_headline
 from quorumquake.reports.terminal import Page
 from quorumquake.reports.text import count, duration, listed
@@ -23,17 +23,10 @@ INTERVALS: Final = (
     "In 99 of 100 comparisons, all changes lie within their intervals. So B may still be worse by as much as an "
     "interval permits. More runs make it narrower."
 )
-_TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}
-_STYLES: Final = {"valid": "bold green", "invalid": "bold red", "unknown": "bold yellow"}
-_HEADLINES: Final = {
-    "valid": "No regression found",
-    "invalid": "B is worse than A",
-    "unknown": "The runs show too little",
-}
+_HEADLINES: Final = {ExitCode.VALID: "No regression found", ExitCode.ANOMALY: "B is worse than A"}
 _COST_HEADLINES: Final = {
-    **_HEADLINES,
-    "valid": "The upgrade costs nothing measurable",
-    "invalid": "The upgrade has a cost",
+    ExitCode.VALID: "The upgrade costs nothing measurable",
+    ExitCode.ANOMALY: "The upgrade has a cost",
 }
 _WIDTHS: Final = (10, 10, 9, 16, 16, 14)  # of the columns of ``COST_HEADS`` on a terminal
 _HEADS: Final = ("median of the runs", "A", "B", "change", "interval", "")
@@ -41,8 +34,8 @@ _HEADS: Final = ("median of the runs", "A", "B", "change", "interval", "")
 
 def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
     """Return the comparison in at most 80 columns, as far as names permit. ``page`` is where the page was written."""
-    text, tone = Page(), _tone(comparison)
-    text.add(f"{_headline(comparison)} (exit code {int(comparison.code)})", style=_STYLES[tone])
+    text = Page()
+    text.verdict(f"{_headline(comparison)} (exit code {int(comparison.code)})", comparison.code)
     text.add(summary(comparison))
     text.blank()
     for name, side in comparison.sides.items():
@@ -93,27 +86,23 @@ def difference_cells(difference: Difference) -> tuple[str, str, str, str, str, s
 def render_comparison(comparison: Comparison, page: Path) -> str:
     """Return the comparison as HTML. Links to the reports of the runs are relative to ``page``."""
     folder = page.resolve().parent
-    tone = _tone(comparison)
-    content = {
-        "comparison": comparison,
-        "tone": tone,
-        "title": _headline(comparison),
-        "summary": summary(comparison),
-        "intervals": _explain_intervals(comparison),
-        "facts": _facts(comparison),
-        "anomalies": [msgspec.structs.astuple(each) for each in comparison.anomalies],
-        "known": [msgspec.structs.astuple(each) for each in comparison.known],
-        "cost_heads": COST_HEADS,
-        "runs": {name: (_runs(side), side.runs) for name, side in _with_upgrade(comparison).items()},
-        "heads": _HEADS,
-        "rows": [difference_cells(each) for each in comparison.differences],
-        "link": lambda run: os.path.relpath(Path(run.folder) / REPORT, folder),
-    }
-    return environment().get_template("comparison.html.j2").render(content)
-
-
-def _with_upgrade(comparison: Comparison) -> dict[str, Side | Upgrade]:
-    return {**comparison.sides, **({"upgrade": comparison.upgrade} if comparison.upgrade else {})}
+    sides = {**comparison.sides, **({"upgrade": comparison.upgrade} if comparison.upgrade else {})}
+    return render_page(
+        "comparison",
+        _headline(comparison),
+        comparison.code,
+        comparison=comparison,
+        summary=summary(comparison),
+        intervals=_explain_intervals(comparison),
+        facts=_facts(comparison),
+        anomalies=[msgspec.structs.astuple(each) for each in comparison.anomalies],
+        known=[msgspec.structs.astuple(each) for each in comparison.known],
+        cost_heads=COST_HEADS,
+        runs={name: (_runs(side), side.runs) for name, side in sides.items()},
+        heads=_HEADS,
+        rows=[difference_cells(each) for each in comparison.differences],
+        link=lambda run: os.path.relpath(Path(run.folder) / REPORT, folder),
+    )
 
 
 def _facts(comparison: Comparison) -> list[tuple[str, ...]]:
@@ -132,11 +121,7 @@ def _explain_intervals(comparison: Comparison) -> str:
 
 
 def _headline(comparison: Comparison) -> str:
-    return (_COST_HEADLINES if comparison.is_cost else _HEADLINES)[_tone(comparison)]
-
-
-def _tone(comparison: Comparison) -> str:
-    return _TONES.get(comparison.code, "unknown")
+    return (_COST_HEADLINES if comparison.is_cost else _HEADLINES).get(comparison.code, "The runs show too little")
 
 
 def _runs(side: Side | Upgrade) -> str:

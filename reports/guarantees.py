@@ -9,7 +9,8 @@ import msgspec
 from rich.table import Table
 from rich.text import Text
 
-from quorumquake.reports.html import environment
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.reports.html import render_page
 from quorumquake.reports.live import LiveDisplay
 from quorumquake.reports.text import count, printable, upper_first
 
@@ -117,13 +118,9 @@ def render_guarantees(rows: Sequence[Row], seed: int, options: Mapping[str, Any]
         options: what the user has chosen, by option.
         facts: what the header says about the runs, see ``reports.run_facts``.
     """
-    page = {"rows": rows, "seed": seed, "options": options, "facts": facts, "tone": _tone(rows)}
-    return environment().get_template("guarantees.html.j2").render(page, title=headline(rows))
-
-
-def _tone(rows: Sequence[Row]) -> str:
     verdicts = {row.verdict for row in rows} - {NOT_APPLICABLE}
-    return "invalid" if "broken" in verdicts else "valid" if verdicts == {"holds"} else "unknown"
+    code = ExitCode.ANOMALY if "broken" in verdicts else ExitCode.VALID if verdicts == {"holds"} else ExitCode.UNKNOWN
+    return render_page("guarantees", headline(rows), code, rows=rows, seed=seed, options=options, facts=facts)
 
 
 def headline(rows: Sequence[Row]) -> str:

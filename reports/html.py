@@ -22,14 +22,14 @@ from quorumquake.checkers.stats import Outage, by_kind
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.core.cluster_choice import parse_cluster
-from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.verdict import Anomaly, Edge, Results, Validity
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.verdict import Anomaly, Edge, Results, code_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
-from quorumquake.reports import model_table
-from quorumquake.reports.fault_wording import fault_names, in_force_words, measurement_words, plan_words, recovery_words
+from quorumquake.reports import fault_wording, model_table, wording
+from quorumquake.reports.fault_wording import fault_names, in_force_words
 from quorumquake.reports.known import entries_of
-from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words, read_leaders
+from quorumquake.reports.leaders import LeaderMove, Term, leader_moves, leader_terms, leaders_words, read_leaders
 from quorumquake.reports.node_logs import LogWindow, LogWindows, NodeLogs
 from quorumquake.reports.operations import OpView, views
 from quorumquake.reports.plots import balance_figure, leader_figure, performance_figure
@@ -40,21 +40,9 @@ from quorumquake.reports.story import list_steps
 from quorumquake.reports.text import count, duration, either, instant, listed, period, printable
 from quorumquake.reports.timeline import draw_timeline, window_around
 from quorumquake.reports.upgrade import anomaly_words, upgrade_section
-from quorumquake.reports.wording import (
-    CLAIMS,
-    anomaly_counts,
-    describe_anomaly,
-    fault_counts,
-    headline,
-    modes_used,
-    reading_words,
-    served_words,
-    split_explanation,
-    summary,
-)
 
 _TEMPLATES: Final = Path(__file__).parent / "templates"
-_TONES: Final = {True: "valid", False: "invalid", "unknown": "unknown"}
+_TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}
 _EXPLAINED: Final = 40  # anomalies with all their operations; the others have their explanation only
 _STEPS: Final = 40  # operations of one anomaly
 _FAULTS: Final = 200
@@ -164,55 +152,47 @@ def render_report(
     involved = evidence[0].ops if evidence else []
     window = window_around(history, involved, seen.longest_outage)
     timed = bool(seen.operations and seen.duration_ns)  # some formats record no times
-    page = {
-        "spec": spec,
-        "is_simulated": parse_cluster(str(spec.get("cluster"))).simulated,
-        "facts": facts or {},
-        "results": results,
-        "seen": seen,
-        "tone": _TONES[results.valid],
-        "headline": headline(results),
-        "summary": summary(results, seen),
-        "subject": f"{results.workload} workload" if results.workload else f"{results.kind} history",
-        "reading": reading_words(results),
-        "notes": _notes(spec, results, seen),
-        "evidence": evidence,
-        "story": list_steps(history, seen.causes, leader_moves(leader_terms(leaders), seen.causes))
-        if spec.get("operations")
-        else [],
-        "window": window,
-        "timeline": draw_timeline(history, window, involved, seen.causes) if window else "",
-        "models": _models(results),
-        "read_levels": model_table.read_levels(results),
-        **_disturbances(results, seen, windows),
-        "performance": performance_figure(done, seen.causes, seen.duration_ns) if timed else "",
-        "modes": modes_used(results),
-        "served": "" if seen.served_share is None else served_words(seen.served_share),
-        "outages": _outages(seen.outages),
-        "kinds": _kinds(history),
-        "errors": _errors(history, done),
-        "logs_left_out": windows.full,
-        "known": [entry for entry in entries_of([results.known]) if entry.covers],
-        **_leaders(leaders, seen),
+    terms = leader_terms(leaders)
+    moves = leader_moves(terms, seen.causes)
+    return render_page(
+        "report",
+        wording.headline(results),
+        code_of(results.valid),
+        subject=f"{results.workload} workload" if results.workload else f"{results.kind} history",
+        spec=spec,
+        is_simulated=parse_cluster(str(spec.get("cluster"))).simulated,
+        facts=facts or {},
+        results=results,
+        seen=seen,
+        notes=_notes(spec, results, seen),
+        evidence=evidence,
+        story=list_steps(history, seen.causes, moves) if spec.get("operations") else [],
+        window=window,
+        timeline=draw_timeline(history, window, involved, seen.causes) if window else "",
+        models={model: valid for model, valid in results.models.items() if is_model(model)},
+        upgrade=upgrade_section(results),
+        faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
+        logs_left_out=windows.full,
+        exits=exits_in(results),
+        performance=performance_figure(done, seen.causes, seen.duration_ns) if timed else "",
+        outages=_outages(seen.outages),
+        kinds=_kinds(history),
+        errors=_errors(history, done),
+        known=[entry for entry in entries_of([results.known]) if entry.covers],
+        options=_options(spec),
+        **_leaders(terms, moves, seen),
         **_balances(spec, history, seen),
-        **_options(spec),
-    }
-    return environment().get_template("report.html.j2").render(page)
+    )
 
 
-def _disturbances(results: Results, seen: Overview, windows: LogWindows) -> dict[str, Any]:
-    """Return what disturbed the clients: an upgrade, faults, and servers that ended by themselves."""
-    return {
-        "upgrade": upgrade_section(results),
-        "fault_counts": fault_counts(seen.faults),
-        "faults": [(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
-        "exits": exits_in(results),
-    }
+def render_page(template: str, title: str, code: ExitCode, **values: Any) -> str:
+    """Fill a template and escape every value. The exit code of the verdict chooses the colour of the page."""
+    tone = _TONES.get(code, "unknown")
+    return _environment().get_template(f"{template}.html.j2").render(values, title=title, tone=tone)
 
 
 @functools.cache
-def environment() -> jinja2.Environment:
-    """Return what renders the templates. It escapes every value."""
+def _environment() -> jinja2.Environment:
     environment = jinja2.Environment(
         loader=jinja2.FileSystemLoader(_TEMPLATES),
         autoescape=True,
@@ -223,24 +203,22 @@ def environment() -> jinja2.Environment:
     )
     environment.filters["brief"] = lambda value: printable(value, _BRIEF)
     environment.globals.update(
-        claims=CLAIMS,
         count=count,
         duration=duration,
         edge_class=lambda label: f"edge-{label}" if label in ("ww", "wr", "rw") else "edge-order",
         instant=instant,
         listed=listed,
-        measurement_words=measurement_words,
         period=period,
-        plan_words=plan_words,
-        recovery_words=recovery_words,
-        anomaly_counts=anomaly_counts,
+        fault_wording=fault_wording,
+        model_table=model_table,
+        wording=wording,
     )
     return environment
 
 
 def _show_anomaly(history: History, anomaly: Anomaly, logs: LogWindows, number: int, results: Results) -> ShownAnomaly:
-    heading, gloss = describe_anomaly(anomaly.name)
-    intro, conclusion = split_explanation(anomaly)
+    heading, gloss = wording.describe_anomaly(anomaly.name)
+    intro, conclusion = wording.split_explanation(anomaly)
     ops = views(history, [*(edge.source for edge in anomaly.cycle), *anomaly.ops][: _STEPS * 2])
     steps: list[tuple[OpView | None, Edge | None]] = [(ops.pop(edge.source, None), edge) for edge in anomaly.cycle]
     names = [op.label for op, _ in steps if op] + [op.label for op in ops.values()]
@@ -258,21 +236,6 @@ def _show_anomaly(history: History, anomaly: Anomaly, logs: LogWindows, number: 
         rules_out=listed(anomaly.rules_out),
         logs=logs.of_operations([op for op, _ in steps[:_STEPS] if op]),
     )
-
-
-def _models(results: Results) -> dict[str, Any]:
-    """Return what was decided about consistency models; empty if nothing was."""
-    models: dict[str, Validity] = {model: valid for model, valid in results.models.items() if is_model(model)}
-    if not models:
-        return {}
-    return {
-        "words": model_table.boundary_words(models),
-        "orders": model_table.ORDERS,
-        "rows": model_table.transaction_rows(models),
-        "sql": model_table.SQL,
-        "registers": model_table.register_cells(models),
-        "asked": set(results.asked),
-    }
 
 
 def _notes(spec: Mapping[str, Any], results: Results, seen: Overview) -> list[tuple[str, str]]:
@@ -334,9 +297,7 @@ def _errors(history: History, done: Frame) -> list[tuple[str, str, str, str]]:
     return [(*error, f"{times:,}") for error, times in frequent]
 
 
-def _leaders(changes: Sequence[LeaderChange], seen: Overview) -> dict[str, Any]:
-    terms = leader_terms(changes)
-    moves = leader_moves(terms, seen.causes)
+def _leaders(terms: Mapping[str, Sequence[Term]], moves: Sequence[LeaderMove], seen: Overview) -> dict[str, Any]:
     figure, left_out = leader_figure(terms, seen.causes, seen.duration_ns) if terms else ("", 0)
     words = f"{count(len(moves), 'leader change')}: {leaders_words(moves)}." if moves else "No leader changed."
     return {
@@ -373,16 +334,13 @@ def _balances(spec: Mapping[str, Any], history: History, seen: Overview) -> dict
     return {"balances": balance_figure(found, total, seen.causes, seen.duration_ns), "balances_note": note}
 
 
-def _options(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Return how to repeat the run, and its options in three groups."""
+def _options(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
+    """Return the options of the run in groups."""
     groups = {"Workload": "workload_options", "Cluster": "description", "Versions": "versions"}
     hidden = {*groups.values(), "command", "schema_version", "faults", "operations", "accepted"}
     options = {key.replace("_", "-"): value for key, value in spec.items() if key not in hidden}
     tables = {"Options": options, **{title: spec.get(key) for title, key in groups.items()}}
-    return {
-        "command": spec.get("command", ""),
-        "options": {title: _plain(table) for title, table in tables.items() if isinstance(table, Mapping) and table},
-    }
+    return {title: _plain(table) for title, table in tables.items() if isinstance(table, Mapping) and table}
 
 
 def _plain(table: Mapping[str, Any]) -> dict[str, str]:

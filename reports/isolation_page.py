@@ -5,23 +5,22 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from quorumquake.reports.html import environment
-from quorumquake.reports.isolation import BROKEN, HELD, UNKNOWN, LevelRow, Survey
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.reports.html import render_page
+from quorumquake.reports.isolation import BROKEN, UNKNOWN, LevelRow, Survey
 from quorumquake.reports.terminal import Page
 from quorumquake.reports.text import count, listed
-from quorumquake.reports.wording import CLAIMS
 
-_STYLES: Final = {HELD: "bold green", BROKEN: "bold red", UNKNOWN: "bold yellow"}
-_TONES: Final = {HELD: "valid", BROKEN: "invalid", UNKNOWN: "unknown"}
 _CAVEAT: Final = "A longer test may find rarer anomalies."
 
 
-def _headline(survey: Survey) -> tuple[str, str]:
-    """Return the worst verdict, and a line about it."""
-    for verdict, words in ((BROKEN, "broke its promise at"), (UNKNOWN, "has no verdict at")):
-        if levels := [row.level for row in survey.levels if row.verdict == verdict]:
-            return verdict, f"{survey.server} {words} {listed(levels)}"
-    return HELD, f"{survey.server} kept its promise at each tested level"
+def _headline(survey: Survey) -> tuple[str, ExitCode]:
+    """Return a line about the worst verdict, and the exit code of this verdict."""
+    if broken := [row.level for row in survey.levels if row.verdict == BROKEN]:
+        return f"{survey.server} broke its promise at {listed(broken)}", ExitCode.ANOMALY
+    if unknown := [row.level for row in survey.levels if row.verdict == UNKNOWN]:
+        return f"{survey.server} has no verdict at {listed(unknown)}", ExitCode.UNKNOWN
+    return f"{survey.server} kept its promise at each tested level", ExitCode.VALID
 
 
 def held_words(row: LevelRow) -> str:
@@ -51,8 +50,8 @@ def survey_text(survey: Survey) -> str:
         for model in row.held[1:]:
             page.add(model, indent=len(start))
     page.blank()
-    verdict, headline = _headline(survey)
-    page.add(f"{headline} (exit code {survey.exit_code})", style=_STYLES[verdict])
+    headline, code = _headline(survey)
+    page.verdict(f"{headline} (exit code {survey.exit_code})", code)
     page.add(_CAVEAT)
     page.verbatim("report", survey.report)
     return page.text()
@@ -60,6 +59,5 @@ def survey_text(survey: Survey) -> str:
 
 def render_survey(survey: Survey, facts: Mapping[str, str]) -> str:
     """Return the HTML page; ``facts`` are for its header, see ``reports.run_facts``."""
-    verdict, title = _headline(survey)
-    page = {"survey": survey, "facts": facts, "tone": _TONES[verdict], "title": title, "caveat": _CAVEAT}
-    return environment().get_template("isolation.html.j2").render(page, held_words=held_words, claims=CLAIMS)
+    title, code = _headline(survey)
+    return render_page("isolation", title, code, survey=survey, facts=facts, caveat=_CAVEAT, held_words=held_words)

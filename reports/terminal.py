@@ -15,7 +15,8 @@ from rich.text import Text
 from quorumquake.checkers.models import VISIBLE, weakest_broken
 from quorumquake.checkers.stats import NOTABLE_NS
 from quorumquake.cluster.leader_watch import LeaderChange
-from quorumquake.harness.core.verdict import Anomaly, Results, Validity
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.verdict import Anomaly, Results, Validity, code_of
 from quorumquake.reports.fault_wording import fault_names, in_force_words
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
@@ -47,7 +48,7 @@ _PLACES: Final = 4  # anomalies of one name whose operations are listed
 _PARTIES: Final = 8  # operations of one anomaly that are listed
 _LOG_LINES: Final = 5  # of a server that ended
 _LOG_LINE: Final = 300  # characters of such a line
-_TONES: Final[Mapping[Validity, str]] = {True: "bold green", False: "bold red", "unknown": "bold yellow"}
+_STYLES: Final = {ExitCode.VALID: "bold green", ExitCode.ANOMALY: "bold red"}
 _STATES: Final[Mapping[Validity, str]] = {False: "anomaly", "unknown": "unknown", True: "valid"}
 _NBSP: Final = "\N{NO-BREAK SPACE}"
 
@@ -69,6 +70,10 @@ class Page:
         """Add a paragraph. A no-break space keeps two words on one line and is printed as a space."""
         for line in self._wrap(text, indent):
             self._print(Text(line, style))
+
+    def verdict(self, text: str, code: ExitCode) -> None:
+        """Add a headline in the colour of the verdict that has this exit code."""
+        self.add(text, style=_STYLES.get(code, "bold yellow"))
 
     def blank(self) -> None:
         """Add a blank line."""
@@ -128,7 +133,7 @@ def run_text(
         run: path of the run folder, if there is one.
     """
     page = Page()
-    page.add(f"{headline(results)} {_exit_code(results)}", style=_TONES[results.valid])
+    page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
     page.add(summary(results, seen))
     _add_anomalies(page, results, "the report explains" if report else "")
     page.blank()
@@ -167,7 +172,7 @@ def file_text(file: str, results: Results, outcomes: tuple[int, int, int] | None
         outcomes: the numbers of ok, failed and indeterminate operations, if they are known.
     """
     page = Page()
-    page.add(f"{printable(file, 500)}: {_file_headline(results)} {_exit_code(results)}", style=_TONES[results.valid])
+    page.verdict(f"{printable(file, 500)}: {_file_headline(results)} {_exit_code(results)}", code_of(results.valid))
     _add_anomalies(page, results, "--format json explains")
     page.blank()
     if results.models:
