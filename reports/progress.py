@@ -6,8 +6,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable
-from types import TracebackType
-from typing import Final, Self, TextIO
+from typing import Final, TextIO
 
 from rich.console import Console
 from rich.live import Live
@@ -26,7 +25,7 @@ class LiveLine:
 
     Before and after the operations it shows what the harness does.
 
-    Use it as a context manager, or ``close`` it: the terminal hides its cursor until then.
+    Always ``close`` it: the terminal hides its cursor until then.
     """
 
     def __init__(
@@ -146,11 +145,3 @@ class LiveLine:
         elif self._next != float("inf") and self.counts[INVOKE]:
             self.refresh()
         self._next = float("inf")
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, error_type: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
-    ) -> None:
-        self.close()

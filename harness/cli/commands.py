@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -129,7 +130,7 @@ def _carry_out(plan: Plan, form: str | None) -> Finished:
     if judges_only_timestamps(plan.workload):
         name = type(plan.workload).__name__
         say(f"{name} has neither `kind` nor `checkers`: only the timestamps of its transactions are checked")
-    with LiveLine(spec.time_limit_ns) as line:
+    with closing(LiveLine(spec.time_limit_ns)) as line:
         finished = run_plan(plan, line)
     if finished.failure:
         say(finished.failure)

@@ -11,6 +11,7 @@ import struct
 import subprocess
 import sys
 import termios
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -21,6 +22,7 @@ from quorumquake.reports.progress import LiveLine
 
 PROGRAM = """
 import sys
+from contextlib import closing
 from quorumquake.harness.core.op import Op
 from quorumquake.reports.progress import LiveLine
 time = 0.0
@@ -28,7 +30,7 @@ def now():
     global time
     time += 0.01
     return time
-with LiveLine(60_000_000_000, now=now) as line:
+with closing(LiveLine(60_000_000_000, now=now)) as line:
     line.say("recording <here>")
     for number in range(1000):
         if number % 600 == 0:
@@ -226,7 +228,7 @@ def test_the_line_is_erased_after_an_error() -> None:
     stream = io.StringIO()
     line = LiveLine(SECOND, stream)
     line.observe(Op(0, 0, 1, "invoke", "read"))
-    with pytest.raises(KeyboardInterrupt), line:
+    with pytest.raises(KeyboardInterrupt), closing(line):
         raise KeyboardInterrupt
     assert stream.getvalue().count("\n") == 1
 
