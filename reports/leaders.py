@@ -22,13 +22,11 @@ class Term(msgspec.Struct, frozen=True):
     """A time in which one node led.
 
     Attributes:
-        group: ``pd`` or ``region ID``.
         node: the leader.
         begin: when it was first seen as the leader, in ns.
         end: when it was first seen not to be the leader any more; None: it led until the end.
     """
 
-    group: str
     node: str
     begin: int
     end: int | None
@@ -69,7 +67,7 @@ def read_leaders(path: Path) -> list[LeaderChange]:
 
 
 def leader_terms(changes: Iterable[LeaderChange]) -> dict[str, list[Term]]:
-    """Return the terms of each group in order."""
+    """Return the terms of each group, ``pd`` or ``region ID``, in order."""
     history: dict[str, list[LeaderChange]] = {}
     for change in changes:
         known = history.setdefault(change.what, [])
@@ -77,7 +75,7 @@ def leader_terms(changes: Iterable[LeaderChange]) -> dict[str, list[Term]]:
             known.append(change)
     found = {
         group: [
-            Term(group, change.node, change.time, after.time if after else None)
+            Term(change.node, change.time, after.time if after else None)
             for change, after in zip_longest(known, known[1:])
             if change.node is not None
         ]

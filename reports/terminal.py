@@ -98,9 +98,7 @@ class Page:
         return Text.assemble((f"{name and name + ':':<{_MARGIN}}", "dim"), text)
 
     def _wrap(self, text: str, indent: int) -> list[str]:
-        text = printable(text, len(text))
-        if not indent:  # where verdicts are: a newline in a name must not begin a line that looks like one
-            text = text.replace("\n", "\\n")
+        text = printable(text, len(text))  # a newline in a name must not begin a line that looks like a verdict
         margin = " " * indent
         wrapper = textwrap.TextWrapper(
             max(self._width, indent + 20),
@@ -109,7 +107,7 @@ class Page:
             break_long_words=False,
             break_on_hyphens=False,
         )
-        return [line.replace(_NBSP, " ") for line in wrapper.wrap(escaped(text))]
+        return [line.replace(_NBSP, " ") for line in wrapper.wrap(text)]
 
     def _print(self, line: Text) -> None:
         self._console.print(line, soft_wrap=True)

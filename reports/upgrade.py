@@ -139,8 +139,8 @@ def _cells(step: Step) -> tuple[str, ...]:
         printable(step.node, _NAME),
         duration(step.start_ns),
         duration(step.end_ns - step.start_ns),
-        _latency(step, "p50_ns"),
-        _latency(step, "p95_ns"),
+        _compared(step, lambda load: duration(load.p50_ns)),
+        _compared(step, lambda load: duration(load.p95_ns)),
         _compared(step, lambda load: f"{load.ok_per_s:.3g}/s"),
         duration(step.outage_ns) if step.outage_ns else "none",
         "not of all clients" if step.recovery_ns is None else duration(step.recovery_ns),
@@ -163,26 +163,18 @@ def anomaly_words(anomaly: Anomaly, results: Results) -> str:
     return f"It appeared between steps {names[over - 1]} and {names[over]} of the upgrade."
 
 
-def placed(anomalies: Sequence[dict[str, Any]], results: Results) -> list[dict[str, Any]]:
+def placed(anomalies: list[dict[str, Any]], results: Results) -> list[dict[str, Any]]:
     """Add to anomalies in JSON the last step that was over before each, and the first that began after it, or None."""
     steps = _begun(results)
-    return [anomaly | (_place(steps, anomaly) if steps else {}) for anomaly in anomalies]
-
-
-def _place(steps: Sequence[Step], anomaly: dict[str, Any]) -> dict[str, int | None]:
-    begin, end = anomaly["start_ns"], anomaly["end_ns"]
-    if begin is None or end is None:
-        return {}
-    over, following = steps_around(steps, begin, end)
-    return {"after_step": over or None, "before_step": following if following <= len(steps) else None}
+    for anomaly in anomalies:
+        if steps and anomaly["start_ns"] is not None and anomaly["end_ns"] is not None:
+            over, following = steps_around(steps, anomaly["start_ns"], anomaly["end_ns"])
+            anomaly |= {"after_step": over or None, "before_step": following if following <= len(steps) else None}
+    return anomalies
 
 
 def _begun(results: Results) -> list[Step]:
     return [step for step in steps_in(results) if step.begun]
-
-
-def _latency(step: Step, quantile: str) -> str:
-    return _compared(step, lambda load: duration(getattr(load, quantile)))
 
 
 def _compared(step: Step, words: Callable[[Load], str]) -> str:

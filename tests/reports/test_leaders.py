@@ -76,8 +76,8 @@ def test_malformed_lines_are_skipped(tmp_path: Path) -> None:
 
 
 def test_leaders_beyond_the_figure_are_counted() -> None:
-    rows = {f"region {n}": [Term(f"region {n}", "<b>&$x$</b>", 0, None)] for n in range(40)}
-    figure, left_out = leader_figure({"pd": [Term("pd", "pd1", 0, None)], **rows}, [], 10 * SECOND)
+    rows = {f"region {n}": [Term("<b>&$x$</b>", 0, None)] for n in range(40)}
+    figure, left_out = leader_figure({"pd": [Term("pd1", 0, None)], **rows}, [], 10 * SECOND)
     assert left_out == 41 - 12
     assert "<b>" not in figure
     assert "&lt;b&gt;" in figure
