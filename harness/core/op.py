@@ -78,5 +78,10 @@ class Op(msgspec.Struct, omit_defaults=True):
         return msgspec.structs.replace(self, **changes)
 
 
+def transactions_in(op: Op) -> tuple[dict[str, Any], ...]:
+    """Return the notes in ``ext`` on each transaction of an operation, the last one at the end."""
+    return (*op.ext.get("earlier", ()), op.ext) if op.ext else ()
+
+
 class TimedOp(Op):
     """A completion whose ``time`` was measured by the client. The interpreter sets the time of all others."""
