@@ -59,6 +59,21 @@ def last_of_each(column: NDArray[Any]) -> Mask:
     return last
 
 
+def places_in(known: Integers, wanted: Integers) -> Longs:
+    """Return the first place of each wanted value among the known ones, which are sorted; -1 if it is not there."""
+    if not len(known):
+        return np.full(len(wanted), -1, np.int64)
+    at = np.searchsorted(known, wanted)
+    at[np.take(known, at, mode="clip") != wanted] = -1
+    return at
+
+
+def grouped(places: Integers, key: Integers) -> list[Longs]:
+    """Split places into groups with the same ``key[place]``, in the order of the keys. Each keeps its own order."""
+    order = places[np.argsort(key[places], kind="stable")]
+    return np.split(order, np.flatnonzero(np.diff(key[order])) + 1) if len(order) else []
+
+
 def last_of_chains(following: Longs) -> Longs:
     """Return where the chain from each place ends. ``following`` has the next place of each, or the place itself."""
     while not np.array_equal(following, following[following]):
@@ -82,6 +97,11 @@ class Calls(NamedTuple):
     def where(self, mask: Any) -> Calls:
         """Return the operations that the mask selects."""
         return Calls._make(column[mask] for column in self)
+
+
+def f_code(history: HistoryLike, f: str) -> int:
+    """Return the code of ``f`` in the history's column of that name, -1 if no operation has it."""
+    return history.f_names.index(f) if f in history.f_names else -1
 
 
 def calls_of(history: HistoryLike, *f: str) -> Calls:

@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.verdict import Validity, Verdict
 
 CLIENT_ANOMALY: Final = "client-anomaly"  # the name of these checkers
+HALF_COMMIT: Final = "half-commit"  # the anomaly that they report
 
 _VERDICTS: Final[dict[str, Validity]] = {"unknown": "unknown", "fail": False, "ignore": True}
 
@@ -21,6 +23,19 @@ def blame_client(context: CheckContext) -> tuple[Validity, str]:
     if context.client == "tikv-client":
         return _VERDICTS[context.client_anomalies], ", because of tikv-client and not of TiKV"
     return False, ""
+
+
+def judge_half_commits(
+    evidence: FoundAnomalies, context: CheckContext, *, acknowledged: int, read: int, whole: int
+) -> Verdict:
+    """Return the verdict on the half commits in ``evidence``, given how many commits were read back and found whole."""
+    half = evidence.counts[HALF_COMMIT]
+    details = {"acknowledged": acknowledged, "read_back": read, "whole": whole, "half": half}
+    if not half:
+        return Verdict(CLIENT_ANOMALY, valid=True, details=details)
+    valid, reason = blame_client(context)
+    note = f"{half} acknowledged commits are missing in part or as a whole{reason}"
+    return evidence.verdict(CLIENT_ANOMALY, valid=valid, details=details, note=note)
 
 
 def note_origin(verdicts: Sequence[Verdict]) -> None:

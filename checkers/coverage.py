@@ -19,7 +19,7 @@ from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.overlap import operations_overlapped, transactions_overlapped
 from quorumquake.checkers.stats import clients_work, outcomes
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.op import NEMESIS, READ, WORKLOAD_ERROR
+from quorumquake.harness.core.op import NEMESIS, READ, WORKLOAD_ERROR, transactions_in
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.user_errors import MISTAKES
 from quorumquake.harness.core.verdict import Verdict
@@ -137,7 +137,7 @@ def _modes_used(history: History) -> dict[str, int]:
     """Count the successful transactions that committed in each way, and those with a read of each kind."""
     used: Counter[str | None] = Counter()
     for op in history.ops(OK_CODE):
-        for notes in (*op.ext.get("earlier", ()), op.ext) if op.ext else ():  # an operation can have several
+        for notes in transactions_in(op):
             used.update({notes.get("committed_by"), *(served_as for _, served_as in notes.get("read_sources", ()))})
     return {mode: used[mode] for mode in _MODES if used[mode]}
 

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from quorumquake.checkers.arrays import calls_of
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY, blame_client
+from quorumquake.checkers.arrays import calls_of, f_code
+from quorumquake.checkers.client_blame import CLIENT_ANOMALY, HALF_COMMIT, blame_client, judge_half_commits
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.stats import clients_work
 from quorumquake.harness.core.arrays import Longs
@@ -24,8 +24,7 @@ from quorumquake.harness.history.columns import OK_CODE
 
 def acknowledged_writes(history: HistoryLike) -> Longs:
     """Return the positions of the completions of all operations that succeeded and may have written."""
-    reads = [code for code, f in enumerate(history.f_names) if f == "read"]
-    return np.flatnonzero(clients_work(history) & (history.type == OK_CODE) & ~np.isin(history.f, reads))
+    return np.flatnonzero(clients_work(history) & (history.type == OK_CODE) & (history.f != f_code(history, "read")))
 
 
 class DroppedWrites:
@@ -40,15 +39,6 @@ class DroppedWrites:
             return Verdict(self.name, valid=True, note="no commit was read back")
         readbacks = [history.op(int(position)) for position in calls.where(calls.outcome == OK_CODE).completed]
         broken = [op for op in readbacks if op.value["missing"]]
-        details = {
-            "acknowledged": len(acknowledged_writes(history)),
-            "read_back": len(readbacks),
-            "whole": len(readbacks) - len(broken),
-            "half": len(broken),
-        }
-        if not broken:
-            return Verdict(self.name, valid=True, details=details)
-        evidence = FoundAnomalies()
 
         def explain(op: Op) -> Explained:
             of, readback = op.value["of"], int(history.pair[op.index])
@@ -57,18 +47,13 @@ class DroppedWrites:
             text = f"the {commit.f} by process {commit.process} (index {of}) was acknowledged as committed"
             return [of, readback], f"{text}, but its writes of these keys are not there: {keys}"
 
-        evidence.add_all("half-commit", broken, explain)
-        valid, reason = blame_client(context)
-        details["because_of_client"] = bool(reason)
-        return Verdict(
-            self.name,
-            valid=valid,
-            anomalies=evidence.anomalies,
-            counts=dict(evidence.counts),
-            details=details,
-            note=f"{len(broken)} acknowledged commits are missing in part or as a whole{reason}",
-            rest=True,
-        )
+        evidence = FoundAnomalies()
+        evidence.add_all(HALF_COMMIT, broken, explain)
+        acknowledged, read = len(acknowledged_writes(history)), len(readbacks)
+        verdict = judge_half_commits(evidence, context, acknowledged=acknowledged, read=read, whole=read - len(broken))
+        if broken:
+            verdict.details["because_of_client"] = bool(blame_client(context)[1])
+        return verdict
 
 
 def excuse(verdicts: Sequence[Verdict]) -> None:

@@ -67,6 +67,18 @@ class FoundAnomalies:
                 ops = [int(self._invocation[each]) for each in ops]
             self.anomalies.append(Anomaly(name, ops, f"{name}: {text}", *cycle, rules_out=rules_out(name)))
 
+    def verdict(self, checker: str, doubt: str = "", **fields: Any) -> Verdict:
+        """Return the verdict of a checker that counts each anomaly by itself: invalid if there is one.
+
+        Args:
+            checker: its name.
+            doubt: why the verdict is unknown without an anomaly; empty if it is valid then.
+            fields: further fields of the verdict, or other values for those that follow from the above.
+        """
+        rest = "unknown" if doubt else True
+        fields = {"valid": False if self.counts else rest, "note": doubt, "rest": rest, **fields}
+        return Verdict(checker, anomalies=self.anomalies, counts=dict(self.counts), **fields)
+
 
 def run_checks(checkers: Sequence[Checker], history: History, context: CheckContext) -> list[Verdict]:
     """Return the verdict of each checker, in their order, with the CPU seconds it took.

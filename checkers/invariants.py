@@ -54,11 +54,9 @@ class Invariant:
                 )
         except Undecided as reason:
             note = str(reason)
-        valid = False if evidence.counts else "unknown" if note else True
         details = {MEASURED: self._measure(history)} if self._measure and not note else {}
         rest = True if self._finds_all and not note else "unknown"
-        counts = dict(evidence.counts)
-        return Verdict(self.name, valid, evidence.anomalies, counts, details=details, note=note, rest=rest)
+        return evidence.verdict(self.name, note, details=details, rest=rest)
 
 
 def _invocation(history: HistoryLike, op: int) -> int:

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator
 from typing import Final
 
 import numpy as np
 
+from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.stats import clients_work
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.op import OPEN_US
-from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
+from quorumquake.harness.core.op import OPEN_US, transactions_in
+from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 
 _FIRST_LOOK: Final = 200  # operations; most runs have an overlap among these
@@ -23,14 +23,14 @@ def operations_overlapped(history: History, end: int) -> bool:
     This is for clients that begin a transaction as soon as an operation is invoked. An operation that did not succeed
     was a transaction if it got a start timestamp.
     """
-    done = np.flatnonzero(clients_work(history) & (history.pair >= 0))
-    done = done[(history.pair[done] < done) & (history.pair[done] < end)]
-    ok = done[history.type[done] == OK_CODE]
-    if _any_inside(history.pair[ok], history.pair[ok], ok):
+    calls = calls_of(history)
+    calls = calls.where(clients_work(history)[calls.invoked] & (calls.completed >= 0) & (calls.invoked < end))
+    ok = calls.where(calls.outcome == OK_CODE)
+    if _any_inside(ok.invoked, ok.invoked, ok.completed):
         return True
-    others = done[np.isin(history.type[done], (FAIL_CODE, INFO_CODE))].tolist()
+    others = calls.completed[calls.outcome != OK_CODE].tolist()
     begun = [at for at in others if "start_ts" in (history.op(at).ext or {})]
-    return _any_inside(history.pair[begun], history.pair[ok], ok)
+    return _any_inside(history.pair[begun], ok.invoked, ok.completed)
 
 
 def transactions_overlapped(history: History) -> bool:
@@ -40,20 +40,13 @@ def transactions_overlapped(history: History) -> bool:
     transaction that failed before its commit has no end: the database may have ended it long before its client knew.
     """
     times: list[list[int]] = []
-    entries = _open_times(history)
+    entries = (notes[OPEN_US] for op in history.ops() for notes in transactions_in(op) if OPEN_US in notes)
     while more := list(itertools.islice(entries, max(len(times), _FIRST_LOOK))):
         times += more
         whole = np.array([each for each in times if len(each) == 2], np.int64).reshape(-1, 2)
         if _any_inside(np.array([each[0] for each in times], np.int64), whole[:, 0], whole[:, 1]):
             return True
     return False
-
-
-def _open_times(history: History) -> Iterator[list[int]]:
-    for op in history.ops():
-        for notes in (*op.ext.get("earlier", ()), op.ext) if op.ext else ():  # an operation can have several
-            if OPEN_US in notes:
-                yield notes[OPEN_US]
 
 
 def _any_inside(points: Longs, begins: Longs, ends: Longs) -> bool:

@@ -30,9 +30,10 @@ import msgspec
 
 from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.arrays import calls_of
-from quorumquake.checkers.evidence import Explained, FoundAnomalies
-from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.op import NEMESIS, Op
+from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.invariants import Finding
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import NEMESIS, transactions_in
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.history import History
@@ -159,24 +160,17 @@ class UnknownDeletions:
         deleting, successful = set(), set()
         for op in history.ops(OK_CODE):
             successful.add(op.f)
-            if any(notes.get("deleted") for notes in _transactions(op)):
+            if any(notes.get("deleted") for notes in transactions_in(op)):
                 deleting.add(op.f)
         calls = calls_of(history)
         for invoked, completed in zip(*calls.where(calls.outcome == INFO_CODE)[:2], strict=True):
             op = history.op(int(max(invoked, completed)))
-            keys = {key for notes in _transactions(op) for key in notes.get("deleted", ())}
+            keys = {key for notes in transactions_in(op) for key in notes.get("deleted", ())}
             if "writer" not in (op.ext or {}) and (op.f in deleting or op.f not in successful):
                 keys.add(None)
             for key in keys:
                 since.setdefault(key, int(invoked))
         return since
-
-
-def _transactions(op: Op) -> Iterator[Mapping[str, Any]]:
-    """Return the notes of each transaction of an operation, the last one at the end."""
-    if op.ext:
-        yield from op.ext.get("earlier", ())
-        yield op.ext
 
 
 class Snapshots:
@@ -188,159 +182,124 @@ class Snapshots:
         """Judge a ``harness.history.history.History``. Anomalies that the requested models allow are no failure."""
         timelines, txns, named = Timelines(), [], False
         for op in history.ops(OK_CODE):
-            for notes in _transactions(op) if op.process != NEMESIS else ():
+            for notes in transactions_in(op) if op.process != NEMESIS else ():
                 txns.append(txn := SeenTxn.of(op.index, notes))
                 timelines.add(txn, notes.get("writer", ""))
                 named |= "writer" in notes  # older versions noted neither writers nor timestamps of reads
         timelines.sort(txns)
-        deletions = UnknownDeletions(history)
         evidence = FoundAnomalies(history.pair)
-        narrator = _Narrator(history)
-        for name, found in {
-            "commit-before-start": _early_commits(txns),
-            "duplicate-commit-ts": _duplicates(timelines),
-            "commit-order": _misordered(timelines, txns, deletions),
-        }.items():
-            evidence.add_all(name, list(found), getattr(narrator, name.replace("-", "_")))
-        evidence.add_all("G1a", list(_aborted_reads(history, timelines, txns)), narrator.aborted_read)
-        misreads = list(_misreads(timelines, txns, deletions))
-        for name in ("stale-read", "future-read"):
-            evidence.add_all(name, [each for each in misreads if each.name == name], narrator.misread)
+        for name, positions, text in _Contradictions(history, timelines, txns):
+            evidence.add(name, lambda *explained: explained, positions, text)
         dated = sum(txn.read_ts is not None for txn in txns)
         broken = {model for name in evidence.counts for model in rules_out(name)}
         is_allowed = bool(context.models) and broken.isdisjoint(context.models)
-        return Verdict(
+        return evidence.verdict(
             self.name,
             valid=not evidence.counts or is_allowed,
-            anomalies=evidence.anomalies,
-            counts=dict(evidence.counts),
             details={"transactions": len(txns), "with_read_timestamp": dated},
             note="" if dated or not named else "the client library reveals no timestamps of reads",
-            rest=True,
         )
 
 
-def _aborted_reads(history: History, timelines: Timelines, txns: list[SeenTxn]) -> Iterator[tuple[SeenTxn, Key, int]]:
-    """Find reads of what a failed operation wrote; yield the key and the position of the failure, too."""
-    failed = {
-        (key, notes.get("writer")): op.index
-        for op in history.ops(FAIL_CODE)
-        for notes in _transactions(op)
-        for key in notes.get("written", ())
-    }
-    # In older histories, a client that was restarted used its names again.
-    reused = {notes.get("writer") for op in history.ops(INFO_CODE) for notes in _transactions(op)}
-    for txn in txns if failed else ():
-        for key, writer in txn.reads:
-            if (key, writer) in failed and not timelines.has_commit(writer) and writer not in reused:
-                yield txn, key, failed[key, writer]
+class _Contradictions:
+    """Yields what contradicts the timestamps, one kind of anomaly after the other."""
 
+    def __init__(self, history: History, timelines: Timelines, txns: list[SeenTxn]) -> None:
+        self._history, self._timelines, self._txns = history, timelines, txns
+        self._deletions = UnknownDeletions(history)
+        self._names: dict[int, str] = {}
 
-def _early_commits(txns: list[SeenTxn]) -> Iterator[SeenTxn]:
-    for txn in txns:
-        if txn.read_ts is not None and txn.commit_ts is not None and txn.commit_ts <= txn.read_ts:
-            yield txn
-
-
-def _duplicates(timelines: Timelines) -> Iterator[tuple[Key, Version, Version]]:
-    for key, versions in timelines.versions.items():
-        for one, two in pairwise(versions):
-            if one.commit_ts == two.commit_ts:
-                yield key, one, two
-
-
-def _misordered(
-    timelines: Timelines, txns: list[SeenTxn], deletions: UnknownDeletions
-) -> Iterator[tuple[SeenTxn, Key, int, Version | None]]:
-    """Find transactions that read one version of a key and, by the timestamps, replaced another."""
-    for txn in txns:
-        written = set(txn.written) if txn.commit_ts is not None else ()
-        for key, writer in txn.reads if written else ():
-            seen = timelines.committed(key, writer) if key in written else None
-            if seen is None or txn.commit_ts is None:
-                continue
-            replaced = timelines.newest(key, txn.commit_ts - 1)
-            if seen >= txn.commit_ts or _differs(replaced, key, seen, txn, deletions):
-                yield txn, key, seen, replaced
-
-
-def _differs(version: Version | None, key: Key, seen: int, txn: SeenTxn, deletions: UnknownDeletions) -> bool:
-    """Whether a transaction should have seen this version, the newest one, instead of the one committed at ``seen``."""
-    if version is None or version.commit_ts <= seen:
-        return False
-    return seen >= 0 or not (version.deleted or deletions.explain(key, txn))
-
-
-class Misread(NamedTuple):
-    """A read of a key that does not fit its timestamp, and the version that shows this."""
-
-    name: str
-    txn: SeenTxn
-    key: Key
-    seen: int  # when the version that was read was committed, at the latest; -1: the key was absent
-    witness: Version | None
-
-
-def _misreads(timelines: Timelines, txns: list[SeenTxn], deletions: UnknownDeletions) -> Iterator[Misread]:
-    for txn in txns:
-        ts = txn.read_ts
-        if ts is None:
-            continue
-        own = {key for key, _ in txn.reads}
-        absent = [(key, None) for key in timelines.versions if key not in own] if txn.scanned else []
-        for key, writer in (*txn.reads, *absent):
-            seen = timelines.committed(key, writer)
-            newest = timelines.newest(key, ts)
-            if seen is None:
-                continue
-            if seen > ts:
-                yield Misread("future-read", txn, key, seen, None)
-            elif _differs(newest, key, seen, txn, deletions):
-                yield Misread("stale-read", txn, key, seen, newest)
-
-
-class _Narrator:
-    """Explains anomalies in sentences that name operations."""
-
-    def __init__(self, history: HistoryLike) -> None:
-        self._history = history
+    def __iter__(self) -> Iterator[Finding]:
+        for find in (self._early_commits, self._duplicates, self._misordered, self._aborted_reads, self._misreads):
+            yield from find()
 
     def _name(self, position: int) -> str:
-        op = self._history.op(position)
-        return f"the {op.f} by process {op.process} (index {self._history.number(position)})"
+        if position not in self._names:
+            op = self._history.op(position)
+            self._names[position] = f"the {op.f} by process {op.process} (index {self._history.number(position)})"
+        return self._names[position]
 
-    def aborted_read(self, found: tuple[SeenTxn, Key, int]) -> Explained:
-        """Explain a read of what a failed operation wrote."""
-        txn, key, failure = found
-        text = f"{self._name(txn.position)} read the version of key {key!r} that {self._name(failure)} wrote"
-        return [txn.position, failure], f"{text}, although that operation failed"
+    def _early_commits(self) -> Iterator[Finding]:
+        for txn in self._txns:
+            if txn.read_ts is not None and txn.commit_ts is not None and txn.commit_ts <= txn.read_ts:
+                text = f"{self._name(txn.position)} read at timestamp {txn.read_ts}, but committed at {txn.commit_ts}"
+                yield "commit-before-start", [txn.position], text
 
-    def commit_before_start(self, txn: SeenTxn) -> Explained:
-        """Explain a transaction that committed before it read."""
-        text = f"{self._name(txn.position)} read at timestamp {txn.read_ts}, but committed at {txn.commit_ts}"
-        return [txn.position], text
+    def _duplicates(self) -> Iterator[Finding]:
+        for key, versions in self._timelines.versions.items():
+            for one, two in pairwise(versions):
+                if one.commit_ts == two.commit_ts:
+                    text = f"{self._name(one.position)} and {self._name(two.position)} both wrote key {key!r}"
+                    text += f" and committed at timestamp {one.commit_ts}"
+                    yield "duplicate-commit-ts", [one.position, two.position], text
 
-    def duplicate_commit_ts(self, found: tuple[Key, Version, Version]) -> Explained:
-        """Explain two versions with one timestamp."""
-        key, one, two = found
-        text = f"{self._name(one.position)} and {self._name(two.position)} both wrote key {key!r}"
-        return [one.position, two.position], f"{text} and committed at timestamp {one.commit_ts}"
+    def _misordered(self) -> Iterator[Finding]:
+        """Find transactions that read one version of a key and, by the timestamps, replaced another."""
+        for txn in self._txns:
+            written = set(txn.written) if txn.commit_ts is not None else ()
+            for key, writer in txn.reads if written else ():
+                seen = self._timelines.committed(key, writer) if key in written else None
+                if seen is None or txn.commit_ts is None:
+                    continue
+                other = self._missed(txn, key, seen, txn.commit_ts - 1)
+                if not other and seen < txn.commit_ts:
+                    continue
+                text = f"{self._name(txn.position)} committed at {txn.commit_ts}, and replaced the version of key "
+                text += f"{key!r} that was committed at {seen}" if seen >= 0 else f"{key!r} that did not exist yet"
+                if other:
+                    text += f", although {self._name(other.position)} had written the key at {other.commit_ts}"
+                    yield "commit-order", [txn.position, other.position], text
+                else:
+                    yield "commit-order", [txn.position], f"{text}, which is not earlier"
 
-    def commit_order(self, found: tuple[SeenTxn, Key, int, Version | None]) -> Explained:
-        """Explain a transaction that replaced another version than the timestamps say."""
-        txn, key, seen, replaced = found
-        text = f"{self._name(txn.position)} committed at {txn.commit_ts}, and replaced the version of key {key!r} "
-        text += f"that was committed at {seen}" if seen >= 0 else "that did not exist yet"
-        if replaced is None or replaced.commit_ts <= seen:
-            return [txn.position], f"{text}, which is not earlier"
-        other = f"although {self._name(replaced.position)} had written the key at {replaced.commit_ts}"
-        return [txn.position, replaced.position], f"{text}, {other}"
+    def _aborted_reads(self) -> Iterator[Finding]:
+        """Find reads of what a failed operation wrote."""
+        failed = {
+            (key, notes.get("writer")): op.index
+            for op in self._history.ops(FAIL_CODE)
+            for notes in transactions_in(op)
+            for key in notes.get("written", ())
+        }
+        # In older histories, a client that was restarted used its names again.
+        reused = {notes.get("writer") for op in self._history.ops(INFO_CODE) for notes in transactions_in(op)}
+        for txn in self._txns if failed else ():
+            for key, writer in txn.reads:
+                if (key, writer) in failed and not self._timelines.has_commit(writer) and writer not in reused:
+                    failure = failed[key, writer]
+                    text = f"{self._name(txn.position)} read the version of key {key!r} that {self._name(failure)}"
+                    yield "G1a", [txn.position, failure], f"{text} wrote, although that operation failed"
 
-    def misread(self, found: Misread) -> Explained:
-        """Explain a read that does not fit its timestamp."""
-        text = f"{self._name(found.txn.position)} read key {found.key!r} at timestamp {found.txn.read_ts}"
-        if found.witness is None:
-            return [found.txn.position], f"{text}, and got a version that was committed later, at {found.seen}"
-        got = f"got the version committed at {found.seen}" if found.seen >= 0 else "found it absent"
-        other = f"although {self._name(found.witness.position)} had written it at {found.witness.commit_ts}"
-        return [found.txn.position, found.witness.position], f"{text} and {got}, {other}"
+    def _misreads(self) -> Iterator[Finding]:
+        """Find reads that do not fit their timestamps: first the stale ones, then those of the future."""
+        future: list[Finding] = []
+        for txn in self._txns:
+            ts = txn.read_ts
+            if ts is None:
+                continue
+            own = {key for key, _ in txn.reads}
+            absent = [(key, None) for key in self._timelines.versions if key not in own] if txn.scanned else []
+            for key, writer in (*txn.reads, *absent):
+                seen = self._timelines.committed(key, writer)
+                if seen is None:
+                    continue
+                if seen > ts:
+                    text = f"{self._read(txn, key)}, and got a version that was committed later, at {seen}"
+                    future.append(("future-read", [txn.position], text))
+                elif missed := self._missed(txn, key, seen, ts):
+                    got = f"got the version committed at {seen}" if seen >= 0 else "found it absent"
+                    other = f"although {self._name(missed.position)} had written it at {missed.commit_ts}"
+                    yield "stale-read", [txn.position, missed.position], f"{self._read(txn, key)} and {got}, {other}"
+        yield from future
+
+    def _read(self, txn: SeenTxn, key: Key) -> str:
+        return f"{self._name(txn.position)} read key {key!r} at timestamp {txn.read_ts}"
+
+    def _missed(self, txn: SeenTxn, key: Key, seen: int, ts: int) -> Version | None:
+        """Return the version that was there at ``ts``, if it is newer than the one that was committed at ``seen``.
+
+        ``seen`` is -1 if the transaction found the key absent, which a deletion explains.
+        """
+        version = self._timelines.newest(key, ts)
+        if version is None or version.commit_ts <= seen:
+            return None
+        return version if seen >= 0 or not (version.deleted or self._deletions.explain(key, txn)) else None

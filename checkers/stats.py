@@ -10,7 +10,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from quorumquake.checkers.arrays import calls_of
+from quorumquake.checkers.arrays import calls_of, f_code, grouped
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import READBACK
@@ -123,8 +123,7 @@ class Outage(msgspec.Struct, frozen=True):
 
 def clients_work(history: HistoryLike) -> Mask:
     """Mark the entries of the clients, without those that only read commits back after the run."""
-    readback = history.f_names.index(READBACK) if READBACK in history.f_names else -1
-    return (history.process >= 0) & (history.f != readback)
+    return (history.process >= 0) & (history.f != f_code(history, READBACK))
 
 
 def outages(history: HistoryLike, faults: Sequence[InjectedFault]) -> list[Outage]:
@@ -191,15 +190,11 @@ def measure_recovery(faults: Sequence[InjectedFault], history: HistoryLike, thre
 
 def _by_thread(history: HistoryLike, threads: int) -> list[tuple[int, Longs, Longs]]:
     """Return of each thread when its operations were invoked and when they succeeded (``_NEVER`` if they did not)."""
-    index = np.flatnonzero((history.process >= 0) & (history.type == INVOKE_CODE))
-    pair = history.pair[index]
-    ok = (pair >= 0) & (history.type[pair] == OK_CODE)
-    succeeded = np.where(ok, history.time[pair], _NEVER)
-    thread = history.process[index] % threads if threads > 0 else history.process[index]
-    order = np.argsort(thread, kind="stable")
-    names, starts = np.unique(thread[order], return_index=True)
-    parts = np.split(order, starts[1:])
-    return [(int(name), history.time[index[part]], succeeded[part]) for name, part in zip(names, parts, strict=False)]
+    invoked, completed, outcome = calls_of(history)
+    succeeded = np.where(outcome == OK_CODE, history.time[completed], _NEVER)
+    thread = history.process[invoked] % threads if threads > 0 else history.process[invoked]
+    parts = grouped(np.arange(len(thread)), thread)
+    return [(int(thread[part[0]]), history.time[invoked[part]], succeeded[part]) for part in parts]
 
 
 def _recovery(found: Sequence[tuple[int, int | None]]) -> ThreadRecovery:

@@ -20,10 +20,9 @@ from typing import Any
 import numpy as np
 
 from quorumquake.checkers.anomalies import rank
-from quorumquake.checkers.arrays import rows_of, running_total
+from quorumquake.checkers.arrays import f_code, rows_of, running_total
 from quorumquake.checkers.bank.columns import CORRUPT, INSUFFICIENT, OPENS, READ, WRITE
 from quorumquake.checkers.bank.readback import HalfCommit, read_back
-from quorumquake.checkers.bank.transactions import f_code
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
@@ -73,9 +72,8 @@ class TotalBalance:
         report("wrong-arithmetic", arithmetic, _explain_arithmetic)
         report("wrong-transfer", transfer, _explain_transfer)
         report("wrong-refusal", _wrong_refusals(history), _explain_refusal)
-        anomalies = sorted(evidence.anomalies, key=lambda anomaly: rank(anomaly.name))
-        counts = dict(evidence.counts)
-        return Verdict(self.name, not counts, anomalies, counts, details=details, rest=True)
+        evidence.anomalies.sort(key=lambda anomaly: rank(anomaly.name))
+        return evidence.verdict(self.name, details=details)
 
     def _check_totals(
         self, history: HistoryLike, reads: _Reads, complete: Any, evidence: FoundAnomalies

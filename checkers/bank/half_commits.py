@@ -15,7 +15,7 @@ import numpy as np
 from quorumquake.checkers.bank.explain import BankNarrator
 from quorumquake.checkers.bank.readback import NO_ROW, HalfCommit, read_back
 from quorumquake.checkers.bank.versions import BankFacts, bank_facts
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY, blame_client
+from quorumquake.checkers.client_blame import CLIENT_ANOMALY, HALF_COMMIT, blame_client, judge_half_commits
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.dsg import RW, Dependencies, Edges
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
@@ -76,25 +76,15 @@ class HalfCommits:
         Raises:
             UsageError: see ``transactions_of``.
         """
-        found = read_back(history)
-        details = {"acknowledged": found.acknowledged, "read_back": found.read, "whole": found.whole}
-        if not found.half:
-            return Verdict(self.name, valid=True, details={**details, "half": 0})
+        acknowledged, read, whole, half = read_back(history)
         evidence = FoundAnomalies()
-        valid, reason = blame_client(context)
-        narrator = BankNarrator(history, bank_facts(history))
-        evidence.add_all("half-commit", found.half, partial(_explain, history, narrator, _WHY if reason else _OTHERS))
-        count = len(found.half)
-        commits = "1 acknowledged commit is" if count == 1 else f"{count} acknowledged commits are"
-        return Verdict(
-            self.name,
-            valid=valid,
-            anomalies=evidence.anomalies,
-            counts=dict(evidence.counts),
-            details={**details, "half": count},
-            note=f"{commits} missing in part or as a whole{reason}",
-            rest=True,
-        )
+        if half:
+            narrator, why = BankNarrator(history, bank_facts(history)), _WHY if blame_client(context)[1] else _OTHERS
+            evidence.add_all(HALF_COMMIT, half, partial(_explain, history, narrator, why))
+        verdict = judge_half_commits(evidence, context, acknowledged=acknowledged, read=read, whole=whole)
+        if len(half) == 1:
+            verdict.note = verdict.note.replace("commits are", "commit is")
+        return verdict
 
 
 def _explain(history: HistoryLike, narrator: BankNarrator, why: str, half: HalfCommit) -> Explained:

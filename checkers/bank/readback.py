@@ -20,9 +20,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import rows_of
+from quorumquake.checkers.arrays import f_code, places_in, rows_of
 from quorumquake.checkers.bank.columns import CLOSES, CORRUPT, OPENS, READ, WRITE
-from quorumquake.checkers.bank.transactions import Transactions, f_code, transactions_of
+from quorumquake.checkers.bank.transactions import Transactions, transactions_of
 from quorumquake.harness.core.arrays import Ints, Longs, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.history.columns import OK_CODE
@@ -154,9 +154,8 @@ def _look_up(history: HistoryLike, txns: Transactions, back: _Readbacks, wrote: 
     written = wrote.txn * len(names) + account[: len(wrote.row)]
     wanted = txn * np.int64(len(names)) + account[len(wrote.row) :]
     order = np.argsort(written)
-    at = np.searchsorted(written[order], wanted)
-    known = at < len(order)
-    known[known] = written[order[at[known]]] == wanted[known]
+    at = places_in(written[order], wanted)
+    known = at >= 0
     place, read, txn = order[at[known]], read[known], txn[known]
     looked, present = np.zeros(len(written), bool), np.zeros(len(written), bool)
     looked[place] = True

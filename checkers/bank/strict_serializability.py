@@ -13,7 +13,6 @@ promises is checked by ``checkers.bank.timestamps``.
 from __future__ import annotations
 
 from itertools import combinations
-from typing import Final
 
 import numpy as np
 
@@ -31,9 +30,6 @@ from quorumquake.harness.core.arrays import Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Edge, Verdict
 from quorumquake.harness.history.columns import INFO_CODE, NEMESIS_CODE
-
-_UNKNOWN: Final = -1
-_NEVER: Final = np.iinfo(np.int64).max
 
 
 class StrictSerializability:

@@ -67,21 +67,17 @@ class SameTotal:
             sound = reads.where(np.isin(reads.completed, at[(sums == total) & ~has_nil]))
             if len(sound.invoked):
                 limits = check_transfers(history, sound, asked, evidence)
-        rest: Validity = "unknown" if limits.doubt else True
-        valid = False if evidence.counts else rest
+        valid = False if evidence.counts else "unknown" if limits.doubt else True
         broken = {model for name in evidence.counts for model in rules_out(name)}
         models: dict[str, Validity] = {} if valid is False else dict.fromkeys(asked, valid)
         if valid and len(asked) < len(context.models):  # without invocations, a weaker model replaces the strict one
             models[STRICT_SERIALIZABLE] = "unknown"
         bounded = f"{limits.unsearched:,} of {len(at):,} reads were compared only with bounds of their balances"
-        return Verdict(
+        return evidence.verdict(
             self.name,
-            valid,
-            evidence.anomalies,
-            dict(evidence.counts),
+            limits.doubt,
             models=models | dict.fromkeys(sorted(broken), False),
             details={"reads": len(at), "total": total, "only_bounds": limits.unsearched},
             note="" if valid is False else limits.doubt or (bounded if limits.unsearched else ""),
-            rest=rest,
             assumed=list(limits.unchecked),
         )

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import calls_of, rows_of
+from quorumquake.checkers.arrays import calls_of, f_code, last_of_each, places_in, rows_of
 from quorumquake.checkers.bank.columns import READ, WRITE
 from quorumquake.checkers.graph.dsg import NONE
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Longs, Mask
@@ -40,41 +40,28 @@ class Numbers:
     """
 
     def __init__(self, ids: Longs) -> None:
-        self._count = len(ids)
         self._order = None
-        self.repeated: Integers = np.zeros(0, np.int64)
-        if not len(ids):
-            self._table = np.full(1, UNKNOWN, np.int32)
-        elif int(ids.max()) <= 4 * len(ids) + 1024:
-            self._table = np.full(int(ids.max()) + 1, UNKNOWN, np.int32)
+        highest = int(ids.max(initial=INITIAL_ID))
+        if highest <= 4 * len(ids) + 1024:
+            self._table = np.full(highest + 1, UNKNOWN, np.int32)
             self._table[ids] = np.arange(len(ids), dtype=np.int32)
-            self.repeated = np.flatnonzero(self._table[ids] != np.arange(len(ids)))
+            self.repeated: Integers = np.flatnonzero(self._table[ids] != np.arange(len(ids)))
+            self._table[INITIAL_ID] = INITIAL
         else:
             self._order = np.argsort(ids, kind="stable").astype(np.int32)
             self._sorted = ids[self._order]
-            self.repeated = self._order[:-1][self._sorted[1:] == self._sorted[:-1]]
-        if self._order is None:
-            self._table[INITIAL_ID] = INITIAL
+            self.repeated = self._order[~last_of_each(self._sorted)]
 
     def __call__(self, ids: Longs) -> Ints:
         """Return the transactions; ``INITIAL`` for the set-up's id, ``UNKNOWN`` for ids that no operation has."""
         if self._order is None:
             found = np.take(self._table, ids, mode="clip")
-            strange = (ids < 0) | (ids >= len(self._table))
+            found[(ids < 0) | (ids >= len(self._table))] = UNKNOWN
         else:
-            at = np.minimum(np.searchsorted(self._sorted, ids), self._count - 1)
-            found = self._order[at]
-            strange = self._sorted[at] != ids
-        if strange.any():
-            found[strange] = UNKNOWN
-        if self._order is not None:
+            at = places_in(self._sorted, ids)
+            found = np.where(at < 0, UNKNOWN, self._order[at])
             found[ids == INITIAL_ID] = INITIAL
         return found
-
-
-def f_code(history: HistoryLike, f: str) -> int:
-    """Return the code of ``f`` in the history's column of that name, -1 if no operation has it."""
-    return history.f_names.index(f) if f in history.f_names else -1
 
 
 class Transactions(NamedTuple):

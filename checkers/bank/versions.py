@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import running_total
+from quorumquake.checkers.arrays import places_in, running_total
 from quorumquake.checkers.bank.columns import PESSIMISTIC
 from quorumquake.checkers.bank.readback import HalfCommit, read_back
 from quorumquake.checkers.bank.transactions import (
@@ -258,12 +258,9 @@ class Slots:
     def find(self, accounts: Longs, versions: Longs) -> Ints:
         """Return the slots of these versions of known accounts; ``NONE`` for a version that has no slot."""
         code = self._code(accounts)
-        exists = versions >= 0
         if self._ranks is not None:
-            rank = np.minimum(np.searchsorted(self._ranks, versions), len(self._ranks) - 1)
-            exists &= self._ranks[rank] == versions
-            versions = rank
-        exists &= versions <= self._highest[code]
+            versions = places_in(self._ranks, versions)
+        exists = (versions >= 0) & (versions <= self._highest[code])
         return np.where(exists, self._base[code] + versions, NONE).astype(np.int32)
 
     def account_of(self, slot: int) -> int:

@@ -6,13 +6,14 @@ history.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 import numpy as np
 from msgspec.structs import replace
 
-from quorumquake.checkers.arrays import ranges, running_total
+from quorumquake.checkers.arrays import grouped, ranges, running_total
 from quorumquake.checkers.collections.operations import shorten
 from quorumquake.checkers.evidence import COMPARED_OF_EACH, SHOWN_OF_EACH
 from quorumquake.harness.core.arrays import Longs
@@ -88,9 +89,7 @@ class ByKey:
             return self._inner.check(history, context)
         verdicts = [each.named(self._inner.check(each, context)) for each in _parts(history)]
         merged = Verdict(self.name, worst(verdict.valid for verdict in verdicts))
-        for verdict in verdicts:
-            for name, number in verdict.counts.items():
-                merged.counts[name] = merged.counts.get(name, 0) + number
+        merged.counts = dict(sum((Counter(verdict.counts) for verdict in verdicts), Counter()))
         for name in merged.counts:
             most = COMPARED_OF_EACH if name in context.known else SHOWN_OF_EACH
             merged.anomalies += [one for verdict in verdicts for one in verdict.anomalies if one.name == name][:most]
@@ -121,8 +120,7 @@ def _parts(history: HistoryLike) -> Iterator[_OneKey]:
     if len(strayed):
         raise history.malformed(int(done[strayed].max()), "the operation returned another key than requested")
     own = np.flatnonzero((keys != NIL) & (history.process >= 0))
-    order = own[np.argsort(keys[own], kind="stable")]
-    for places in np.split(order, np.flatnonzero(np.diff(keys[order])) + 1):
+    for places in grouped(own, keys):
         yield _OneKey(history, places)
 
 

@@ -29,7 +29,7 @@ from quorumquake.checkers.models import EVENTUAL
 from quorumquake.checkers.subset_sums import MOST_MOVES, Budget, Move, Sums
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.verdict import Validity, Verdict
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 
 _STEPS: Final = 50_000  # of all searches together, about a tenth of a second
@@ -72,19 +72,10 @@ class Counter:
         evidence = FoundAnomalies()
         evidence.add_all("out-of-bounds", np.flatnonzero(sums.impossible()), explain)
         details["widest"] = int((sums.high - sums.low).max())
-        rest: Validity = "unknown" if note else True
-        valid = False if evidence.counts else rest
-        return Verdict(
-            self.name,
-            valid,
-            evidence.anomalies,
-            dict(evidence.counts),
-            models={EVENTUAL: valid} if is_eventual else {},
-            details=details,
-            note="" if evidence.counts else note,
-            rest=rest,
-            assumed=unread_adds(adds, reads),
-        )
+        verdict = evidence.verdict(self.name, note, details=details, assumed=unread_adds(adds, reads))
+        verdict.models = {EVENTUAL: verdict.valid} if is_eventual else {}
+        verdict.note = "" if evidence.counts else note
+        return verdict
 
 
 class _Sums:

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import Calls, calls_of
+from quorumquake.checkers.arrays import Calls, calls_of, f_code
 from quorumquake.checkers.collections.operations import describe
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.models import LINEARIZABLE
@@ -67,21 +67,15 @@ class Lock:
         del context
         calls = calls_of(history, ACQUIRE, RELEASE)
         calls = calls.where(calls.outcome != FAIL_CODE)
-        acquires = np.isin(history.f[calls.invoked], [at for at, f in enumerate(history.f_names) if f == ACQUIRE])
+        acquires = history.f[calls.invoked] == f_code(history, ACQUIRE)
         evidence = FoundAnomalies()
         conflict = _first_conflict(calls, acquires.tolist())
         if conflict is not None:
             explain = _acquired_while_held if acquires[conflict.call] else _released_while_free
             name = "acquired-while-held" if acquires[conflict.call] else "released-while-free"
             evidence.add(name, explain, history, calls, conflict)
-        return Verdict(
-            self.name,
-            valid=conflict is None,
-            anomalies=evidence.anomalies,
-            counts=dict(evidence.counts),
-            models={LINEARIZABLE: conflict is None},
-            details={"acquired": int((acquires & (calls.outcome == OK_CODE)).sum())},
-        )
+        details = {"acquired": int((acquires & (calls.outcome == OK_CODE)).sum())}
+        return evidence.verdict(self.name, models={LINEARIZABLE: conflict is None}, details=details, rest="unknown")
 
 
 def _first_conflict(calls: Calls, acquires: list[bool]) -> _Conflict | None:

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, ClassVar, Final
 
+import numpy as np
+
 from quorumquake.checkers.arrays import Calls
+from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history.columns import FAIL_CODE
@@ -149,6 +152,13 @@ def _integer(value: Any) -> int:
     if not -_INT64 <= value < _INT64:
         raise ValueError("a number is beyond 64 bits")
     return value
+
+
+def number_elements(history: HistoryLike, adds: Calls, rows: Longs) -> tuple[int, Longs, Longs]:
+    """Number the elements from 0. Return how many there are, the element of each add, and that of each row."""
+    codes = np.concatenate((history.fields["element"][adds.invoked], history.rows["element"][rows]))
+    names, numbers = np.unique(codes, return_inverse=True)
+    return len(names), numbers[: len(adds.invoked)], numbers[len(adds.invoked) :]
 
 
 def describe(history: HistoryLike, invoked: int) -> str:

@@ -20,11 +20,11 @@ from typing import Final
 import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, first_of_each, last_where, rows_of, running_maximum
-from quorumquake.checkers.collections.operations import describe, describe_absence, shorten
+from quorumquake.checkers.collections.operations import describe, describe_absence, number_elements, shorten
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.verdict import Validity, Verdict
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 
 _NEVER: Final = 2**62
@@ -60,24 +60,15 @@ class Queue:
             note = f"{len(missing)} elements are missing, but operations of unknown outcome may have dequeued them"
         elif len(left) > len(missing):
             note = elements.doubt(takes, left[len(missing) :])
-        rest: Validity = "unknown" if note else True
         details = {
             "enqueued": int((elements.adds.outcome == OK_CODE).sum()),
             "dequeued": len(elements.taken),
             "never_dequeued": len(left),
             "drained": bool((drains.outcome == OK_CODE).any()),
         }
-        return Verdict(
-            self.name,
-            False if evidence.counts else rest,
-            evidence.anomalies,
-            dict(evidence.counts),
-            details=details,
-            note=note,
-            rest=rest,
-            assumed=["no final drain, so the elements left in the queue were not checked"]
-            if len(left) > len(missing)
-            else [],
+        unchecked = "no final drain, so the elements left in the queue were not checked"
+        return evidence.verdict(
+            self.name, note, details=details, assumed=[unchecked] if len(left) > len(missing) else []
         )
 
 
@@ -111,12 +102,7 @@ class _Elements:
     def __init__(self, history: HistoryLike, adds: Calls, took: Calls) -> None:
         self._history, self.adds, self._took = history, adds, took
         self._owner, rows = rows_of(history, took.completed)
-        names, numbers = np.unique(
-            np.concatenate((history.fields["element"][adds.invoked], history.rows["element"][rows])),
-            return_inverse=True,
-        )
-        total = len(names)
-        self._added, self.taken = numbers[: len(adds.invoked)], numbers[len(adds.invoked) :]
+        total, self._added, self.taken = number_elements(history, adds, rows)
         tried, ok = adds.outcome != FAIL_CODE, adds.outcome == OK_CODE
         self.tries = np.bincount(self._added[tried], minlength=total)
         self.takes = np.bincount(self.taken, minlength=total)

@@ -29,7 +29,7 @@ from quorumquake.checkers.collections.final_reads import (
     final_reads,
     unread_adds,
 )
-from quorumquake.checkers.collections.operations import describe, describe_absence, shorten
+from quorumquake.checkers.collections.operations import describe, describe_absence, number_elements, shorten
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.models import EVENTUAL, LINEARIZABLE
 from quorumquake.harness.core.arrays import Longs
@@ -51,13 +51,8 @@ class SetElements:
         reads = reads.where(reads.outcome == OK_CODE)
         ok = adds.outcome == OK_CODE
         owner, rows = rows_of(history, reads.completed)
-        # Number the elements from 0.
-        names, numbers = np.unique(
-            np.concatenate((history.fields["element"][adds.invoked], history.rows["element"][rows])),
-            return_inverse=True,
-        )
-        total = max(len(names), 1)
-        added, read = numbers[: len(adds.invoked)], numbers[len(adds.invoked) :]
+        total, added, read = number_elements(history, adds, rows)
+        total = max(total, 1)
         details = {"elements": total, "acknowledged": int(ok.sum()), "reads": len(reads.invoked)}
         if not len(reads.invoked):
             return Verdict(self.name, "unknown", details=details, note="no read of the set succeeded")
@@ -106,11 +101,9 @@ class SetElements:
             if LINEARIZABLE in context.asked:
                 evidence = disorder
         models[LINEARIZABLE] = "unknown" if note and linearizable else linearizable
-        return Verdict(
+        return evidence.verdict(
             self.name,
-            valid=False if evidence.counts else "unknown" if note else True,
-            anomalies=evidence.anomalies,
-            counts=dict(evidence.counts),
+            note,
             models=models,
             details=details,
             note="" if evidence.counts else note,

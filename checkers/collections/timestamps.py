@@ -43,8 +43,7 @@ class Timestamps:
         is_ordered = np.isin(history.f[calls.invoked], [at for at, f in enumerate(history.f_names) if f in ORDERED])
         if is_ordered.any():
             _find_disorder(history, calls.where(is_ordered), rank[is_ordered], evidence)
-        counts = dict(evidence.counts)
-        return Verdict(self.name, not counts, evidence.anomalies, counts, details=details, rest=True)
+        return evidence.verdict(self.name, details=details)
 
 
 def _find_disorder(history: HistoryLike, calls: Calls, rank: Any, evidence: FoundAnomalies) -> None:

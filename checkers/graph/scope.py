@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, last_of_chains, ranges
+from quorumquake.checkers.arrays import first_of_each, last_of_chains, places_in, ranges
 from quorumquake.checkers.graph.digraph import Digraph
 from quorumquake.checkers.graph.dsg import (
     NEVER,
@@ -148,10 +148,10 @@ class Scope:
         short = reads <= writes
         read = ranges(begin[:-1][reader[short]], reads[short])
         source = np.repeat(writer[short], reads[short])
-        there = _is_in(source * self._keys + self.key[self.read[read]], self._write_code) >= 0
+        there = places_in(self._write_code, source * self._keys + self.key[self.read[read]]) >= 0
         version = self._by_writer[ranges(wrote[:-1][writer[~short]], writes[~short])]
         target = np.repeat(reader[~short], writes[~short])
-        at = _is_in(target * self._keys + self.key[version], self._read_code)
+        at = places_in(self._read_code, target * self._keys + self.key[version])
         source = np.concatenate((source[there], self.writer[version[at >= 0]]))
         found = self.read[np.concatenate((read[there], at[at >= 0]))]
         other = self.writer[found] != source
@@ -170,14 +170,6 @@ class Scope:
 
 def _with(values: Any, last: int) -> Any:
     return np.append(values, np.array([last], values.dtype))
-
-
-def _is_in(code: Longs, known: Longs) -> Longs:
-    """Return the place of each code in sorted ones, or -1."""
-    if not len(known):
-        return np.full(len(code), -1, np.int64)
-    at = np.minimum(np.searchsorted(known, code), len(known) - 1)
-    return np.where(known[at] == code, at, -1)
 
 
 def _lines(parent: Integers) -> Longs:

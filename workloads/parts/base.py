@@ -49,7 +49,7 @@ from quorumquake.harness.core.interfaces import (
     RowEncoder,
     WorkloadOption,
 )
-from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, READ, READBACK, STALE_READ, Op
+from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, READ, READBACK, STALE_READ, Op, transactions_in
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.user_errors import carry_out, in_operation
@@ -282,10 +282,9 @@ class TxnWorkload:
         first_ts = self.first_readable_ts(history)
 
         def describe(op: Op) -> dict[str, Any] | None:
-            last = op.ext or {}
             commits = [
                 {"ts": notes["commit_ts"], "keys": notes["written"], "deleted": notes.get("deleted", [])}
-                for notes in (*last.get("earlier", ()), last)
+                for notes in transactions_in(op)
                 if notes.get("written") and (notes.get("commit_ts") or 0) > first_ts
             ]
             return {"of": int(history.pair[op.index]), "commits": commits} if commits else None
