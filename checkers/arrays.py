@@ -68,16 +68,26 @@ def places_in(known: Integers, wanted: Integers) -> Longs:
     return at
 
 
+def matches(known: Integers, wanted: Integers) -> tuple[Longs, Longs]:
+    """Return all pairs of equal values: their places in ``wanted``, and among the known ones, which are sorted."""
+    begin = np.searchsorted(known, wanted, "left")
+    count = np.searchsorted(known, wanted, "right") - begin
+    return np.repeat(np.arange(len(wanted)), count), ranges(begin, count)
+
+
 def grouped(places: Integers, key: Integers) -> list[Longs]:
     """Split places into groups with the same ``key[place]``, in the order of the keys. Each keeps its own order."""
     order = places[np.argsort(key[places], kind="stable")]
     return np.split(order, np.flatnonzero(np.diff(key[order])) + 1) if len(order) else []
 
 
-def last_of_chains(following: Longs) -> Longs:
+def last_of_chains(following: Integers) -> Longs:
     """Return where the chain from each place ends. ``following`` has the next place of each, or the place itself."""
-    while not np.array_equal(following, following[following]):
-        following = following[following]
+    for _ in range(len(following).bit_length()):  # a cycle has no end
+        further = following[following]
+        if np.array_equal(further, following):
+            break
+        following = further
     return following
 
 

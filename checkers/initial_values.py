@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
-from quorumquake.checkers.arrays import first_of_each
+from quorumquake.checkers.arrays import first_of_each, places_in
 from quorumquake.checkers.readings import agreed, in_words
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
@@ -173,9 +173,7 @@ class _Evidence:
         reads, writes = observed.reads, observed.writes
         order = np.argsort(writes.slot)
         groups = np.flatnonzero(first_of_each(writes.slot[order]))
-        slots = np.append(writes.slot[order[groups]], -1)
-        at = np.searchsorted(slots[:-1], reads.slot)
-        at[slots[at] != reads.slot] = len(groups)
+        at = places_in(writes.slot[order[groups]], reads.slot)
 
         def earliest(begun: Integers) -> Longs:
             return np.append(np.minimum.reduceat(begun[order].astype(np.int64), groups), NEVER)[at]

@@ -10,15 +10,16 @@ from quorumquake.checkers.bank.columns import WRITE
 from quorumquake.checkers.bank.transactions import INITIAL, INITIAL_ID
 from quorumquake.checkers.bank.versions import BankFacts
 from quorumquake.checkers.evidence import Explained
+from quorumquake.checkers.graph.explain import Narrator
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.history.columns import FAIL_CODE
 
 
-class BankNarrator:
+class BankNarrator(Narrator):
     """Writes the bank's part of explanations. ``T17`` is the operation with the id 17, which its records carry."""
 
     def __init__(self, history: HistoryLike, facts: BankFacts) -> None:
-        self._history = history
+        super().__init__(history, facts.txns.invocation, facts.txns.completion)
         self.facts = facts
 
     def name(self, txn: int) -> str:
@@ -29,8 +30,8 @@ class BankNarrator:
         """Return ``T17 (index 40, process 3, transfer of 5 from account 1 to account 2)``."""
         if txn < 0:
             return self.name(txn)
-        invocation = int(self.facts.txns.invocation[txn])
-        op = self._history.op(invocation)
+        invocation = int(self.invocation[txn])
+        op = self.history.op(invocation)
         value = op.value if isinstance(op.value, dict) else {}
         if op.f == "transfer":
             what = f"transfer of {value.get('amount')} from account {value.get('from')} to account {value.get('to')}"
@@ -40,7 +41,7 @@ class BankNarrator:
             what = f"{op.f} by {value.get('via')}"
         if self.facts.txns.status[txn] == FAIL_CODE:
             what = f"failed {what}"
-        return f"{self.name(txn)} (index {self._history.number(invocation)}, process {op.process}, {what})"
+        return f"{self.name(txn)} (index {self.history.number(invocation)}, process {op.process}, {what})"
 
     def dependency(self, source: int, target: int, label: str) -> str:
         """Explain a ww, wr or rw edge in one sentence."""
@@ -79,7 +80,7 @@ class BankNarrator:
 
     def _balance(self, version: int) -> str:
         row = int(self.facts.version_row[version])
-        return f" (balance {int(self._history.rows['balance'][row])})" if row >= 0 else ""
+        return f" (balance {int(self.history.rows['balance'][row])})" if row >= 0 else ""
 
     def lost_update(self, versions: list[int], edges: list[str]) -> str:
         """Explain that several transfers wrote the same version of an account; ``edges`` explains the rw edges."""
@@ -92,7 +93,7 @@ class BankNarrator:
         )
         return (
             f"version {number} of account {account} was written by {len(writers)} committed transfers: "
-            f"{'; '.join(self.describe(txn) for txn in writers)}. "
+            f"{self.describe_all(writers)}. "
             f"{' '.join(edges) or f'Each replaced version {number - 1}: {wrote}.'} "
             f"Whichever came first, its update is lost."
         )
@@ -100,7 +101,7 @@ class BankNarrator:
     def contradiction(self, case: Sequence[int]) -> Explained:
         """Explain what is wrong with a row of ``Contradictions``, and name the transactions concerned."""
         row, by_previous = case
-        rows, facts = self._history.rows, self.facts
+        rows, facts = self.history.rows, self.facts
         reader = int(facts.row_txn[row])
         account, balance, number = (int(rows[name][row]) for name in ("account", "balance", "version"))
         seen_id = int(rows["previous" if by_previous else "writer"][row])
@@ -119,7 +120,7 @@ class BankNarrator:
         if writer < 0:
             return [reader], f"{what}, but the history has no operation with this id."
         if facts.txns.status[writer] == FAIL_CODE:
-            error = self._history.op(int(facts.txns.completion[writer])).error
+            error = self.history.op(int(facts.txns.completion[writer])).error
             what = f"{what}: {self.describe(writer)}. Its error was {error}, so no transaction may read what it wrote."
             return [reader, writer], what
         versions = np.flatnonzero(facts.versions.writer == writer).tolist()
@@ -129,4 +130,4 @@ class BankNarrator:
 
     def _before(self, version: int) -> str:
         row = int(self.facts.version_row[version])
-        return f"operation {int(self._history.rows['previous'][row])}'s" if row >= 0 else "an unknown one"
+        return f"operation {int(self.history.rows['previous'][row])}'s" if row >= 0 else "an unknown one"

@@ -80,15 +80,15 @@ class HalfCommits:
         evidence = FoundAnomalies()
         if half:
             narrator, why = BankNarrator(history, bank_facts(history)), _WHY if blame_client(context)[1] else _OTHERS
-            evidence.add_all(HALF_COMMIT, half, partial(_explain, history, narrator, why))
+            evidence.add_all(HALF_COMMIT, half, partial(_explain, narrator, why))
         verdict = judge_half_commits(evidence, context, acknowledged=acknowledged, read=read, whole=whole)
         if len(half) == 1:
             verdict.note = verdict.note.replace("commits are", "commit is")
         return verdict
 
 
-def _explain(history: HistoryLike, narrator: BankNarrator, why: str, half: HalfCommit) -> Explained:
-    txns = narrator.facts.txns
+def _explain(narrator: BankNarrator, why: str, half: HalfCommit) -> Explained:
+    history, txns = narrator.history, narrator.facts.txns
     commit_ts = int(history.fields["commit_ts"][txns.completion[half.txn]])
     present = " and ".join(_version(history, row) for row in half.present)
     instead = ", ".join(

@@ -25,7 +25,6 @@ from quorumquake.checkers.bank.versions import BankFacts, bank_facts
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.decide import judge_graph
 from quorumquake.checkers.graph.dsg import NEVER, Case, Intervals, dependencies
-from quorumquake.checkers.graph.explain import rw_cycle
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Edge, Verdict
@@ -49,9 +48,7 @@ class StrictSerializability:
         _report_contradictions(facts, narrator, evidence)
         report_timestamps(history, facts, narrator, evidence)
 
-        case = _case(history, facts)
-        entries = (facts.txns.invocation, facts.txns.completion)
-        verdict = judge_graph(self.name, history, case, entries, evidence, narrator, context)
+        verdict = judge_graph(self.name, _case(history, facts), evidence, narrator, context)
         verdict.details |= {
             "transactions": int(facts.committed.sum()) - len(facts.half),
             "versions": int((facts.versions.writer >= 0).sum()),
@@ -118,7 +115,7 @@ def _lost_update_cycle(versions: list[int], facts: BankFacts, narrator: BankNarr
         readers = facts.read_txn[facts.read_version == parent[first]]
         pair = [int(writer[first]), int(writer[second])]
         if parent[first] == parent[second] and np.isin(pair, readers).all():
-            return rw_cycle(pair, facts.txns.invocation, narrator)
+            return narrator.rw_cycle(*pair)
     return []
 
 

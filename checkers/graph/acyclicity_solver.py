@@ -36,7 +36,13 @@ class Choice(NamedTuple):
 
 
 class OutOfTime(Exception):
-    """The deadline passed before the search ended."""
+    """The deadline passed before a search ended, or the search would need too much memory."""
+
+
+def check_deadline(deadline: float) -> None:
+    """Raise ``OutOfTime`` after the deadline, which is in seconds of ``time.process_time()``."""
+    if time.process_time() > deadline:
+        raise OutOfTime
 
 
 class Reach:
@@ -175,11 +181,6 @@ def solve(n: int, edges: Sequence[Pair], choices: Sequence[Choice], deadline: fl
     return None
 
 
-def _check(deadline: float) -> None:
-    if time.process_time() > deadline:
-        raise OutOfTime
-
-
 def _propagate(state: _State, choices: Sequence[Choice], failures: list[int], deadline: float) -> bool:
     """Decide all choices with only one possible alternative. Return False if a choice has none."""
     reach = state.reach
@@ -188,7 +189,7 @@ def _propagate(state: _State, choices: Sequence[Choice], failures: list[int], de
         changed = False
         left = []
         for place in state.left:
-            _check(deadline)
+            check_deadline(deadline)
             first, second = choices[place]
             if reach.closes(first):
                 if reach.closes(second) or not reach.add(second):
@@ -213,7 +214,7 @@ def _prefer(state: _State, choices: Sequence[Choice], failures: list[int], deadl
     """Take the preferred alternative of each open choice, else the other one. Return False if neither fits."""
     reach = state.reach
     for place in state.left:
-        _check(deadline)
+        check_deadline(deadline)
         first, second = choices[place]
         way = int(reach.closes(first))
         if not reach.add(second if way else first):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -12,7 +12,7 @@ from quorumquake.checkers.evidence import Explained
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.graph.digraph import Digraph
 from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Case, Dependencies, Edges
-from quorumquake.checkers.graph.explain import Narrator, order_of
+from quorumquake.checkers.graph.explain import Narrator
 from quorumquake.checkers.graph.visibility import Constraints, Visibility
 from quorumquake.checkers.models import (
     ORDERS,
@@ -23,10 +23,9 @@ from quorumquake.checkers.models import (
     TRANSACTIONAL_CAUSAL,
     VISIBILITY,
     closed,
-    stronger,
+    weakest_broken,
 )
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.verdict import Edge, Validity
 
 _TRIED: Final = 20  # missed writes, of which the one with the shortest explanation is shown
@@ -104,8 +103,8 @@ def decide_visibility(
             if not decided[model]:
                 broken.append(Broken(model, _NAMES[model], order, causal, scope, constraints))
             decided = closed(decided)
-    weaker = [{each.model for each in broken if one.model in stronger(each.model)[1:]} for one in broken]
-    return decided, [one for one, others in zip(broken, weaker, strict=True) if not others]
+    weakest = weakest_broken({each.model: False for each in broken})
+    return decided, [each for each in broken if each.model in weakest]
 
 
 def _members(case: Case, groups: Sequence[Longs]) -> Longs | None:
@@ -123,22 +122,15 @@ def _members(case: Case, groups: Sequence[Longs]) -> Longs | None:
     return np.flatnonzero(inside)
 
 
-def explain_broken(broken: Broken, history: HistoryLike, entries: tuple[Any, Any], narrator: Narrator) -> Explained:
-    """Explain a broken model by one write that a transaction missed.
-
-    Args:
-        broken: the model and its constraints.
-        history: the history.
-        entries: the positions of the invocation and the completion of each transaction.
-        narrator: describes the transactions.
-    """
-    return _Explanation(broken, history, entries, narrator).explained()
+def explain_broken(broken: Broken, narrator: Narrator) -> Explained:
+    """Explain a broken model by one write that a transaction missed."""
+    return _Explanation(broken, narrator).explained()
 
 
 class _Explanation:
-    def __init__(self, broken: Broken, history: HistoryLike, entries: tuple[Any, Any], narrator: Narrator) -> None:
+    def __init__(self, broken: Broken, narrator: Narrator) -> None:
         self._broken, self._scope, self._found = broken, broken.scope, broken.found
-        self._history, self._entries, self._narrator = history, entries, narrator
+        self._narrator = narrator
 
     def explained(self) -> Explained:
         """Explain how the reader saw the writer, what it read instead, and why that was older."""
@@ -149,11 +141,11 @@ class _Explanation:
         mine = np.flatnonzero((scope.writer == writer) & (scope.key == scope.key[version]))
         reader, written = self._member(sight[-1]), int(scope.versions[mine[-1]])
         why = narrator.missed(reader, int(scope.versions[version]), written)
-        edges = [self._edge(a, b, self._seen(a, b)) for a, b in pairwise(sight)]
-        edges.append(self._edge(sight[-1], writer, (RW, why)))
+        edges = [self._seen(a, b) for a, b in pairwise(sight)]
+        edges.append(narrator.edge(reader, self._member(writer), RW, why))
         older = [self._came_before(a, b) for a, b in pairwise(before) if a != scope.n - 1]
         txns = [self._member(each) for each in dict.fromkeys([*sight, *before]) if each < scope.n - 1]
-        who = "; ".join(narrator.describe(txn) for txn in txns)
+        who = narrator.describe_all(txns)
         what = _MISSED_CAUSE if len(edges) > _FEWEST else _WHAT[edges[0].label]
         text = [f"a transaction {what}, among {len(txns)} transactions: {who}.", *(edge.why for edge in edges)]
         if before[0] == scope.n - 1:
@@ -188,29 +180,22 @@ class _Explanation:
     def _member(self, txn: int) -> int:
         return int(self._scope.members[txn])
 
-    def _edge(self, source: int, target: int, reason: tuple[str, str]) -> Edge:
-        invocation, (label, why) = self._entries[0], reason
-        return Edge(int(invocation[self._member(source)]), int(invocation[self._member(target)]), label, why)
-
-    def _seen(self, source: int, target: int) -> tuple[str, str]:
-        """Return the label of the reason why a transaction saw another one, and a sentence."""
-        a, b = self._member(source), self._member(target)
+    def _seen(self, source: int, target: int) -> Edge:
+        """Return the reason why a transaction saw another one."""
+        narrator, a, b = self._narrator, self._member(source), self._member(target)
         if _has(self._scope.seen, source, target):
-            return WR, self._narrator.dependency(a, b, WR)
-        return self._ordered(source, target) or (
-            WR,
-            f"{self._narrator.name(b)} read a list that shows what {self._narrator.name(a)} appended.",
-        )
+            return narrator.edge(a, b, WR)
+        shown = f"{narrator.name(b)} read a list that shows what {narrator.name(a)} appended."
+        return self._ordered(source, target) or narrator.edge(a, b, WR, shown)
 
-    def _ordered(self, source: int, target: int) -> tuple[str, str] | None:
+    def _ordered(self, source: int, target: int) -> Edge | None:
         order, intervals = ORDERS[self._broken.order], self._scope.intervals
         is_same = self._scope.process[source] == self._scope.process[target]
         if not order or not (is_same or order == "realtime"):
             return None
         if not NEVER < intervals.completed[source] < intervals.invoked[target]:
             return None
-        a, b = self._member(source), self._member(target)
-        return order, order_of(a, b, order, self._history, self._entries, self._narrator)
+        return self._narrator.edge(self._member(source), self._member(target), order)
 
     def _came_before(self, source: int, target: int) -> str:
         """Say why a transaction must have come before another one."""
@@ -220,7 +205,7 @@ class _Explanation:
             if _has(edges, source, target):
                 return narrator.dependency(a, b, label)
         if ordered := self._ordered(source, target):
-            return ordered[1]
+            return ordered.why
         missed = self._found.missed
         at = np.flatnonzero((missed.writer == source) & (scope.writer[missed.version] == target))
         reader = narrator.name(self._member(self._sight(int(at[0]))[-1]))

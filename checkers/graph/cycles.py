@@ -33,14 +33,16 @@ from quorumquake.checkers.graph.digraph import Digraph, components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
     NONE,
+    NOTHING,
     RW,
     WR,
     WW,
     Dependencies,
     Intervals,
+    Step,
     split,
 )
-from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, NOTHING, Ordered, edges_of, ordered, within
+from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, Ordered, edges_of, ordered, within
 from quorumquake.checkers.models import ORDERS
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 
@@ -51,8 +53,6 @@ _LONGEST: Final = 200  # edges of a walk; of longer cycles any will do
 _UNBOUNDED: Final = np.iinfo(np.int64).max
 
 _, PROCESS, REALTIME = ORDERS
-
-Step = tuple[int, int, str]  # source, target, label
 
 
 class Cycle(NamedTuple):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
@@ -22,7 +22,7 @@ from quorumquake.checkers.graph.serial_order import Moments, groups_in_time, mom
 from quorumquake.checkers.graph.version_orders import Chains, chains_of, prefix_pairs
 from quorumquake.checkers.models import GRID, ORDERS, TRANSACTIONAL, VISIBLE, answer, closed, is_below
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
+from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
 
 UNASKED_S: Final = 20.0  # of search for models that the user did not ask for
@@ -180,22 +180,12 @@ def _note(cells: dict[Cell, Validity]) -> str:
     return f"the search ran out of time for {', '.join(left)}"
 
 
-def judge_graph(  # noqa: PLR0917 (the history, and how to describe it)
-    name: str,
-    history: HistoryLike,
-    case: Case,
-    entries: tuple[Any, Any],
-    found: FoundAnomalies,
-    narrator: Narrator,
-    context: CheckContext,
-) -> Verdict:
+def judge_graph(name: str, case: Case, found: FoundAnomalies, narrator: Narrator, context: CheckContext) -> Verdict:
     """Decide the models, and explain the cycles that break them.
 
     Args:
         name: the name of the checker.
-        history: the history.
-        case: its transactions.
-        entries: the positions of the invocation and the completion of each transaction (below 0 for none).
+        case: the history.
         found: the anomalies without a cycle. The cycles are added to them.
         narrator: describes the transactions.
         context: the requested models and the deadline.
@@ -211,16 +201,16 @@ def judge_graph(  # noqa: PLR0917 (the history, and how to describe it)
     groups = decision.groups
     cycles, more = find_cycles(decision.known, decision.isolated, case.intervals, case.process, groups)
     for cycle in cycles:
-        found.add(cycle.name, explain_cycle, cycle.name, cycle.steps, history, entries, narrator)
+        found.add(cycle.name, explain_cycle, cycle.name, cycle.steps, narrator)
     notes = [decision.note] if decision.note else []
     if more:
         notes.append(f"there are more than the {len(cycles)} cycles that were counted")
     for refutation in _weakest(decision.refuted):
-        anomalies.append(explain_refutation(refutation, entries, narrator))
+        anomalies.append(explain_refutation(refutation, narrator))
         counts[anomalies[-1].name] += 1
     models, broken = _decide_visible(case, decision, _models(decision.models, anomalies), context)
     for each in broken:
-        found.add(each.name, explain_broken, each, history, entries, narrator)
+        found.add(each.name, explain_broken, each, narrator)
     sort_anomalies(anomalies, context.asked)
     return Verdict(
         name,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each
-from quorumquake.checkers.graph.dsg import Edges
+from quorumquake.checkers.graph.dsg import NOTHING, Edges, joined
 from quorumquake.harness.core.arrays import Integers, Ints, Mask
 from quorumquake.harness.history.garbage import no_garbage_collection
 
@@ -50,8 +50,7 @@ class Digraph:
     @staticmethod
     def of(size: int, parts: Sequence[Edges], *, by_networkx: bool = False) -> Digraph:
         """Build the graph of these edges; the arguments are those of ``components``."""
-        source = np.concatenate([part.source for part in parts]) if parts else np.zeros(0, np.int32)
-        target = np.concatenate([part.target for part in parts]) if parts else np.zeros(0, np.int32)
+        source, target = joined(parts or [NOTHING])
         if by_networkx or size + len(source) <= SMALL:
             code = np.sort(source.astype(np.int64) * size + target)
             source, target = np.divmod(code[first_of_each(code)], max(size, 1))

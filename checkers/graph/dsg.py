@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import ranges
+from quorumquake.checkers.arrays import first_of_each, grouped, matches
 from quorumquake.harness.core.arrays import Integers, Ints, Longs, Mask
 
 NONE: Final = -1  # no version, or no transaction
@@ -42,7 +42,15 @@ class Edges(NamedTuple):
     target: Ints
 
 
+NOTHING: Final = Edges(np.zeros(0, np.int32), np.zeros(0, np.int32))
+
 Dependencies = Mapping[str, Edges]
+Step = tuple[int, int, str]  # an edge with its label: source, target, label
+
+
+def joined(parts: Sequence[Edges]) -> Edges:
+    """Concatenate edges."""
+    return Edges(np.concatenate([part.source for part in parts]), np.concatenate([part.target for part in parts]))
 
 
 class Versions(NamedTuple):
@@ -108,8 +116,7 @@ def dependencies(versions: Versions, read_txn: Ints, read_version: Ints) -> Depe
     overwritten = child >= 0
     rw = _proper(read_txn[overwritten], versions.writer[child[overwritten]])
     if len(children.extra_parent):
-        more = _proper(*_extra_overwrites(versions, children, read_txn, read_version))
-        rw = Edges(np.concatenate((rw.source, more.source)), np.concatenate((rw.target, more.target)))
+        rw = _with(rw, *_extra_overwrites(versions, children, read_txn, read_version))
     return {WW: ww, WR: wr, RW: rw}
 
 
@@ -119,24 +126,16 @@ def _replaced_by_reader(versions: Versions, children: Children, txn: Ints, versi
     if len(children.extra_parent):
         # Few versions are replaced twice, so a set of pairs is fast enough.
         pairs = set(zip(children.extra_parent.tolist(), versions.writer[children.extra_child].tolist(), strict=True))
-        forked = np.flatnonzero(_is_in(version, children.extra_parent, len(versions.writer)))
+        forked = np.flatnonzero(np.isin(version, children.extra_parent))
         also = [pair in pairs for pair in zip(version[forked].tolist(), txn[forked].tolist(), strict=True)]
         replaced[forked] |= np.array(also, bool)
     return replaced
 
 
 def _extra_overwrites(versions: Versions, children: Children, txn: Ints, version: Ints) -> tuple[Ints, Ints]:
-    forked = np.flatnonzero(_is_in(version, children.extra_parent, len(versions.writer)))
-    begin = np.searchsorted(children.extra_parent, version[forked], "left")
-    count = np.searchsorted(children.extra_parent, version[forked], "right") - begin
-    child = children.extra_child[ranges(begin, count)]
-    return np.repeat(txn[forked], count), versions.writer[child]
-
-
-def _is_in(values: Ints, wanted: Ints, size: int) -> Mask:
-    member = np.zeros(size, bool)
-    member[wanted] = True
-    return member[values]
+    forked = np.flatnonzero(np.isin(version, children.extra_parent))
+    read, extra = matches(children.extra_parent, version[forked])
+    return txn[forked[read]], versions.writer[children.extra_child[extra]]
 
 
 def _proper(source: Ints, target: Ints) -> Edges:
@@ -191,11 +190,7 @@ def realtime_edges(intervals: Intervals) -> tuple[Edges, int]:
     out_of = Edges(n + runs[invoked[begins[waiting]]] - 1, begins[waiting])
     nodes = int(runs[-1]) if length else 0
     link = np.arange(n, n + max(nodes - 1, 0), dtype=np.int32)
-    chain = Edges(link, link + 1)
-    parts = (into, out_of, chain)
-    return Edges(
-        np.concatenate([part.source for part in parts]), np.concatenate([part.target for part in parts])
-    ), nodes
+    return joined([into, out_of, Edges(link, link + 1)]), nodes
 
 
 def _runs_until(invoked: Ints, completed: Ints, length: int) -> Ints:
@@ -204,9 +199,7 @@ def _runs_until(invoked: Ints, completed: Ints, length: int) -> Ints:
     event[invoked] = 1
     event[completed] = 2
     at = np.flatnonzero(event)
-    is_completion = event[at] == 2
-    starts = is_completion.copy()
-    starts[1:] &= ~is_completion[:-1]
+    starts = (event[at] == 2) & first_of_each(event[at])
     event[:] = 0
     event[at[starts]] = 1
     return np.cumsum(event, dtype=np.int32)
@@ -274,22 +267,15 @@ def with_orders(graph: Dependencies, case: Case, earlier: Ints, later: Ints, lab
         label: the label of the edges between the writers.
     """
     writer = case.versions.writer
-    reads = np.flatnonzero(_is_in(case.read_version, earlier, len(writer)))
-    order = reads[np.argsort(case.read_version[reads], kind="stable")]
-    readers = case.read_version[order]
-    begin = np.searchsorted(readers, earlier, "left")
-    count = np.searchsorted(readers, earlier, "right") - begin
-    reader = case.read_txn[order[ranges(begin, count)]]
+    reads = np.flatnonzero(np.isin(case.read_version, earlier, kind="table"))
+    reads = reads[np.argsort(case.read_version[reads], kind="stable")]
+    pair, read = matches(case.read_version[reads], earlier)
     graph = {**graph, label: _with(graph[label], writer[earlier], writer[later])}
-    return {**graph, RW: _with(graph[RW], reader, np.repeat(writer[later], count))}
+    return {**graph, RW: _with(graph[RW], case.read_txn[reads[read]], writer[later[pair]])}
 
 
 def _with(edges: Edges, source: Ints, target: Ints) -> Edges:
-    keep = (source >= 0) & (target >= 0) & (source != target)
-    return Edges(
-        np.concatenate((edges.source, source[keep])).astype(np.int32, copy=False),
-        np.concatenate((edges.target, target[keep])).astype(np.int32, copy=False),
-    )
+    return Edges(*(ends.astype(np.int32, copy=False) for ends in joined([edges, _proper(source, target)])))
 
 
 def cyclic(labels: Ints, vertices: int | None = None) -> list[Longs]:
@@ -300,14 +286,7 @@ def cyclic(labels: Ints, vertices: int | None = None) -> list[Longs]:
         vertices: the number of vertices to consider, from the first one; transactions come before time nodes.
     """
     labels = labels[:vertices]
-    if not len(labels):
-        return []
-    large = np.bincount(labels) > 1
-    members = np.flatnonzero(large[labels])
-    if not len(members):
-        return []
-    grouped = members[np.argsort(labels[members], kind="stable")]
-    groups = np.split(grouped, np.flatnonzero(np.diff(labels[grouped])) + 1)
+    groups = grouped(np.flatnonzero((np.bincount(labels) > 1)[labels]), labels)
     return sorted(groups, key=lambda group: int(group[0]))
 
 

@@ -5,18 +5,19 @@ A ``Narrator`` describes the transactions and their dependencies, which differ b
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Final, Protocol
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Sequence
+from typing import Final
 
 from quorumquake.checkers.evidence import Explained
+from quorumquake.checkers.graph.dsg import Step
 from quorumquake.checkers.graph.order_search import Refutation
 from quorumquake.checkers.graph.refutation import Argument, Dependency
-from quorumquake.checkers.models import GRID, stronger
+from quorumquake.checkers.models import GRID, ORDERS, stronger
+from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge
-
-Step = tuple[int, int, str]  # source, target and label
 
 PATH: Final = "path"  # the label of an edge that stands for the middle of a long cycle
 _LONGEST: Final = 40  # edges of a cycle that is explained completely
@@ -31,24 +32,61 @@ _WHAT: Final = {
 }
 
 
-class Narrator(Protocol):
-    """Describes the transactions of a kind of history."""
+class Narrator(ABC):
+    """Describes the transactions of a kind of history.
 
+    Attributes:
+        history: the history.
+        invocation: the position of the invocation of each transaction.
+        completion: the position of its completion; below 0 for none.
+    """
+
+    def __init__(self, history: HistoryLike, invocation: Integers, completion: Integers) -> None:
+        self.history, self.invocation, self.completion = history, invocation, completion
+
+    @abstractmethod
     def name(self, txn: int) -> str:
         """The short name of a transaction, such as ``T40``."""
-        ...
 
+    @abstractmethod
     def describe(self, txn: int) -> str:
         """The name, the process and the operations of a transaction."""
-        ...
 
+    @abstractmethod
     def dependency(self, source: int, target: int, label: str) -> str:
         """A sentence that explains a ``ww``, ``wr`` or ``rw`` edge."""
-        ...
 
+    @abstractmethod
     def missed(self, reader: int, read: int, written: int) -> str:
         """A sentence about a version that a transaction read, and another one whose writer it had seen."""
-        ...
+
+    def describe_all(self, txns: Iterable[int]) -> str:
+        """Describe several transactions."""
+        return "; ".join(map(self.describe, txns))
+
+    def edge(self, source: int, target: int, label: str, why: str = "") -> Edge:
+        """Return an edge of an anomaly. Without ``why``, it gets the usual sentence for its label."""
+        explain = self._order if label in ORDERS else self.dependency
+        return Edge(
+            int(self.invocation[source]), int(self.invocation[target]), label, why or explain(source, target, label)
+        )
+
+    def rw_cycle(self, one: int, other: int) -> list[Edge]:
+        """The edges between two transactions that each missed the write of the other one."""
+        return [self.edge(one, other, "rw"), self.edge(other, one, "rw")]
+
+    def _order(self, source: int, target: int, label: str) -> str:
+        """Explain a ``process`` or ``realtime`` edge, with the times of its entries if they differ."""
+        history, done, begun = self.history, int(self.completion[source]), int(self.invocation[target])
+
+        def when(position: int) -> str:
+            at = f" at {seconds(int(history.time[position]))}" if history.time[done] < history.time[begun] else ""
+            return f"{at} (index {history.number(position)})"
+
+        also = f", both by process {int(history.process[begun])}" if label == "process" else ""
+        return (
+            f"{self.name(source)} had completed{when(done)} before {self.name(target)} was invoked{when(begun)}{also}."
+        )
 
 
 def seconds(time_ns: int) -> str:
@@ -56,19 +94,8 @@ def seconds(time_ns: int) -> str:
     return f"{time_ns // SECOND}.{time_ns % SECOND // 1000:06d} s"
 
 
-def explain_cycle(
-    name: str, steps: Sequence[Step], history: HistoryLike, entries: tuple[Any, Any], narrator: Narrator
-) -> Explained:
-    """Explain a cycle. Return its transactions, the text and its edges.
-
-    Args:
-        name: the name of the anomaly.
-        steps: the edges; the last one leads back to the first transaction.
-        history: the history.
-        entries: the positions of the invocation and the completion of each transaction (below 0 for none).
-        narrator: describes the transactions.
-    """
-    invocation, _ = entries
+def explain_cycle(name: str, steps: Sequence[Step], narrator: Narrator) -> Explained:
+    """Explain a cycle, whose last step leads back to the first. Return its transactions, the text and its edges."""
     members = len({source for source, _, _ in steps})
     left_out = 0
     if len(steps) > _LONGEST:
@@ -76,15 +103,12 @@ def explain_cycle(
         steps = _shortened(steps)
     edges = []
     for source, target, label in steps:
+        why = ""
         if label == PATH:
             why = f"{left_out} further dependencies lead from {narrator.name(source)} to {narrator.name(target)}."
-        elif label in ("process", "realtime"):
-            why = order_of(source, target, label, history, entries, narrator)
-        else:
-            why = narrator.dependency(source, target, label)
-        edges.append(Edge(int(invocation[source]), int(invocation[target]), label, why))
+        edges.append(narrator.edge(source, target, label, why))
     txns = list(dict.fromkeys(source for source, _, _ in steps))
-    who = "; ".join(narrator.describe(txn) for txn in txns)
+    who = narrator.describe_all(txns)
     base = name.removesuffix("-process").removesuffix("-realtime")
     sentences = [
         f"{_WHAT.get(base, 'a cycle')}, among {members} transactions: {who}.",
@@ -94,39 +118,12 @@ def explain_cycle(
     return txns, " ".join(sentences), edges
 
 
-def rw_cycle(pair: Sequence[int], invocation: Any, narrator: Narrator) -> list[Edge]:
-    """The edges between two transactions that each missed the write of the other one."""
-    return [
-        Edge(int(invocation[a]), int(invocation[b]), "rw", narrator.dependency(a, b, "rw"))
-        for a, b in (pair, pair[::-1])
-    ]
-
-
 def _shortened(steps: Sequence[Step]) -> list[Step]:
     """Shorten a long cycle: begin at the first edge that is no ``ww`` or ``wr``, and replace the middle by one edge."""
     first = next((at for at, step in enumerate(steps) if step[2] not in ("ww", "wr")), 0)
     turned = [*steps[first:], *steps[:first]]
     head, tail = turned[:_SHOWN_AT_EACH_END], turned[-_SHOWN_AT_EACH_END:]
     return [*head, (head[-1][1], tail[0][0], PATH), *tail]
-
-
-def order_of(  # noqa: PLR0917 (an edge and where to look)
-    source: int, target: int, label: str, history: HistoryLike, entries: tuple[Any, Any], narrator: Narrator
-) -> str:
-    """Explain a ``process`` or ``realtime`` edge."""
-    invocation, completion = entries
-    done, begun = int(completion[source]), int(invocation[target])
-    timed = bool(history.time[done] < history.time[begun])
-    first = f"{narrator.name(source)} had completed{_when(history, done, timed=timed)}"
-    second = f"{narrator.name(target)} was invoked{_when(history, begun, timed=timed)}"
-    also = f", both by process {int(history.process[begun])}" if label == "process" else ""
-    return f"{first} before {second}{also}."
-
-
-def _when(history: HistoryLike, position: int, *, timed: bool) -> str:
-    """The index of an entry, and its time if that differs."""
-    at = f" at {seconds(int(history.time[position]))}" if timed else ""
-    return f"{at} (index {history.number(position)})"
 
 
 def _conclusion(names: list[str]) -> str:
@@ -144,22 +141,16 @@ _BECAUSE: Final = {
 }
 
 
-def explain_refutation(refutation: Refutation, entries: tuple[Any, Any], narrator: Narrator) -> Anomaly:
-    """Explain why every order of the versions breaks a model.
-
-    Args:
-        refutation: the transactions and the proof.
-        entries: the positions of the invocation and the completion of each transaction.
-        narrator: describes the transactions.
-    """
+def explain_refutation(refutation: Refutation, narrator: Narrator) -> Anomaly:
+    """Explain why every order of the versions breaks a model."""
     model = GRID[refutation.level][refutation.order]
     argument = refutation.argument
-    who = "; ".join(narrator.describe(txn) for txn in refutation.members)
+    who = narrator.describe_all(refutation.members)
     count = len(refutation.members)
     text = [f"{NO_ORDER}: every order of the writes breaks {model}, among {count} transactions: {who}."]
     if argument:
         text += _sentences(argument, narrator)
-    ops = [int(entries[0][txn]) for txn in refutation.members]
+    ops = [int(narrator.invocation[txn]) for txn in refutation.members]
     return Anomaly(NO_ORDER, ops, " ".join(text), rules_out=stronger(model))
 
 

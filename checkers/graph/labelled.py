@@ -10,8 +10,8 @@ import numpy as np
 
 from quorumquake.checkers.arrays import ranges
 from quorumquake.checkers.graph.decide import certain_dependencies
-from quorumquake.checkers.graph.dsg import NEVER, RW, Case, Edges, Intervals, lost_updates
-from quorumquake.checkers.graph.levels import joined, process_edges
+from quorumquake.checkers.graph.dsg import NEVER, RW, Case, Edges, Intervals, joined, lost_updates
+from quorumquake.checkers.graph.levels import process_edges
 from quorumquake.checkers.graph.version_orders import chains_of
 from quorumquake.checkers.models import ORDERS
 from quorumquake.harness.core.arrays import Integers

@@ -25,6 +25,7 @@ from quorumquake.checkers.arrays import last_where, next_where
 from quorumquake.checkers.graph.digraph import components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
+    NOTHING,
     RW,
     WR,
     WW,
@@ -40,8 +41,6 @@ from quorumquake.harness.core.arrays import Integers, Longs
 NONADJACENT: Final = 2  # the level of snapshot isolation
 HIGHEST: Final = len(LEVELS) - 1
 REALTIME: Final = len(ORDERS) - 1
-
-NOTHING: Final = Edges(np.zeros(0, np.int32), np.zeros(0, np.int32))
 
 
 class Ordered(NamedTuple):
@@ -66,10 +65,15 @@ def ordered(
     dependencies: Mapping[str, Edges], intervals: Intervals, process: Integers, order: int, *, by_networkx: bool = False
 ) -> Ordered:
     """Add the edges of an order, given by its position in ``checkers.models.ORDERS``."""
+    edges, nodes = edges_of_order(intervals, process, order)
+    return Ordered(len(process), nodes, dependencies, edges, by_networkx)
+
+
+def edges_of_order(intervals: Intervals, process: Integers, order: int) -> tuple[Edges, int]:
+    """Return the edges of an order, and the number of time nodes in them."""
     if order == REALTIME:
-        edges, nodes = realtime_edges(intervals)
-        return Ordered(len(process), nodes, dependencies, edges, by_networkx)
-    return Ordered(len(process), 0, dependencies, process_edges(intervals, process) if order else NOTHING, by_networkx)
+        return realtime_edges(intervals)
+    return process_edges(intervals, process) if order else NOTHING, 0
 
 
 def process_edges(intervals: Intervals, process: Integers) -> Edges:
@@ -189,8 +193,3 @@ def within(
     n = len(intervals.invoked)
     inner = {label: split(edges, [members], n)[0] for label, edges in dependencies.items()}
     return inner, intervals.of(members)
-
-
-def joined(parts: Sequence[Edges]) -> Edges:
-    """Concatenate edges."""
-    return Edges(np.concatenate([part.source for part in parts]), np.concatenate([part.target for part in parts]))

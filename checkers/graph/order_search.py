@@ -13,7 +13,6 @@ theories, Cobra and PolySI work in the same way.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from functools import cached_property
 from itertools import combinations, permutations
@@ -22,7 +21,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each
-from quorumquake.checkers.graph.acyclicity_solver import Choice, Fan, OutOfTime, Pair, solve
+from quorumquake.checkers.graph.acyclicity_solver import Choice, Fan, OutOfTime, Pair, check_deadline, solve
 from quorumquake.checkers.graph.digraph import Digraph, components
 from quorumquake.checkers.graph.dsg import (
     RW,
@@ -31,6 +30,7 @@ from quorumquake.checkers.graph.dsg import (
     Dependencies,
     Edges,
     Intervals,
+    joined,
     split,
 )
 from quorumquake.checkers.graph.levels import (
@@ -39,7 +39,6 @@ from quorumquake.checkers.graph.levels import (
     Ordered,
     edges_of,
     groups_of,
-    joined,
     ordered,
     transactions,
     within,
@@ -172,7 +171,7 @@ class SmallOrders:
         self._intervals = intervals
         self._process = process
         self._touching = touching
-        self._level, self._order = cell
+        self._level, self._order = self._cell = cell
         self._pairs: list[tuple[int, int]] = []
 
     def solve(self, deadline: float) -> list[list[int]] | None:
@@ -286,15 +285,8 @@ class SmallOrders:
         return self._only(left)
 
     def _only(self, some: Longs) -> SmallOrders:
-        inner = {label: split(edges, [some], len(self._members))[0] for label, edges in self._inner.items()}
-        return SmallOrders(
-            self._members[some],
-            inner,
-            self._intervals.of(some),
-            self._process[some],
-            self._touching,
-            (self._level, self._order),
-        )
+        inner, intervals = within(self._inner, self._intervals, some)
+        return SmallOrders(self._members[some], inner, intervals, self._process[some], self._touching, self._cell)
 
 
 def taken_out(
@@ -388,8 +380,7 @@ class Orders:
             groups = self._groups(rank, level, order)
             if not groups:
                 return None
-            if time.process_time() > deadline:
-                raise OutOfTime
+            check_deadline(deadline)
             exchanged = self._exchange(rank, groups, exchanged)
         return self._decide_rest(rank, level, order, deadline)
 

@@ -10,16 +10,16 @@ from quorumquake.checkers.arrays import first_of_each, last_of_chains, places_in
 from quorumquake.checkers.graph.digraph import Digraph
 from quorumquake.checkers.graph.dsg import (
     NEVER,
+    NOTHING,
     RW,
     WW,
     Case,
     Dependencies,
     Edges,
     Intervals,
-    realtime_edges,
     split,
 )
-from quorumquake.checkers.graph.levels import NOTHING, REALTIME, process_edges
+from quorumquake.checkers.graph.levels import edges_of_order
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 
 
@@ -119,10 +119,7 @@ class Scope:
         is_reader = np.zeros(self.n, bool)
         is_reader[self.reader[self.read == version]] = True
         is_reader[writer] = False
-        if order == REALTIME:
-            edges, nodes = realtime_edges(self.intervals)
-        else:
-            edges, nodes = process_edges(self.intervals, self.process) if order else NOTHING, 0
+        edges, nodes = edges_of_order(self.intervals, self.process, order)
         if not causal:
             # All transactions that precede the reader count, not the last one alone.
             seen = self.seen.target[self.seen.source == writer]

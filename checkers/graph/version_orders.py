@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from quorumquake.checkers.arrays import first_of_each, last_where, ranges, running_maximum
+from quorumquake.checkers.arrays import first_of_each, last_of_chains, last_where, matches, ranges, running_maximum
 from quorumquake.checkers.graph.dsg import (
     NONE,
     Case,
@@ -32,9 +32,9 @@ from quorumquake.checkers.graph.dsg import (
     Versions,
     children_of,
     dependencies,
+    joined,
     with_orders,
 )
-from quorumquake.checkers.graph.levels import joined
 from quorumquake.harness.core.arrays import Integers, Ints, Longs, Mask
 
 _STEPS: Final = 1_000  # edges that a move follows at most
@@ -85,8 +85,7 @@ def _moved(earliest: Longs, latest: Longs, edges: Edges, first: Integers, end: i
         np.maximum.at(earliest, target[out], earliest[source[out]])
         front = np.unique(target[out])
         latest[front] = np.maximum(latest[front], earliest[front])
-        begin = np.searchsorted(source, front, "left")
-        out = ranges(begin, np.searchsorted(source, front, "right") - begin)
+        _, out = matches(source, front)
         out = out[earliest[source[out]] > latest[target[out]]]
     latest[earliest > before] = end
     return earliest, latest
@@ -300,12 +299,7 @@ def _ends(case: Case) -> tuple[Ints, Ints]:
     """Return the versions without a parent, and for each version without a parent the last one of its chain."""
     parent = case.versions.parent
     own = np.arange(len(parent), dtype=np.int32)
-    root = np.where(parent >= 0, parent, own)
-    for _ in range(len(parent).bit_length()):  # a cycle of parents has no root
-        further = root[root]
-        if np.array_equal(further, root):
-            break
-        root = further
+    root = last_of_chains(np.where(parent >= 0, parent, own))
     last = np.flatnonzero(children_of(case.versions).first == NONE).astype(np.int32)
     tails = own.copy()
     tails[root[last]] = last
@@ -344,11 +338,8 @@ class Touching:
         self.rank = rank
         self.head_writer = writer[chains.head]
         self.tail_writer = writer[chains.tail]
-        chain_of = np.full(len(writer), -1, np.int32)
         own = np.arange(count, dtype=np.int32)
-        chain_of[chains.tail] = own
-        reads = chain_of[case.read_version] >= 0
-        read_chain, read_txn = chain_of[case.read_version[reads]], case.read_txn[reads]
+        read_chain, read_txn = readers_of(case, chains.tail)
         by_chain = np.argsort(read_chain, kind="stable")
         self._readers = read_txn[by_chain]
         self._reader_start = np.searchsorted(read_chain[by_chain], np.arange(count + 1))

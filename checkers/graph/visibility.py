@@ -16,21 +16,19 @@ most constraints follow from others: only writers that overlap matter, and the f
 from __future__ import annotations
 
 import math
-import time
-from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, last_where, next_where, ranges
-from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
+from quorumquake.checkers.arrays import first_of_each, grouped, last_where, next_where, ranges
+from quorumquake.checkers.graph.acyclicity_solver import check_deadline
 from quorumquake.checkers.graph.digraph import Digraph, components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
+    NOTHING,
     Edges,
-    realtime_edges,
 )
-from quorumquake.checkers.graph.levels import REALTIME, process_edges
+from quorumquake.checkers.graph.levels import REALTIME, edges_of_order
 from quorumquake.checkers.graph.reach import Reach
 from quorumquake.checkers.graph.scope import Missed, Scope
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
@@ -73,37 +71,32 @@ class Visibility(Scope):
         Raises:
             OutOfTime: the deadline has passed.
         """
-        extra: list[Edges] = []
-        late: list[Edges] = []
-        size = self.n
+        in_order, nodes = edges_of_order(self.intervals, self.process, order)
+        late, size = NOTHING, self.n + nodes
         reads = np.ones(len(self.read), bool) if within is None else within.is_cyclic[self.writer[self.read]]
         if order == REALTIME:
-            timed, nodes = realtime_edges(self.intervals)
-            size += nodes
             begun, ended = self._spread() if causal else (self._begun, self._ended)
-            found, more, helpers = self._missed_in_time(begun, ended, size)
+            found, late, helpers = self._missed_in_time(begun, ended, size)
             size += helpers
-            extra, late = [timed], [more]
             found += [self._missed(*(self._overlapping(begun, ended) if causal else self._direct(reads, begun, ended)))]
         else:
             found = [self._missed(*self._direct(reads))]
             if order == PROCESS:
-                extra = [process_edges(self.intervals, self.process)]
                 found += [self._missed_in_process(reads)]
                 if causal:
-                    found += self._missed_through_others(extra[0], reads, deadline)
+                    found += self._missed_through_others(in_order, reads, deadline)
         missed = Missed(*(np.concatenate(part) for part in zip(*found, strict=True)))
-        return self._solved(missed, size, extra, late)
+        return self._solved(missed, size, in_order, late)
 
-    def _solved(self, missed: Missed, size: int, order: Sequence[Edges], late: Sequence[Edges]) -> Constraints:
+    def _solved(self, missed: Missed, size: int, order: Edges, late: Edges) -> Constraints:
         # Nothing can precede the initial versions, which come before all others of their keys.
         is_initial = self.writer[missed.version] == self.n - 1
         keys = np.zeros(self._keys, bool)
         keys[self.key[missed.version[is_initial]]] = True
         later = self.writer[keys[self.key]]
         first = Edges(np.full(len(later), self.n - 1, np.int32), later.astype(np.int32))
-        given = [self.written, self.seen, first, *order]
-        labels = components(size, [*given, self.forced(missed), *late])
+        given = [self.written, self.seen, first, order]
+        labels = components(size, [*given, self.forced(missed), late])
         is_cyclic = np.bincount(labels)[labels] > 1
         return Constraints(missed, given, size, labels[: self.n], is_cyclic[: self.n])
 
@@ -145,12 +138,10 @@ class Visibility(Scope):
         is_read = np.zeros(self._keys, bool)
         is_read[self.key[self.read[asked]]] = True
         version = np.flatnonzero(is_read[self.key] & (line[self.writer] >= 0))
-        version = version[np.lexsort((self.writer[version], line[self.writer[version]]))]
+        version = version[np.argsort(self.writer[version], kind="stable")]
         found = []
-        bounds = np.flatnonzero(np.diff(line[self.writer[version]])) + 1
-        for own in np.split(version, bounds) if len(version) else []:
-            if time.process_time() > deadline:
-                raise OutOfTime
+        for own in grouped(version, line[self.writer]):
+            check_deadline(deadline)
             found.append(self._missed_of_line(graph, own, line, asked))
         return found
 

@@ -17,21 +17,17 @@ For the last two it is enough to look at the latest write of each process that c
 
 from __future__ import annotations
 
-import time
 from typing import Any, Final, NamedTuple
 
 import numpy as np
 
 from quorumquake.checkers.arrays import last_where
+from quorumquake.checkers.graph.acyclicity_solver import OutOfTime, check_deadline
 from quorumquake.checkers.register.columns import NO_WRITER, READ, WRITE, Operations, Sources
 from quorumquake.harness.core.arrays import Longs, Mask
 
 _CELLS: Final = 1 << 27  # of the vector clocks: half a gigabyte
 _STEPS_BETWEEN_CLOCK_READS: Final = 1 << 14
-
-
-class TooMuch(Exception):
-    """The check needs more time or memory than allowed."""
 
 
 class Place(NamedTuple):
@@ -136,7 +132,7 @@ class Clocks:
         """Compute the clocks of the operations in causal ``order``.
 
         Raises:
-            TooMuch: the deadline has passed, or the table would be too large.
+            OutOfTime: the deadline has passed, or the table would be too large.
         """
         self.place = place
         process, writer = place.process, place.writer
@@ -152,7 +148,7 @@ class Clocks:
         self._row[by_process] = np.where(rank > base, rank, 0)
         rows = int(merges.sum()) + 1
         if rows * place.processes > _CELLS:
-            raise TooMuch
+            raise OutOfTime
         self._table = np.zeros((rows, place.processes), np.int32)
         self._fill(order, merges, deadline)
 
@@ -169,8 +165,8 @@ class Clocks:
         table, maximum = self._table, np.maximum
         steps = zip(*(column.tolist() for column in columns), strict=True)
         for step, (row, left, right, process, index, branch) in enumerate(steps):
-            if step % _STEPS_BETWEEN_CLOCK_READS == 0 and time.process_time() > deadline:
-                raise TooMuch
+            if step % _STEPS_BETWEEN_CLOCK_READS == 0:
+                check_deadline(deadline)
             own = table[row]
             maximum(table[left], table[right], out=own)
             own[process] = max(own[process], index)
@@ -235,15 +231,14 @@ def causal_misses(ops: Operations, found: Sources, clocks: Clocks, deadline: flo
     """Find WriteCOInitRead (``written`` is -1) and WriteCORead, at most one for each operation.
 
     Raises:
-        TooMuch: the deadline has passed.
+        OutOfTime: the deadline has passed.
     """
     place = clocks.place
     chosen = observers(ops, found)
     latest = Latest(ops, place, np.flatnonzero(ops.access != READ))
     missed = np.full(len(chosen), -1, np.int64)
     for process in range(place.processes):
-        if time.process_time() > deadline:
-            raise TooMuch
+        check_deadline(deadline)
         count = clocks.at(chosen, process) - (place.process[chosen] == process)
         look = np.flatnonzero((missed < 0) & (count > 0))
         own = chosen[look]

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from msgspec import UNSET
 
-from quorumquake.checkers.anomalies import rank
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.graph.dsg import RW, WR, WW
@@ -30,10 +29,8 @@ from quorumquake.checkers.models import (
     READ_YOUR_WRITES,
     SEQUENTIAL,
     WRITES_FOLLOW_READS,
-    answer,
-    closed,
 )
-from quorumquake.checkers.register.causal import Clocks, Place, TooMuch, causal_misses, in_order, places
+from quorumquake.checkers.register.causal import Clocks, Place, causal_misses, in_order, places
 from quorumquake.checkers.register.columns import (
     NO_WRITER,
     REGISTER_F,
@@ -46,7 +43,7 @@ from quorumquake.checkers.register.columns import (
 from quorumquake.checkers.register.eventual import eventual
 from quorumquake.checkers.register.explain import Narrator
 from quorumquake.checkers.register.initial import begin_with, beginning_of, code_in
-from quorumquake.checkers.register.linearizability import linearizability
+from quorumquake.checkers.register.linearizability import linearizability, verdict_on
 from quorumquake.checkers.register.sessions import session_misses
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Validity, Verdict
@@ -73,14 +70,13 @@ class RegisterConsistency:
 
     name = "registers"
 
-    def __init__(self, initial: int = NIL, codes: Mapping[str, int] = REGISTER_F) -> None:
+    def __init__(self, codes: Mapping[str, int] = REGISTER_F) -> None:
         """See ``operations_of``."""
-        self._initial = initial
         self._codes = codes
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Judge a ``harness.history.history.History``."""
-        code = self._initial if context.initial in (None, UNSET) else code_in(history, context.initial)
+        code = NIL if context.initial in (None, UNSET) else code_in(history, context.initial)
         possible, failed = operations_of(history, self._codes, code)
         ops = possible.where(seen(possible, history.n))
         begin = beginning_of(history, ops, possible, failed) if context.initial is UNSET else Beginning()
@@ -89,7 +85,7 @@ class RegisterConsistency:
 
     def _judge(self, history: HistoryLike, ops: Operations, failed: Operations, context: CheckContext) -> Verdict:
         def report(found: FoundAnomalies) -> None:
-            context.report(_verdict(self.name, found, {LINEARIZABLE: False}, {}, context))
+            context.report(verdict_on(self.name, found, {LINEARIZABLE: False}, {}, context))
 
         first = linearizability(history, ops, failed, context.deadline, report)
         evidence = first.evidence
@@ -97,26 +93,11 @@ class RegisterConsistency:
         decided[LINEARIZABLE] = first.valid
         notes = {LINEARIZABLE: first.note}
         if first.valid is not True and len(ops.access):
-            context.report(_verdict(self.name, evidence, decided, notes, context))
+            context.report(verdict_on(self.name, evidence, decided, notes, context))
             _WeakerModels(history, ops, evidence, decided, notes).decide(context)
-        verdict = _verdict(self.name, evidence, decided, notes, context)
+        verdict = verdict_on(self.name, evidence, decided, notes, context)
         verdict.details = first.details
         return verdict
-
-
-def _verdict(
-    name: str, evidence: FoundAnomalies, decided: dict[str, Validity], notes: dict[str, str], context: CheckContext
-) -> Verdict:
-    models = closed({**dict.fromkeys(OF_REGISTERS, "unknown"), **decided})
-    left = dict.fromkeys(note for model, note in notes.items() if models[model] == "unknown")
-    return Verdict(
-        name,
-        valid=answer(models, context.asked),
-        anomalies=sorted(evidence.anomalies, key=lambda anomaly: rank(anomaly.name)),
-        counts=dict(evidence.counts),
-        models=models,
-        note="; ".join(left),
-    )
 
 
 class _WeakerModels:
@@ -144,7 +125,7 @@ class _WeakerModels:
         clear = found._replace(writer=np.where(found.ambiguous[self._ops.key], NO_WRITER, found.writer))
         try:
             self._causal(clear, context)
-        except TooMuch:
+        except OutOfTime:
             self._leave_unknown(f"causal {_UNKNOWN} the history is too long or has too many processes")
         if found.ambiguous.any():
             self._leave_unknown(f"causal {_UNKNOWN} an observed value was written more than once")

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import calls_of
+from quorumquake.checkers.arrays import calls_of, last_of_each, places_in
 from quorumquake.harness.core.arrays import Codes, Longs, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -267,8 +267,8 @@ def seen(ops: Operations, n: int) -> Mask:
     for at, slot in zip(open_ones.tolist(), ops.slot[open_ones].tolist(), strict=True):
         by_slot[slot].append(at)
     slots = np.unique(ops.slot[open_ones])
-    at = np.minimum(np.searchsorted(slots, observed), len(slots) - 1)
-    asked = np.isin(ops.slot[open_ones], slots[at[happened & (slots[at] == observed)]])
+    at = places_in(slots, observed)
+    asked = np.isin(ops.slot[open_ones], slots[at[happened & (at >= 0)]])
     waiting = open_ones[asked].tolist()
     happened[waiting] = True
     while waiting:
@@ -302,14 +302,8 @@ def sources(ops: Operations) -> Sources:
     writer = np.full(n, NO_WRITER, np.int64)
     ambiguous = np.zeros(keys, bool)
     observers = np.flatnonzero(ops.access != WRITE)
-    if not len(observers):
-        return Sources(writer, ambiguous)
-    observed = ops.observed[observers]
-    at = np.searchsorted(slots, observed)
-    at[at == len(slots)] = 0
-    found = slots[at] == observed
-    after = np.minimum(at + 1, len(slots) - 1)
-    twice = found & (after > at) & (slots[after] == observed)
-    writer[observers[found]] = writers[at[found]]
-    ambiguous[ops.key[observers[twice]]] = True
+    at = places_in(slots, ops.observed[observers])
+    observers, at = observers[at >= 0], at[at >= 0]
+    writer[observers] = writers[at]
+    ambiguous[ops.key[observers[~last_of_each(slots)[at]]]] = True
     return Sources(writer, ambiguous)

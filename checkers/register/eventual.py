@@ -15,6 +15,7 @@ from typing import Final
 
 import numpy as np
 
+from quorumquake.checkers.arrays import grouped
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.register.columns import READ, Operations
 from quorumquake.checkers.register.explain import Narrator
@@ -46,8 +47,7 @@ def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) ->
     done = _done(ops, writes)
     narrator = Narrator(history, ops)
     verdicts: set[Validity] = set()
-    order = final[np.argsort(ops.key[final], kind="stable")]
-    for own in np.split(order, np.flatnonzero(np.diff(ops.key[order])) + 1):
+    for own in grouped(final, ops.key):
         key = int(ops.key[own[0]])
         slots, first = np.unique(ops.slot[own], return_index=True)
         known = np.array([done.get(slot, -2) for slot in slots.tolist()])

@@ -31,6 +31,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from quorumquake.checkers.anomalies import rank
 from quorumquake.checkers.arrays import first_of_each, last_where, running_maximum
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
 from quorumquake.checkers.models import LINEARIZABLE, OF_REGISTERS, answer, closed
@@ -283,6 +284,22 @@ def linearizability(
     return Judgement(worst([not by_zones.broken.any(), *verdicts]), evidence, details, note)
 
 
+def verdict_on(
+    name: str, evidence: FoundAnomalies, decided: dict[str, Validity], notes: dict[str, str], context: CheckContext
+) -> Verdict:
+    """Return the verdict on all models of registers. ``notes`` says by model why it may be unknown."""
+    models = closed({**dict.fromkeys(OF_REGISTERS, "unknown"), **decided})
+    left = dict.fromkeys(note for model, note in notes.items() if models[model] == "unknown")
+    return Verdict(
+        name,
+        valid=answer(models, context.asked),
+        anomalies=sorted(evidence.anomalies, key=lambda anomaly: rank(anomaly.name)),
+        counts=dict(evidence.counts),
+        models=models,
+        note="; ".join(left),
+    )
+
+
 def _add_contradictions(by_zones: Zones, evidence: FoundAnomalies, explain: _Explanations) -> None:
     blocks = by_zones.blocks
     evidence.add_all("ThinAirRead", blocks.thin_air, explain.thin_air)
@@ -423,25 +440,15 @@ class KvLinearizability:
             return explain_stuck(narrator, numbers, found, _states(found, calls))
 
         def report(evidence: FoundAnomalies) -> None:
-            context.report(self._verdict(evidence, False, context))
+            context.report(verdict_on(self.name, evidence, {LINEARIZABLE: False}, {}, context))
 
         verdicts, note = search_keys(
             parts, search, stuck, evidence, report, narrator=narrator, deadline=context.deadline
         )
-        verdict = self._verdict(evidence, worst([True, *verdicts]), context)
+        verdict = verdict_on(self.name, evidence, {LINEARIZABLE: worst([True, *verdicts])}, {}, context)
         verdict.details = {"operations": len(ops.access), "keys": len(parts)}
         verdict.note = note
         return verdict
-
-    def _verdict(self, evidence: FoundAnomalies, valid: Validity, context: CheckContext) -> Verdict:
-        models = closed({**dict.fromkeys(OF_REGISTERS, "unknown"), LINEARIZABLE: valid})
-        return Verdict(
-            self.name,
-            valid=answer(models, context.asked),
-            anomalies=list(evidence.anomalies),
-            counts=dict(evidence.counts),
-            models=models,
-        )
 
 
 def _calls(history: HistoryLike, ops: Any, own: Sequence[int]) -> tuple[list[int], list[Call]]:

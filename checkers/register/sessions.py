@@ -16,14 +16,14 @@ which CC does not.) A successful cas first reads and then writes.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
 import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each
+from quorumquake.checkers.graph.acyclicity_solver import check_deadline
 from quorumquake.checkers.models import MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES, WRITES_FOLLOW_READS
-from quorumquake.checkers.register.causal import Clocks, Latest, Misses, TooMuch, observers, older
+from quorumquake.checkers.register.causal import Clocks, Latest, Misses, observers, older
 from quorumquake.checkers.register.columns import READ, Operations, Sources
 from quorumquake.harness.core.arrays import Ints, Longs, Mask
 
@@ -35,7 +35,7 @@ def session_misses(ops: Operations, found: Sources, clocks: Clocks, deadline: fl
     that observed it.
 
     Raises:
-        TooMuch: the deadline has passed.
+        OutOfTime: the deadline has passed.
     """
     return _SessionCheck(ops, found, clocks, deadline).all()
 
@@ -59,10 +59,6 @@ class _SessionCheck:
             WRITES_FOLLOW_READS: self._of_others(self._reads_before, with_writer=True),
         }
 
-    def _in_time(self) -> None:
-        if time.process_time() > self._deadline:
-            raise TooMuch
-
     def _misses(self, wrong: Longs, missed: Longs) -> Misses:
         return Misses(self._observers[wrong], self._writer[wrong], missed)
 
@@ -78,7 +74,7 @@ class _SessionCheck:
         group = place.process[own] * len(self._ops.initial) + self._ops.key[own]
         table = np.empty((len(own), place.processes + 1), np.int32)
         for process in range(place.processes):
-            self._in_time()
+            check_deadline(self._deadline)
             count = self._clocks.at(written, process) - (place.process[written] == process)
             table[:, process] = _running_max(group, np.where(real, count, 0))
         table[:, -1] = _running_max(group, real.astype(np.int64))
@@ -118,7 +114,7 @@ class _SessionCheck:
         line, turn = np.where(counts, place.process[written], -1), place.turn[written]
         missed = np.full(len(own), -1, np.int64)
         for process in range(place.processes):
-            self._in_time()
+            check_deadline(self._deadline)
             read = np.where(session == process, earlier, 0)
             if with_writer:
                 read = np.where(line == process, turn, read)

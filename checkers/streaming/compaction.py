@@ -48,7 +48,7 @@ from quorumquake.checkers.bank.columns import OLD_SNAPSHOT, PESSIMISTIC, READ, W
 from quorumquake.checkers.bank.strict_serializability import old_snapshots
 from quorumquake.checkers.bank.transactions import INITIAL_ID, SENTINELS
 from quorumquake.checkers.bank.versions import BankFacts
-from quorumquake.checkers.graph.dsg import NEVER, Dependencies, Intervals
+from quorumquake.checkers.graph.dsg import NEVER, Dependencies, Intervals, joined
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import ABSENT
 from quorumquake.harness.core.op import Op
@@ -382,8 +382,7 @@ def foldable(window: Window, facts: BankFacts, graph: Dependencies, intervals: I
     ok = table[:, STATUS] != INFO_CODE  # failed operations have only reads
     fit = ok & (table[:, COMPLETED] < cut)
     info = facts.committed & ~ok & (table[:, COMPLETED] >= 0)
-    source = np.concatenate([edges.source for edges in graph.values()])
-    target = np.concatenate([edges.target for edges in graph.values()])
+    source, target = joined(list(graph.values()))
     positions = window.position
     invoked = np.where(intervals.invoked == NEVER, -1, positions[intervals.invoked])
     before = -1

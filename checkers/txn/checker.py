@@ -63,19 +63,13 @@ class _TxnChecker(ABC):
 
         def judged(ops: MicroOps, context: CheckContext) -> Verdict:
             case, evidence, narrator = self._read(history, read[2].facts.txns, ops)
-            return self._judge(history, case._replace(is_trial=True), evidence, narrator, context)
+            return judge_graph(self.name, case._replace(is_trial=True), evidence, narrator, context)
 
-        return decide_repeated(repeated, judged, context) if repeated.reads else self._judge(history, *read, context)
+        return decide_repeated(repeated, judged, context) if repeated.reads else judge_graph(self.name, *read, context)
 
     @abstractmethod
     def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Read:
         """The versions, what is odd without any cycle, and the words for both."""
-
-    def _judge(
-        self, history: HistoryLike, case: Case, evidence: FoundAnomalies, narrator: TxnNarrator, context: CheckContext
-    ) -> Verdict:
-        txns = narrator.facts.txns
-        return judge_graph(self.name, history, case, (txns.invocation, txns.completion), evidence, narrator, context)
 
 
 class ListAppend(_TxnChecker):

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import calls_of, first_of_each
+from quorumquake.checkers.arrays import calls_of, first_of_each, places_in
 from quorumquake.checkers.graph.dsg import NEVER, Intervals
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
@@ -383,15 +383,10 @@ def _look_up(mine: Integers, theirs: Integers, size: int) -> tuple[Integers, Int
             place[there] = np.arange(len(mine), dtype=np.int32)
             return by_code, place[theirs]
     by_code = np.argsort(mine, kind="stable")
-    if not len(mine):
-        return by_code, np.full(len(theirs), -1)
-    in_order = mine[by_code]
     # Sorted look-ups stay in the processor's cache.
     order = np.argsort(theirs)
-    at = np.searchsorted(in_order, theirs[order])
-    at[at == len(mine)] = 0
     found = np.empty(len(theirs), np.int64)
-    found[order] = np.where(in_order[at] == theirs[order], at, -1)
+    found[order] = places_in(mine[by_code], theirs[order])
     return by_code, found
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from quorumquake.checkers.graph.explain import Narrator
 from quorumquake.checkers.txn.columns import ELEMENT, HIDDEN, micro_op_name
 from quorumquake.checkers.txn.facts import Facts
 from quorumquake.harness.core.interfaces import HistoryLike
@@ -20,11 +21,37 @@ _CHARACTERS: Final = 60  # of any other value
 _TRANSACTIONS: Final = 4  # of a list of transactions
 
 
-class Quotes:
-    """Quotes micro-operations from the history. ``T40`` is the transaction that was invoked at index 40."""
+def value_text(value: Any) -> str:
+    """A value as text, a long list without its middle."""
+    if value is None:
+        return "nil"
+    if not isinstance(value, list):
+        text = json.dumps(value, ensure_ascii=False)
+        return text if len(text) <= _CHARACTERS else f"{text[:_CHARACTERS]}…"
+    first, last = _LIST_ENDS
+    if len(value) <= _ELEMENTS:
+        return f"[{' '.join(map(value_text, value))}]"
+    return f"[{' '.join([*map(value_text, value[:first]), '…', *map(value_text, value[-last:])])}]"
+
+
+def micro_op_text(micro_op: list[Any]) -> str:
+    """``append 3 to key 7``, ``write 3 to key 7`` or ``read key 7 as 3``."""
+    _, key, value = micro_op
+    f = micro_op_name(micro_op)
+    if f == "append":
+        return f"append {value_text(value)} to key {value_text(key)}"
+    if f == "w":
+        return f"write {value_text(value)} to key {value_text(key)}"
+    return f"read key {value_text(key)} as {value_text(value)}"
+
+
+class TxnNarrator(Narrator):
+    """Quotes micro-operations, and explains dependencies. ``T40`` is the transaction that was invoked at index 40."""
+
+    wrote = "wrote"  # the verb for a write
 
     def __init__(self, history: HistoryLike, facts: Facts) -> None:
-        self._history = history
+        super().__init__(history, facts.txns.invocation, facts.txns.completion)
         self.facts = facts
 
     def name(self, txn: int) -> str:
@@ -41,7 +68,7 @@ class Quotes:
         return f"{self.name(txn)} (index {self._index(txn)}, process {int(txns.process[txn])}: {what})"
 
     def _index(self, txn: int) -> int:
-        return self._history.number(int(self.facts.txns.invocation[txn]))
+        return self.history.number(int(self.invocation[txn]))
 
     def micro_op(self, row: int) -> list[Any]:
         """The micro-operation of a row; for an element that of its list."""
@@ -71,43 +98,12 @@ class Quotes:
 
     def _value(self, txn: int) -> list[Any]:
         """The micro-operations of a transaction, with the results of its reads if they are known."""
-        txns = self.facts.txns
-        completion = int(txns.completion[txn])
+        completion = int(self.completion[txn])
         if completion >= 0:
-            value = self._history.op(completion).value
+            value = self.history.op(completion).value
             if value is not None:
                 return value
-        return self._history.op(int(txns.invocation[txn])).value
-
-
-def value_text(value: Any) -> str:
-    """A value as text, a long list without its middle."""
-    if value is None:
-        return "nil"
-    if not isinstance(value, list):
-        text = json.dumps(value, ensure_ascii=False)
-        return text if len(text) <= _CHARACTERS else f"{text[:_CHARACTERS]}…"
-    first, last = _LIST_ENDS
-    if len(value) <= _ELEMENTS:
-        return f"[{' '.join(map(value_text, value))}]"
-    return f"[{' '.join([*map(value_text, value[:first]), '…', *map(value_text, value[-last:])])}]"
-
-
-def micro_op_text(micro_op: list[Any]) -> str:
-    """``append 3 to key 7``, ``write 3 to key 7`` or ``read key 7 as 3``."""
-    _, key, value = micro_op
-    f = micro_op_name(micro_op)
-    if f == "append":
-        return f"append {value_text(value)} to key {value_text(key)}"
-    if f == "w":
-        return f"write {value_text(value)} to key {value_text(key)}"
-    return f"read key {value_text(key)} as {value_text(value)}"
-
-
-class TxnNarrator(Quotes):
-    """Explains dependencies between transactions."""
-
-    wrote = "wrote"  # the verb for a write
+        return self.history.op(int(self.invocation[txn])).value
 
     def dependency(self, source: int, target: int, label: str) -> str:
         """A sentence that explains a ``ww``, ``wr`` or ``rw`` edge."""
@@ -121,12 +117,19 @@ class TxnNarrator(Quotes):
         """A sentence about a version that a transaction read, and another one whose writer it had seen."""
         facts = self.facts
         seen = int(np.flatnonzero((facts.read_txn == reader) & (facts.read_version == read))[0])
-        writer = int(facts.versions.writer[written])
-        return f"But {self._seen(seen)}, although {self.name(writer)} {self.written(written)}."
+        return f"But {self._seen(seen)}, although {self.writer(written)} {self.written(written)}."
+
+    def writer(self, version: int) -> str:
+        """The name of the transaction that wrote a version."""
+        return self.name(int(self.facts.versions.writer[version]))
+
+    def row_of(self, version: int) -> int:
+        """The row with the last write of a version."""
+        return int(self.facts.written.row[self.facts.version_write[version]])
 
     def written(self, version: int) -> str:
         """``wrote 3 to key 7``."""
-        row = int(self.facts.written.row[self.facts.version_write[version]])
+        row = self.row_of(version)
         return f"{self.wrote} {self.value(row)} to {self.key(row)}"
 
     def _seen(self, read: int) -> str:
@@ -207,4 +210,4 @@ class TxnExplanations:
     def _listed(self, txns: Sequence[int]) -> str:
         """A shortened list of transactions."""
         more = f"; and {len(txns) - _TRANSACTIONS} more" if len(txns) > _TRANSACTIONS else ""
-        return "; ".join(self._words.describe(txn) for txn in txns[:_TRANSACTIONS]) + more
+        return self._words.describe_all(txns[:_TRANSACTIONS]) + more

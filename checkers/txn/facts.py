@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, last_where
+from quorumquake.checkers.arrays import first_of_each, grouped, last_of_each, last_where
 from quorumquake.checkers.graph.dsg import NONE, Case, Versions
 from quorumquake.checkers.txn.columns import MicroOps, Transactions, Written
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Mask
@@ -91,14 +91,8 @@ def committed_of(status: Codes, reader: Ints, writer: Ints) -> Mask:
 def several(what: Integers) -> list[Integers]:
     """Return the positions of each value that occurs several times, in the order of first appearance."""
     order = np.argsort(what, kind="stable")
-    ordered = what[order]
-    same = np.zeros(len(order) + 1, bool)
-    same[1:-1] = ordered[1:] == ordered[:-1]
-    kept = np.flatnonzero(same[:-1] | same[1:])
-    if not len(kept):
-        return []
-    bounds = np.flatnonzero(np.diff(ordered[kept])) + 1
-    return sorted(np.split(order[kept], bounds), key=lambda places: int(places[0]))
+    is_alone = first_of_each(what[order]) & last_of_each(what[order])
+    return sorted(grouped(order[~is_alone], what), key=lambda places: int(places[0]))
 
 
 def without_cycles(parent: Ints) -> tuple[Ints, list[list[int]]]:

@@ -13,7 +13,7 @@ import numpy as np
 from quorumquake.checkers.arrays import first_of_each
 from quorumquake.checkers.initial_values import NEVER, Accesses, Beginning, Observed, Start, code_of, derive_beginning
 from quorumquake.checkers.txn.columns import READ, MicroOps
-from quorumquake.checkers.txn.explain import Quotes
+from quorumquake.checkers.txn.explain import TxnNarrator
 from quorumquake.checkers.txn.facts import Facts
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.interfaces import HistoryLike
@@ -21,13 +21,13 @@ from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.interning import NIL
 
 
-def code_given(value: Any, quotes: Quotes) -> int:
+def code_given(value: Any, narrator: TxnNarrator) -> int:
     """Return the code of the initial value that the user gave."""
     if value is None:
         return NIL
-    ops = quotes.facts.ops
+    ops = narrator.facts.ops
     reads = np.flatnonzero(ops.what == READ)
-    return code_of(value, ops.value[reads], lambda place: quotes.micro_op(int(reads[place]))[2])
+    return code_of(value, ops.value[reads], lambda place: narrator.micro_op(int(reads[place]))[2])
 
 
 def code_derived(start: Start, facts: Facts) -> int:
@@ -35,9 +35,9 @@ def code_derived(start: Start, facts: Facts) -> int:
     return NIL if start.read is None else int(facts.ops.value[_committed_reads(facts)[start.read]])
 
 
-def beginning_of(history: HistoryLike, quotes: Quotes) -> Beginning:
+def beginning_of(history: HistoryLike, narrator: TxnNarrator) -> Beginning:
     """Derive the initial value from the facts of the history as if it began with nil."""
-    facts = quotes.facts
+    facts = narrator.facts
     ops, txns, wrote = facts.ops, facts.txns, facts.written
     reads = _committed_reads(facts)
     is_odd = len(facts.odd["garbage-read"]) or len(_too_early(reads, facts))
@@ -55,7 +55,7 @@ def beginning_of(history: HistoryLike, quotes: Quotes) -> Beginning:
         return ops.key[rows], txns.invocation[ops.txn[rows]]
 
     def text(read: int) -> str:
-        return quotes.value(int(reads[read]))
+        return narrator.value(int(reads[read]))
 
     failed = txns.status[wrote.txn] == FAIL_CODE
     observed = Observed(accesses(reads), accesses(wrote.row), failed, len(ops.keys), text, unsuccessful)

@@ -224,11 +224,8 @@ class AppendNarrator(TxnNarrator):
         self._lists = found.lists
 
     def _replaced(self, version: int, by: int) -> str:
-        facts = self.facts
-        writer = facts.versions.writer
-        first, second = self.name(int(writer[version])), self.name(int(writer[by]))
-        row = int(facts.written.row[facts.version_write[by]])
-        begins = f"{first} {self.written(version)}"
+        facts, second, row = self.facts, self.writer(by), self.row_of(by)
+        begins = f"{self.writer(version)} {self.written(version)}"
         witness = self._witness(int(facts.version_write[by]))
         if witness >= 0:
             reader = self.name(int(facts.ops.txn[witness]))
@@ -251,12 +248,7 @@ class AppendNarrator(TxnNarrator):
         return row
 
     def _missed(self, read: int, version: int) -> str:
-        facts = self.facts
-        row = int(facts.written.row[facts.version_write[version]])
-        return f"{self._seen(read)}, without {self.value(row)}, which {self._writer(version)} appended."
-
-    def _writer(self, version: int) -> str:
-        return self.name(int(self.facts.versions.writer[version]))
+        return f"{self._seen(read)}, without {self.value(self.row_of(version))}, which {self.writer(version)} appended."
 
 
 def anomalies(found: AppendFacts, narrator: AppendNarrator) -> FoundAnomalies:

@@ -20,7 +20,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorumquake.checkers.arrays import first_of_each, last_where, next_where
-from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
+from quorumquake.checkers.graph.acyclicity_solver import OutOfTime, check_deadline
 from quorumquake.checkers.graph.decide import UNASKED_S, sort_anomalies
 from quorumquake.checkers.models import TRANSACTIONAL, VISIBLE, answer, is_below, stronger
 from quorumquake.checkers.txn.columns import ELEMENT, HIDDEN, UNREAD, MicroOps
@@ -310,8 +310,7 @@ class _Search:
         """Return the anomalies that break the model for a choice, see ``RepeatedValues.supposing``."""
         case = (others, *sorted(choice.items()))
         if case not in self._known:
-            if time.process_time() > self._context.deadline:
-                raise OutOfTime
+            check_deadline(self._context.deadline)
             verdict = self._check(self._repeated.supposing(choice, others=others), self._context)
             if verdict.valid == "unknown":
                 raise OutOfTime

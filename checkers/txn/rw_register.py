@@ -13,10 +13,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import last_of_each
+from quorumquake.checkers.arrays import grouped, last_of_each
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.dsg import NONE, Case, Versions
-from quorumquake.checkers.graph.explain import rw_cycle
 from quorumquake.checkers.txn.columns import READ, WRITE, MicroOps, Transactions, Written, written
 from quorumquake.checkers.txn.explain import TxnExplanations, TxnNarrator
 from quorumquake.checkers.txn.facts import (
@@ -173,10 +172,9 @@ def orders_of(facts: Facts, case: Case, *, linearizable: bool) -> tuple[Pairs, P
     txn, version, line = txn[order], version[order], line[order]
     ended = np.where(case.intervals.completed[txn] >= 0, case.intervals.completed[txn].astype(np.int64), _END)
     begun = case.intervals.invoked[txn].astype(np.int64)
-    bounds = np.flatnonzero(np.diff(line)) + 1
     earlier: list[int] = []
     later: list[int] = []
-    for part in np.split(np.arange(len(txn)), bounds):
+    for part in grouped(np.arange(len(txn)), line):
         _ordered_pairs(version[part].tolist(), begun[part].tolist(), ended[part].tolist(), earlier, later)
     one, other = np.array(earlier, np.int32), np.array(later, np.int32)
     backwards = facts.versions.writer[other] < 0 if len(other) else np.zeros(0, bool)
@@ -204,17 +202,12 @@ class RegisterNarrator(TxnNarrator):
     """Explains dependencies between transactions over registers."""
 
     def _replaced(self, version: int, by: int) -> str:
-        facts = self.facts
-        second = self.name(int(facts.versions.writer[by]))
-        row = int(facts.written.row[facts.version_write[by]])
-        how = "read that and replaced it with" if facts.versions.parent[by] == version else "later replaced it with"
-        first = self.name(int(facts.versions.writer[version]))
-        return f"{first} {self.written(version)}, and {second} {how} {self.value(row)}."
+        parent, value = self.facts.versions.parent[by], self.value(self.row_of(by))
+        how = "read that and replaced it with" if parent == version else "later replaced it with"
+        return f"{self.writer(version)} {self.written(version)}, and {self.writer(by)} {how} {value}."
 
     def _missed(self, read: int, version: int) -> str:
-        facts = self.facts
-        row = int(facts.written.row[facts.version_write[version]])
-        writer = self.name(int(facts.versions.writer[version]))
+        facts, writer, row = self.facts, self.writer(version), self.row_of(version)
         if facts.versions.parent[version] == facts.read_version[read]:
             return f"{self._seen(read)}, which {writer} overwrote with {self.value(row)}."
         return f"{self._seen(read)}, an earlier version than {self.value(row)}, which {writer} wrote."
@@ -242,7 +235,7 @@ def anomalies_backwards(
     facts = found.facts
 
     def sentence(pair: tuple[int, int]) -> Explained:
-        row = int(facts.written.row[facts.version_write[pair[0]]])
+        row = narrator.row_of(pair[0])
         writer = int(facts.versions.writer[pair[0]])
         wrote = f"{narrator.value(row)} to {narrator.key(row)}"
         read = int(facts.read_row[np.flatnonzero(facts.read_version == pair[1])[0]])
@@ -261,7 +254,7 @@ class _RegisterExplanations(TxnExplanations):
         writer = self._facts.versions.writer
         txns = [int(writer[version]) for version in versions]
         steps = " ".join(
-            f"{self._words.name(int(writer[a]))} {self._words.written(a)}, and {self._words.name(int(writer[b]))} read "
+            f"{self._words.writer(a)} {self._words.written(a)}, and {self._words.writer(b)} read "
             f"that and {self._words.written(b)}."
             for a, b in pairwise([*versions, versions[0]])
         )
@@ -271,7 +264,7 @@ class _RegisterExplanations(TxnExplanations):
         """Transactions that read the same version and replaced it."""
         facts = self._facts
         txns = [int(facts.versions.writer[version]) for version in versions]
-        cycle = rw_cycle(txns[:2], facts.txns.invocation, self._words)
+        cycle = self._words.rw_cycle(*txns[:2])
         read = (facts.read_txn == txns[0]) & (facts.read_version == facts.versions.parent[versions[0]])
         row = int(facts.read_row[np.flatnonzero(read)[0]])
         text = (

@@ -9,8 +9,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.graph import decide, digraph
 from quorumquake.checkers.graph.cycles import find_cycles
 from quorumquake.checkers.graph.digraph import Digraph, components
-from quorumquake.checkers.graph.dsg import RW, WR, WW, Case, Edges, Intervals, Versions
-from quorumquake.checkers.graph.levels import NOTHING
+from quorumquake.checkers.graph.dsg import NOTHING, RW, WR, WW, Case, Edges, Intervals, Versions
 from tests.checkers.test_serial_order import EMPTY, random_graph
 from tests.properties import examples
 
