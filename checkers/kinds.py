@@ -1,20 +1,20 @@
-"""The kinds of histories that ``quorumquake check FILE`` decides, and how it detects the kind from the operations.
+"""The kinds of histories that ``quorumquake check FILE`` decides.
 
 A kind lets a history be checked without the workload that made it: one of this harness, of Jepsen, or a plain log.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from itertools import islice
-from typing import Any, Final
+from collections.abc import Callable, Mapping, Sequence
+from pkgutil import resolve_name
+from typing import Final
 
 import msgspec
 
 from quorumquake.checkers.bank.books import TotalsEncoder
 from quorumquake.checkers.bank.columns import BankEncoder
 from quorumquake.checkers.collections.by_key import ByKey, KeyEncoder
-from quorumquake.checkers.collections.lock import ACQUIRE, RELEASE, LockEncoder
+from quorumquake.checkers.collections.lock import ACQUIRE, RELEASE, Lock, LockEncoder
 from quorumquake.checkers.collections.operations import (
     ORDERED,
     UNIQUE,
@@ -33,7 +33,7 @@ from quorumquake.checkers.models import (
 )
 from quorumquake.checkers.register.columns import KvEncoder, RegisterEncoder
 from quorumquake.checkers.txn.columns import ListAppendEncoder, RwRegisterEncoder, micro_op_name
-from quorumquake.harness.core.errors import UsageError, unknown_name
+from quorumquake.harness.core.errors import unknown_name
 from quorumquake.harness.core.interfaces import Checker, RowEncoder
 from quorumquake.harness.core.op import Op
 
@@ -100,76 +100,22 @@ def _transaction(write: str, *, of_lists: bool) -> Callable[[Op], bool | None]:
     return recognises
 
 
-# The checkers of a kind are imported when they are needed: all of them together take longer than a small check.
-
-
-def _list_append() -> Sequence[Checker]:
-    from quorumquake.checkers.txn.checker import ListAppend  # noqa: PLC0415 (see above)
-
-    return [ListAppend()]
+def _checker(name: str) -> Callable[..., Checker]:
+    """Import a checker when it is needed: all of them together take longer than a small check."""
+    return resolve_name(f"quorumquake.checkers.{name}")
 
 
 def _rw_register(order: str = "") -> Sequence[Checker]:
-    from quorumquake.checkers.txn.checker import RwRegister  # noqa: PLC0415 (see above)
-
-    return [RwRegister(sequential_keys=bool(order), linearizable_keys=order == "linearizable")]
+    return [_checker("txn.checker:RwRegister")(sequential_keys=bool(order), linearizable_keys=order == "linearizable")]
 
 
 def _bank() -> Sequence[Checker]:
-    from quorumquake.checkers.bank.half_commits import HalfCommits  # noqa: PLC0415 (see above)
-    from quorumquake.checkers.bank.recorded_balance import RecordedBalance  # noqa: PLC0415 (see above)
-    from quorumquake.checkers.bank.strict_serializability import StrictSerializability  # noqa: PLC0415 (see above)
-    from quorumquake.checkers.stats import Stats  # noqa: PLC0415 (see above)
-
-    return [StrictSerializability(), RecordedBalance(), HalfCommits(), Stats()]
-
-
-def _bank_totals() -> Sequence[Checker]:
-    from quorumquake.checkers.bank.totals import SameTotal  # noqa: PLC0415 (see above)
-
-    return [SameTotal()]
-
-
-def _register() -> Sequence[Checker]:
-    from quorumquake.checkers.register.checker import RegisterConsistency  # noqa: PLC0415 (see above)
-
-    return [RegisterConsistency()]
-
-
-def _kv() -> Sequence[Checker]:
-    from quorumquake.checkers.register.linearizability import KvLinearizability  # noqa: PLC0415 (see above)
-
-    return [KvLinearizability()]
-
-
-def _set() -> Sequence[Checker]:
-    from quorumquake.checkers.collections.set import SetElements  # noqa: PLC0415 (see above)
-
-    return [ByKey(SetElements())]
-
-
-def _counter() -> Sequence[Checker]:
-    from quorumquake.checkers.collections.counter import Counter  # noqa: PLC0415 (see above)
-
-    return [ByKey(Counter())]
-
-
-def _queue() -> Sequence[Checker]:
-    from quorumquake.checkers.collections.queue import Queue  # noqa: PLC0415 (see above)
-
-    return [ByKey(Queue())]
-
-
-def _lock() -> Sequence[Checker]:
-    from quorumquake.checkers.collections.lock import Lock  # noqa: PLC0415 (see above)
-
-    return [ByKey(Lock())]
-
-
-def _timestamps() -> Sequence[Checker]:
-    from quorumquake.checkers.collections.timestamps import Timestamps  # noqa: PLC0415 (see above)
-
-    return [Timestamps()]
+    return [
+        _checker("bank.strict_serializability:StrictSerializability")(),
+        _checker("bank.recorded_balance:RecordedBalance")(),
+        _checker("bank.half_commits:HalfCommits")(),
+        _checker("stats:Stats")(),
+    ]
 
 
 def _set_encoder() -> RowEncoder:
@@ -193,7 +139,7 @@ LIST_APPEND: Final = Kind(
     "transactions that append to lists and read them",
     ListAppendEncoder,
     _transaction("append", of_lists=True),
-    _list_append,
+    lambda: [_checker("txn.checker:ListAppend")()],
     TRANSACTIONAL,
     (STRICT_SERIALIZABLE,),
 )
@@ -221,7 +167,7 @@ BANK_TOTALS: Final = Kind(
     "transfers between accounts and reads of all balances, without versions",
     TotalsEncoder,
     _accepted_by(TotalsEncoder, "transfer"),
-    _bank_totals,
+    lambda: [_checker("bank.totals:SameTotal")()],
     (SERIALIZABLE, STRICT_SERIALIZABLE),
 )
 REGISTER: Final = Kind(
@@ -229,7 +175,7 @@ REGISTER: Final = Kind(
     "reads, writes and compare-and-set of one register, or of many by key",
     RegisterEncoder,
     _accepted_by(RegisterEncoder, "write", "cas"),
-    _register,
+    lambda: [_checker("register.checker:RegisterConsistency")()],
     OF_REGISTERS,
     (LINEARIZABLE,),
 )
@@ -238,7 +184,7 @@ KV: Final = Kind(
     "get, put and append of strings by key",
     KvEncoder,
     _accepted_by(KvEncoder, "get", "put", "append"),
-    _kv,
+    lambda: [_checker("register.linearizability:KvLinearizability")()],
     OF_REGISTERS,
     (LINEARIZABLE,),
 )
@@ -247,7 +193,7 @@ SET: Final = Kind(
     "elements are added, reads return all of them",
     _set_encoder,
     _accepted_by(_set_encoder, "add"),
-    _set,
+    lambda: [ByKey(_checker("collections.set:SetElements")())],
     (EVENTUAL, LINEARIZABLE),
 )
 COUNTER: Final = Kind(
@@ -255,7 +201,7 @@ COUNTER: Final = Kind(
     "amounts are added, reads return the sum",
     _counter_encoder,
     _accepted_by(_counter_encoder, "add"),
-    _counter,
+    lambda: [ByKey(_checker("collections.counter:Counter")())],
     (EVENTUAL,),
 )
 QUEUE: Final = Kind(
@@ -263,14 +209,14 @@ QUEUE: Final = Kind(
     "elements are enqueued, dequeued and drained",
     _queue_encoder,
     _accepted_by(_queue_encoder, "enqueue", "dequeue", "drain"),
-    _queue,
+    lambda: [ByKey(_checker("collections.queue:Queue")())],
 )
 LOCK: Final = Kind(
     "lock",
     "locks are acquired and released",
     _lock_encoder,
     _accepted_by(_lock_encoder, ACQUIRE, RELEASE),
-    _lock,
+    lambda: [ByKey(Lock())],
     (LINEARIZABLE,),
     (LINEARIZABLE,),
 )
@@ -279,17 +225,13 @@ TIMESTAMPS: Final = Kind(
     "timestamps of an oracle, or unique ids",
     TimestampEncoder,
     _accepted_by(TimestampEncoder, *ORDERED, *UNIQUE),
-    _timestamps,
+    lambda: [_checker("collections.timestamps:Timestamps")()],
 )
 
 KINDS: Final[Mapping[str, Kind]] = {
     kind.name: kind
     for kind in (LIST_APPEND, RW_REGISTER, BANK, BANK_TOTALS, REGISTER, KV, SET, COUNTER, QUEUE, TIMESTAMPS, LOCK)
 }
-
-SAMPLE: Final = 500  # the kind is detected from so many operations, unless they fit several
-_SHAPES: Final = 50  # later operations that are looked at
-_NAMED: Final = 8  # kinds of operations that an error lists
 
 
 def kind_of(name: str) -> Kind:
@@ -301,77 +243,3 @@ def kind_of(name: str) -> Kind:
     if name not in KINDS:
         raise unknown_name("kind", name, KINDS)
     return KINDS[name]
-
-
-def _fits(ops: Iterable[Op], encoder: RowEncoder) -> bool:
-    try:
-        for op in ops:
-            encoder.encode(op)
-    except ValueError:
-        return False
-    return True
-
-
-def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
-    """Detect the kind of a history from its first operations.
-
-    Fewer operations than for any other kind may contradict it. These few are reported with their line when the history
-    is read as that kind. If several kinds are possible, an operation must prove one of them. Until one does, each later
-    operation of a new shape counts, too.
-
-    Args:
-        ops: the operations; those of the nemesis do not count.
-        name: of the history, for the error.
-
-    Raises:
-        UsageError: no kind fits, or several do.
-    """
-    rest = (op for op in ops if op.is_regular)
-    clients = list(islice(rest, SAMPLE))
-    if not clients:
-        raise UsageError(f"{name} has no operations of clients: name its kind with --kind")
-    found = _fitting(clients, name)
-    shapes = {_shape(op) for op in clients} if found[1:] else set()
-    while found[1:] and len(clients) < SAMPLE + _SHAPES:
-        op = next((op for op in rest if _shape(op) not in shapes), None)
-        if op is None:
-            break
-        shapes.add(_shape(op))
-        clients.append(op)
-        found = _fitting(clients, name)
-    if found[1:]:
-        raise UsageError(f"{name} could be of several kinds ({', '.join(found)}): choose one with --kind")
-    return KINDS[found[0]]
-
-
-def _shape(op: Op) -> Hashable:
-    """Return what distinguishes the operations of different kinds."""
-
-    def shape(value: Any, depth: int) -> Hashable:
-        if not isinstance(value, list) or not depth:
-            return type(value)
-        if len(value) > 3 or (value and isinstance(value[0], list)):
-            return frozenset(shape(each, depth - 1) for each in value)
-        return (micro_op_name(value), *(shape(each, depth - 1) for each in value))
-
-    return op.f, op.type, shape(op.value, 2)
-
-
-def _fitting(clients: Sequence[Op], name: str) -> list[str]:
-    """Return the kind of these operations, or the several that fit; raise a UsageError if none does."""
-    contradicting: dict[str, int] = {}
-    proved: list[str] = []
-    for kind in KINDS.values():
-        answers = [kind.recognises(op) for op in clients]
-        contradicting[kind.name] = answers.count(False)
-        if True in answers:
-            proved.append(kind.name)
-    candidates = proved or KINDS
-    fewest = min(contradicting[each] for each in candidates)
-    best = [each for each in candidates if contradicting[each] == fewest]
-    if len(best) > 1:  # each operation may fit, but not all of them together
-        best = [each for each in best if _fits(clients, KINDS[each].encoder())] or best
-    if not fewest or (len(best) == 1 and fewest * 2 < len(clients) and proved):
-        return best
-    done = ", ".join(f"{f!a:.40}" for f in sorted({op.f for op in clients})[:_NAMED])
-    raise UsageError(f"{name}, with {done}, is of no known kind: choose one with --kind: {', '.join(KINDS)}")

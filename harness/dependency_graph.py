@@ -9,14 +9,11 @@ from typing import TYPE_CHECKING, Any
 from msgspec import UNSET
 
 from quorumquake.checkers.graph.labelled import labelled_graph
-from quorumquake.checkers.kinds import BANK, LIST_APPEND, RW_REGISTER, detect_kind, kind_of
+from quorumquake.checkers.kinds import BANK, LIST_APPEND, RW_REGISTER
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.reader import each_op
-from quorumquake.harness.history.run_folder import history_file, is_in_run
-from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.reader import as_json_lines
+from quorumquake.harness.judge import initial_in, kind_in, open_source
 from quorumquake.harness.readings import Readings
 
 if TYPE_CHECKING:
@@ -49,23 +46,19 @@ def dependency_graph(
     Raises:
         UsageError: it is not a history of one of these kinds.
     """
-    if isinstance(history, History):
-        source = history.source  # it is read again, because it may lack the columns of its kind
-    else:
-        source = as_json_lines(Source.open(history_file(history)), columns)
-    chosen = detect_kind(each_op(source), source.name) if kind is None else kind_of(kind)
+    # A history is read again, because it may lack the columns of its kind.
+    source = history.source if isinstance(history, History) else open_source(history, columns)
+    chosen = kind_in(source, kind)
     if chosen not in (BANK, LIST_APPEND, RW_REGISTER):
         raise UsageError(
             f"only bank, list-append and rw-register histories have a dependency graph, not {chosen.name} histories"
         )
     if initial is not UNSET and chosen is not RW_REGISTER:
         raise UsageError(f"initial is for rw-register histories, and this is a {chosen.name} history")
-    if initial is UNSET and is_in_run(Path(source.name)):
-        initial = None
     checker: Any = chosen.checkers()[0]
 
     def graph_of(read: History) -> nx.MultiDiGraph:
-        case, invocation = checker.case_of(read, CheckContext(initial=initial))
+        case, invocation = checker.case_of(read, CheckContext(initial=initial_in(source, initial)))
         return labelled_graph(read, case, invocation, is_timed=not read.implied.any())
 
     readings = Readings(History.load(source, chosen.encoder()), order, ())

@@ -15,7 +15,8 @@ from msgspec import UNSET
 
 from quorumquake.checkers.dropped_writes import DroppedWrites, excuse
 from quorumquake.checkers.evidence import merge, run_checks
-from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, Kind, detect_kind, kind_of
+from quorumquake.checkers.kind_detection import detect_kind
+from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, Kind, kind_of
 from quorumquake.checkers.models import CAUSAL, TRANSACTIONAL_CAUSAL, together
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.untimed import Untimed, judgeable
@@ -86,11 +87,11 @@ def judge_file(
     Raises:
         UsageError: the file is not a history, or the options do not fit its kind.
     """
-    source = as_json_lines(path if isinstance(path, Source) else Source.open(history_file(path)), columns)
+    source = open_source(path, columns)
     if isinstance(source, Spreadsheet) and any(False in doubt.against for doubt in source.doubts):
         report = ignore  # an anomaly counts only when the other readings have one, too
     source.ignored_fields = ignore_fields
-    chosen = detect_kind(each_op(source), source.name) if kind is None else kind_of(kind)
+    chosen = kind_in(source, kind)
     asked = tuple(models) or chosen.default
     require_models(asked, chosen)
     if key_order and chosen.with_key_order is None:
@@ -110,8 +111,7 @@ def judge_file(
         checkers = [Untimed(checker, chosen.models) for checker in checkers]
     about.reading = readings.reading
     about.warnings += [*history.warnings, *missing_checks(history, checkers)]
-    if initial is UNSET and is_in_run(Path(source.name)):
-        initial = None  # the keys of our own runs begin with nil
+    initial = initial_in(source, initial)
     options = {} if total is None else {"total": total}
     context = CheckContext(options, models=asked, deadline=deadline, known=names_of(known), initial=initial)
     verdicts = readings.settle(
@@ -128,6 +128,21 @@ def judge_file(
         same = {"key_order": key_order, "total": total, "initial": initial, "deadline": deadline, "known": known}
         source.confirm(results.valid, lambda other: judge_file(other, kind, models, **same)[0].valid)
     return results, history
+
+
+def open_source(path: str | Path | Source, columns: Mapping[str, str] | None) -> Source:
+    """Open a history in any format, or that of a folder."""
+    return as_json_lines(path if isinstance(path, Source) else Source.open(history_file(path)), columns)
+
+
+def kind_in(source: Source, name: str | None) -> Kind:
+    """Return the kind of this name; without a name, the one that the operations show."""
+    return detect_kind(each_op(source), source.name) if name is None else kind_of(name)
+
+
+def initial_in(source: Source, initial: Any) -> Any:
+    """Return the initial value of registers as far as it is known: the keys of our own runs begin with nil."""
+    return None if initial is UNSET and is_in_run(Path(source.name)) else initial
 
 
 def require_models(models: Sequence[str], kind: Kind) -> None:

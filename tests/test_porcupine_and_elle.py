@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.checkers.kinds import detect_kind
+from quorumquake.checkers.kind_detection import detect_kind
 from quorumquake.checkers.models import OF_REGISTERS
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode

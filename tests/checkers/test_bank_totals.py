@@ -9,7 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.checkers.evidence import run_checks
-from quorumquake.checkers.kinds import KINDS, detect_kind
+from quorumquake.checkers.kind_detection import detect_kind
+from quorumquake.checkers.kinds import KINDS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History

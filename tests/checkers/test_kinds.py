@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.evidence import run_checks
-from quorumquake.checkers.kinds import KINDS, SAMPLE, detect_kind
+from quorumquake.checkers.kind_detection import SAMPLE, detect_kind
+from quorumquake.checkers.kinds import KINDS
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, NEMESIS, Op

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorumquake.checkers.kinds import detect_kind
+from quorumquake.checkers.kind_detection import detect_kind
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.history import History

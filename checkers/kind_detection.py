@@ -1,0 +1,91 @@
+"""Detects the kind of a history from its operations."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Sequence
+from itertools import islice
+from typing import Any, Final
+
+from quorumquake.checkers.kinds import KINDS, Kind
+from quorumquake.checkers.txn.columns import micro_op_name
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import RowEncoder
+from quorumquake.harness.core.op import Op
+
+SAMPLE: Final = 500  # the kind is detected from so many operations, unless they fit several
+_SHAPES: Final = 50  # later operations that are looked at
+_NAMED: Final = 8  # kinds of operations that an error lists
+
+
+def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
+    """Detect the kind of a history from its first operations.
+
+    Fewer operations than for any other kind may contradict it. These few are reported with their line when the history
+    is read as that kind. If several kinds are possible, an operation must prove one of them. Until one does, each later
+    operation of a new shape counts, too.
+
+    Args:
+        ops: the operations; those of the nemesis do not count.
+        name: of the history, for the error.
+
+    Raises:
+        UsageError: no kind fits, or several do.
+    """
+    rest = (op for op in ops if op.is_regular)
+    clients = list(islice(rest, SAMPLE))
+    if not clients:
+        raise UsageError(f"{name} has no operations of clients: name its kind with --kind")
+    found = _fitting(clients, name)
+    shapes = {_shape(op) for op in clients} if found[1:] else set()
+    while found[1:] and len(clients) < SAMPLE + _SHAPES:
+        op = next((op for op in rest if _shape(op) not in shapes), None)
+        if op is None:
+            break
+        shapes.add(_shape(op))
+        clients.append(op)
+        found = _fitting(clients, name)
+    if found[1:]:
+        raise UsageError(f"{name} could be of several kinds ({', '.join(found)}): choose one with --kind")
+    return KINDS[found[0]]
+
+
+def _shape(op: Op) -> Hashable:
+    """Return what distinguishes the operations of different kinds."""
+
+    def shape(value: Any, depth: int) -> Hashable:
+        if not isinstance(value, list) or not depth:
+            return type(value)
+        if len(value) > 3 or (value and isinstance(value[0], list)):
+            return frozenset(shape(each, depth - 1) for each in value)
+        return (micro_op_name(value), *(shape(each, depth - 1) for each in value))
+
+    return op.f, op.type, shape(op.value, 2)
+
+
+def _fitting(clients: Sequence[Op], name: str) -> list[str]:
+    """Return the kind of these operations, or the several that fit; raise a UsageError if none does."""
+    contradicting: dict[str, int] = {}
+    proved: list[str] = []
+    for kind in KINDS.values():
+        answers = [kind.recognises(op) for op in clients]
+        contradicting[kind.name] = answers.count(False)
+        if True in answers:
+            proved.append(kind.name)
+    candidates = proved or KINDS
+    fewest = min(contradicting[each] for each in candidates)
+    best = [each for each in candidates if contradicting[each] == fewest]
+    if len(best) > 1:  # each operation may fit, but not all of them together
+        best = [each for each in best if _fits(clients, KINDS[each].encoder())] or best
+    if not fewest or (len(best) == 1 and fewest * 2 < len(clients) and proved):
+        return best
+    done = ", ".join(f"{f!a:.40}" for f in sorted({op.f for op in clients})[:_NAMED])
+    raise UsageError(f"{name}, with {done}, is of no known kind: choose one with --kind: {', '.join(KINDS)}")
+
+
+def _fits(ops: Iterable[Op], encoder: RowEncoder) -> bool:
+    try:
+        for op in ops:
+            encoder.encode(op)
+    except ValueError:
+        return False
+    return True
