@@ -16,7 +16,7 @@ from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import planted, read_share
+from quorumquake.workloads.parts.base import read_share
 from quorumquake.workloads.parts.client import Keyspace, Reads, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_lost_keys
 from quorumquake.workloads.parts.transfers import Transfers
@@ -41,7 +41,6 @@ class Backup(Transfers):
     OPTIONS = (
         WorkloadOption("accounts", 64, "how many accounts there are", minimum=2),
         read_share(10),
-        planted(MISTAKES),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:

@@ -12,7 +12,7 @@ from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import FAIL, INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -34,7 +34,7 @@ class Cache(TxnWorkload):
     MISTAKES: ClassVar[Mapping[str, str]] = {
         "cache-under-lock": "The application takes the stock from its cache although it holds the lock."
     }
-    OPTIONS = (WorkloadOption("items", 4, "how many items there are", minimum=1), read_share(5), planted(MISTAKES))
+    OPTIONS = (WorkloadOption("items", 4, "how many items there are", minimum=1), read_share(5))
 
     def initial(self) -> dict[int, Stock]:
         """Every item begins with one delivery."""

@@ -15,7 +15,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -49,7 +49,6 @@ class Escrow(TxnWorkload):
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
         WorkloadOption("interrupted", 6, "coordinators that crash or pause between the phases, in percent"),
         read_share(2),  # each read returns all payments
-        planted(MISTAKES),
     )
 
     def initial(self) -> dict[int, list[int]]:

@@ -13,7 +13,7 @@ from quorumquake.harness.core.op import FAIL, INFO, INVOKE, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -38,7 +38,6 @@ class Idempotent(TxnWorkload):
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=1),
         WorkloadOption("lock", "none", "whether a sender locks the order first", ("none", "ttl")),
         read_share(2),  # each read returns all orders
-        planted(MISTAKES),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:

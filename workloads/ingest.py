@@ -18,7 +18,7 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction, TxnClient
 
 WAYS: Final = {"single": "one by one", "batch": "in batches", "concurrent": "in concurrent batches"}
@@ -41,7 +41,6 @@ class Ingest(TxnWorkload):
     OPTIONS = (
         WorkloadOption("rows", 8, "rows that one operation writes", minimum=BATCHES),
         read_share(1),  # each read returns all rows
-        planted(MISTAKES),
     )
 
     def client(self, store: Store) -> TxnClient:

@@ -11,7 +11,7 @@ from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -33,7 +33,6 @@ class Ledger(TxnWorkload):
     OPTIONS = (
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
         read_share(2),  # each read returns the whole log
-        planted(MISTAKES),
     )
 
     def initial(self) -> dict[int, list[int]]:

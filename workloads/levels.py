@@ -13,7 +13,7 @@ from quorumquake.checkers.register.levels import ReadLevel
 from quorumquake.cluster.api import READ_REPLICAS, Store
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.rng import Stream
-from quorumquake.workloads.parts.base import KEYS, TxnWorkload, planted, read_share
+from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Transaction, TxnClient
 
 LEADER: Final = "read"
@@ -88,7 +88,7 @@ class Levels(TxnWorkload):
     MISTAKES: ClassVar[Mapping[str, str]] = {
         "effect-before-cause": "The application refreshes its copy of a register without those that it depends on."
     }
-    OPTIONS = (KEYS, read_share(70), planted(MISTAKES))
+    OPTIONS = (KEYS, read_share(70))
 
     def client(self, store: Store) -> TxnClient:
         """Make the client of one process, with a copy of its own."""

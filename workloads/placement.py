@@ -26,7 +26,7 @@ from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import KEYS, planted, read_share
+from quorumquake.workloads.parts.base import KEYS, read_share
 from quorumquake.workloads.parts.client import TxnClient
 from quorumquake.workloads.parts.single_keys import SingleKeys
 
@@ -42,7 +42,7 @@ class Placement(SingleKeys):
     claim = "strict-serializable"
     needs = (PLACE_REPLICAS,)
     MISTAKES: ClassVar[Mapping[str, str]] = {"move-by-hand": "An operator moves replicas by hand, into any zone."}
-    OPTIONS = (KEYS, read_share(20), planted(MISTAKES))
+    OPTIONS = (KEYS, read_share(20))
 
     async def setup(self, store: Store) -> None:
         """Write the rules, and give PD time to satisfy them."""

@@ -26,7 +26,7 @@ from quorumquake.harness.core.op import AWAIT_REPLICAS, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.reports.text import listed
-from quorumquake.workloads.parts.base import KEYS, planted, read_share
+from quorumquake.workloads.parts.base import KEYS, read_share
 from quorumquake.workloads.parts.client import TxnClient
 from quorumquake.workloads.parts.single_keys import SingleKeys
 
@@ -47,7 +47,6 @@ class Recovery(SingleKeys):
         KEYS,
         read_share(),
         WorkloadOption("max_recovery", 60, "the longest time that recovery may take, in seconds", minimum=1),
-        planted(MISTAKES),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:

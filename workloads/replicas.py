@@ -27,8 +27,9 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import FINAL_NS, RETRY_NS, Observed, TxnWorkload, read_share
+from quorumquake.workloads.parts.base import FINAL_NS, RETRY_NS, Observed, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction, TxnClient
+from quorumquake.workloads.parts.single_keys import SingleKeys
 from quorumquake.workloads.parts.values import decode
 
 REPLICAS: Final = 3  # of each region
@@ -38,7 +39,7 @@ CHOICE_NS: Final = 15 * SECOND  # for reads from a replica that does not lead
 CHOICE_RETRY_NS: Final = 500 * MILLISECOND  # each attempt connects anew
 
 
-class Replicas(TxnWorkload):
+class Replicas(SingleKeys):
     """Change many keys, and compare all replicas after the faults.
 
     All keys are read from each replica in turn, always at the same timestamp. client-go can choose the replica. If that
@@ -81,14 +82,6 @@ class Replicas(TxnWorkload):
             await txn.put(key, value)
         for key in deleted:
             await txn.delete(key)
-
-    async def read(self, txn: Reads, key: int) -> Any:
-        """Read a key."""
-        return await txn.get(key)
-
-    def next_read(self, draw: Stream) -> tuple[str, int]:
-        """Read any key."""
-        return "read", draw.below(self.options["keys"])
 
     def next_write(self, draw: Stream) -> tuple[str, list[Any]]:
         """Change some keys."""

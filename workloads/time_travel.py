@@ -18,7 +18,7 @@ from quorumquake.harness.core.interfaces import Checker, Generator, WorkloadOpti
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import Observed, planted, read_share
+from quorumquake.workloads.parts.base import Observed, read_share
 from quorumquake.workloads.parts.client import Reads, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_lost_keys
 from quorumquake.workloads.parts.transfers import PossibleBalances, Transfers
@@ -49,7 +49,6 @@ class TimeTravel(Transfers):
     OPTIONS = (
         WorkloadOption("accounts", 8, "how many accounts there are", minimum=2),
         read_share(40),
-        planted(MISTAKES),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:

@@ -12,7 +12,7 @@ from quorumquake.harness.core.op import INFO, OK
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import TxnWorkload, planted, read_share
+from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
@@ -31,7 +31,6 @@ class Withdraw(TxnWorkload):
     OPTIONS = (
         WorkloadOption("accounts", 3, "how many accounts there are", minimum=1),
         read_share(10),
-        planted(MISTAKES),
     )
 
     def initial(self) -> dict[int, int]:

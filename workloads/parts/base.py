@@ -82,11 +82,6 @@ MISTAKE: Final = "mistake"
 NO_MISTAKE: Final = "none"
 
 
-def planted(mistakes: Mapping[str, str]) -> WorkloadOption:
-    """The option that plants one of the ``MISTAKES`` of a workload."""
-    return WorkloadOption(MISTAKE, NO_MISTAKE, "a planted mistake of the application", (NO_MISTAKE, *mistakes))
-
-
 def _name_of(workload: type) -> str:
     """Return ``ticket-sales`` for ``TicketSales``."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|_+", "-", workload.__name__).strip("-").lower()
@@ -115,7 +110,7 @@ class TxnWorkload:
         needs: what the cluster must be able to do: names of ``Cluster.capabilities``.
         own_modes: the ways to commit and to read that its operations use whatever the run asks for.
         usual_locks: the value of ``--locks`` without this option.
-        MISTAKES: mistakes of an application that can be planted, each with a sentence. See ``planted``.
+        MISTAKES: mistakes of an application, each with a sentence. The option ``mistake`` plants one.
         mistake: the one that is planted, or ``none``.
         modes: how the transactions of this run lock, commit and read.
         unique: numbers for values that must be unique in a run. Take them only where operations are drawn: clients of a
@@ -148,7 +143,8 @@ class TxnWorkload:
             cls.kind = KINDS.get(cls.kind, cls.kind)
         own = cls.OPTIONS
         if cls.MISTAKES and isinstance(own, list | tuple) and all(getattr(each, "name", "") != MISTAKE for each in own):
-            cls.OPTIONS = (*own, planted(cls.MISTAKES))
+            choices = (NO_MISTAKE, *cls.MISTAKES)
+            cls.OPTIONS = (*own, WorkloadOption(MISTAKE, NO_MISTAKE, "a planted mistake of the application", choices))
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
         self.options = dict(options)
