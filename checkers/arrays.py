@@ -75,13 +75,13 @@ def matches(known: Integers, wanted: Integers) -> tuple[Longs, Longs]:
     return np.repeat(np.arange(len(wanted)), count), ranges(begin, count)
 
 
-def grouped(places: Integers, key: Integers) -> list[Longs]:
+def grouped(places: Longs, key: Integers) -> list[Longs]:
     """Split places into groups with the same ``key[place]``, in the order of the keys. Each keeps its own order."""
     order = places[np.argsort(key[places], kind="stable")]
     return np.split(order, np.flatnonzero(np.diff(key[order])) + 1) if len(order) else []
 
 
-def last_of_chains(following: Integers) -> Longs:
+def last_of_chains(following: NDArray[Any]) -> NDArray[Any]:
     """Return where the chain from each place ends. ``following`` has the next place of each, or the place itself."""
     for _ in range(len(following).bit_length()):  # a cycle has no end
         further = following[following]

@@ -193,21 +193,15 @@ class TxnNarrator(Narrator):
     def _missed(self, read: int, version: int) -> str:
         raise NotImplementedError
 
-
-class TxnExplanations:
-    """Explains anomalies without a cycle, from rows of ``MicroOps``. Lists and registers add their own."""
-
-    def __init__(self, narrator: TxnNarrator) -> None:
-        self._facts = narrator.facts
-        self._words = narrator
+    # For the anomalies without a cycle, which lists and registers explain from rows of ``MicroOps``.
 
     def _txn(self, row: int) -> int:
-        return int(self._facts.ops.txn[row])
+        return int(self.facts.ops.txn[row])
 
     def _read(self, row: int) -> str:
-        return f"{self._words.describe(self._txn(row))} read {self._words.key(row)} as {self._words.value(row)}"
+        return f"{self.describe(self._txn(row))} read {self.key(row)} as {self.value(row)}"
 
     def _listed(self, txns: Sequence[int]) -> str:
         """A shortened list of transactions."""
         more = f"; and {len(txns) - _TRANSACTIONS} more" if len(txns) > _TRANSACTIONS else ""
-        return self._words.describe_all(txns[:_TRANSACTIONS]) + more
+        return self.describe_all(txns[:_TRANSACTIONS]) + more

@@ -15,7 +15,7 @@ from quorumquake.checkers.arrays import first_of_each, last_of_each, last_where
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.dsg import NONE, Versions
 from quorumquake.checkers.txn.columns import DIVERGING, ELEMENT, READ, WRITE, MicroOps, Transactions, Written, written
-from quorumquake.checkers.txn.explain import TxnExplanations, TxnNarrator
+from quorumquake.checkers.txn.explain import TxnNarrator
 from quorumquake.checkers.txn.facts import Facts, Groups, committed_of, groups_of, several
 from quorumquake.checkers.txn.list_anomalies import ListReads, Lists, contradictions, lists_of, odd_groups, odd_lists
 from quorumquake.harness.core.arrays import Integers, Ints, Mask
@@ -215,7 +215,7 @@ def _lost(ops: MicroOps, lists: Lists, groups: Groups) -> list[Integers]:
 
 
 class AppendNarrator(TxnNarrator):
-    """Explains dependencies between transactions over lists."""
+    """Explains the dependencies and the anomalies of transactions over lists."""
 
     wrote = "appended"
 
@@ -250,75 +250,48 @@ class AppendNarrator(TxnNarrator):
     def _missed(self, read: int, version: int) -> str:
         return f"{self._seen(read)}, without {self.value(self.row_of(version))}, which {self.writer(version)} appended."
 
-
-def anomalies(found: AppendFacts, narrator: AppendNarrator) -> FoundAnomalies:
-    """Explain the anomalies without a cycle."""
-    explain = _ListExplanations(found, narrator)
-    odd = found.facts.odd
-    evidence = FoundAnomalies(found.facts.txns.invocation)
-    evidence.add_all("duplicate-elements", odd["duplicate-elements"], explain.duplicates)
-    evidence.add_all("lost-update", found.lost, explain.lost_update)
-    evidence.add_all("dirty-update", odd["dirty-update"], explain.dirty_update)
-    evidence.add_all("G1a", odd["G1a"], explain.aborted)
-    evidence.add_all("garbage-read", odd["garbage-read"], explain.garbage)
-    evidence.add_all("incompatible-order", odd["incompatible-order"], explain.diverging)
-    evidence.add_all("incompatible-order", odd["own-order"], explain.own_order)
-    evidence.add_all("G1b", odd["G1b"], explain.intermediate)
-    evidence.add_all("future-read", odd["future-read"], explain.future)
-    evidence.add_all("internal", odd["internal"], explain.internal)
-    return evidence
-
-
-class _ListExplanations(TxnExplanations):
-    def __init__(self, found: AppendFacts, narrator: AppendNarrator) -> None:
-        super().__init__(narrator)
-        self._lists = found.lists
-
     def _writes(self, row: int) -> list[tuple[int, int]]:
         """The row of each element of a list, and the append that it shows."""
-        rows = self._lists.elements(self._facts.ops, row)
-        return list(zip(rows.tolist(), self._facts.written.seen[rows].tolist(), strict=True))
+        rows = self._lists.elements(self.facts.ops, row)
+        return list(zip(rows.tolist(), self.facts.written.seen[rows].tolist(), strict=True))
 
     def duplicates(self, row: int) -> Explained:
         """A list with a duplicate."""
         passed: set[int] = set()
         for element, write in self._writes(row):
             if write in passed:
-                return [self._txn(row)], f"{self._read(row)}, which contains {self._words.element(element)} twice."
+                return [self._txn(row)], f"{self._read(row)}, which contains {self.element(element)} twice."
             passed.add(write)
         raise AssertionError("a duplicate was found before")
 
     def garbage(self, row: int) -> Explained:
         """A list with an element that no transaction appended."""
         element = next(element for element, write in self._writes(row) if write < 0)
-        return [self._txn(row)], f"{self._read(row)}, but no transaction appended {self._words.element(element)} to it."
+        return [self._txn(row)], f"{self._read(row)}, but no transaction appended {self.element(element)} to it."
 
     def aborted(self, row: int) -> Explained:
         """A list with an element of a failed transaction."""
-        wrote, status = self._facts.written, self._facts.txns.status
+        wrote, status = self.facts.written, self.facts.txns.status
         write = next(w for _, w in self._writes(row) if w >= 0 and status[wrote.txn[w]] == FAIL_CODE)
         writer = int(wrote.txn[write])
-        what = self._words.value(int(wrote.row[write]))
-        text = f"{self._read(row)}, but {what} was appended by {self._words.describe(writer)}, which failed."
+        what = self.value(int(wrote.row[write]))
+        text = f"{self._read(row)}, but {what} was appended by {self.describe(writer)}, which failed."
         return [self._txn(row), writer], text
 
     def intermediate(self, row: int) -> Explained:
         """A list that ends between two appends of one transaction."""
         write = self._writes(row)[-1][1]
-        writer = int(self._facts.written.txn[write])
-        what = self._words.value(int(self._facts.written.row[write]))
-        text = (
-            f"{self._read(row)}, which ends with {what}, but {self._words.describe(writer)} appended more to it "
-            f"after that."
-        )
+        writer = int(self.facts.written.txn[write])
+        what = self.value(int(self.facts.written.row[write]))
+        text = f"{self._read(row)}, which ends with {what}, but {self.describe(writer)} appended more to it after that."
         return [self._txn(row), writer], text
 
     def diverging(self, row: int) -> Explained:
         """Two lists of one key, neither of which is a prefix of the other."""
-        ops, lists = self._facts.ops, self._lists
+        ops, lists = self.facts.ops, self._lists
         agreed = int(lists.common[row])
         same_key = (
-            (ops.key == ops.key[row]) & (lists.what == READ) & (ops.value > agreed) & self._facts.committed[ops.txn]
+            (ops.key == ops.key[row]) & (lists.what == READ) & (ops.value > agreed) & self.facts.committed[ops.txn]
         )
         other = int(np.flatnonzero(same_key)[0])
         text = f"{self._read(row)}, and {self._read(other)}: neither list is a prefix of the other."
@@ -326,30 +299,30 @@ class _ListExplanations(TxnExplanations):
 
     def own_order(self, pair: list[int]) -> Explained:
         """Two appends of one transaction in the wrong order."""
-        ops, wrote, line = self._facts.ops, self._facts.written, self._lists.timelines
+        ops, wrote, line = self.facts.ops, self.facts.written, self._lists.timelines
         first, second = pair
         write = int(np.flatnonzero(wrote.row == second)[0])
         place = int(np.flatnonzero(wrote.seen[line.element] == write)[0]) - int(line.start[ops.key[first]])
         reads = (ops.key == ops.key[first]) & (self._lists.what == READ) & (ops.value > place)
-        read = int(np.flatnonzero(reads & self._facts.committed[ops.txn])[0])
-        one, other = self._words.value(first), self._words.value(second)
+        read = int(np.flatnonzero(reads & self.facts.committed[ops.txn])[0])
+        one, other = self.value(first), self.value(second)
         text = (
-            f"{self._words.describe(self._txn(first))} appended {one} before {other} to {self._words.key(first)}, "
+            f"{self.describe(self._txn(first))} appended {one} before {other} to {self.key(first)}, "
             f"but {self._read(read)}."
         )
         return [self._txn(first), self._txn(read)], text
 
     def dirty_update(self, pair: list[int]) -> Explained:
         """An element of a failed transaction, followed by one of a committed transaction."""
-        wrote, ops = self._facts.written, self._facts.ops
+        wrote, ops = self.facts.written, self.facts.ops
         failed, above = (int(wrote.seen[element]) for element in pair)
         txns = [int(wrote.txn[failed]), int(wrote.txn[above])]
         row = int(wrote.row[above])
         text = (
-            f"{self._words.describe(txns[0])} failed, but {self._words.describe(txns[1])} appended "
-            f"{self._words.value(row)} to {self._words.key(row)} after its "
-            f"{self._words.value(int(wrote.row[failed]))}: {self._words.name(int(ops.txn[pair[1]]))} read "
-            f"{self._words.value(pair[1])}."
+            f"{self.describe(txns[0])} failed, but {self.describe(txns[1])} appended "
+            f"{self.value(row)} to {self.key(row)} after its "
+            f"{self.value(int(wrote.row[failed]))}: {self.name(int(ops.txn[pair[1]]))} read "
+            f"{self.value(pair[1])}."
         )
         return txns, text
 
@@ -357,7 +330,7 @@ class _ListExplanations(TxnExplanations):
         """Transactions that read the same list and appended to it."""
         txns = [self._txn(row) for row in rows]
         text = (
-            f"{len(txns)} transactions read {self._words.key(int(rows[0]))} as {self._words.value(int(rows[0]))}, and "
+            f"{len(txns)} transactions read {self.key(int(rows[0]))} as {self.value(int(rows[0]))}, and "
             f"each appended to that: {self._listed(txns)}. Whichever came first, the others did not see its update."
         )
         return txns, text
@@ -365,11 +338,9 @@ class _ListExplanations(TxnExplanations):
     def future(self, row: int) -> Explained:
         """A list with an element that its reader appended later."""
         value = next(self._contradictions(row, "future-read"))[0]
-        ops = self._facts.ops
+        ops = self.facts.ops
         later = next(each for each in self._beside(row) if ops.what[each] == WRITE and ops.value[each] == value)
-        return [
-            self._txn(row)
-        ], f"{self._read(row)}, which contains {self._words.value(later)}, but it appended that later."
+        return [self._txn(row)], f"{self._read(row)}, which contains {self.value(later)}, but it appended that later."
 
     def internal(self, row: int) -> Explained:
         """A list that contradicts earlier reads and appends of its transaction."""
@@ -377,17 +348,34 @@ class _ListExplanations(TxnExplanations):
         is_write = [bool(self._lists.what[each] == WRITE) for each in before]
         last = next((at for at in reversed(range(len(before))) if not is_write[at]), 0)
         said = [
-            f"{'appended' if wrote else 'read it as'} {self._words.value(each)}"
+            f"{'appended' if wrote else 'read it as'} {self.value(each)}"
             for each, wrote in zip(before[last:], is_write[last:], strict=True)
         ]
         return [self._txn(row)], f"{self._read(row)}, after it had {' and '.join(said)}."
 
     def _beside(self, row: int) -> list[int]:
         """All rows of the same transaction and key."""
-        ops = self._facts.ops
+        ops = self.facts.ops
         mine = np.flatnonzero((ops.txn == ops.txn[row]) & (ops.key == ops.key[row]))
         return mine[np.isin(self._lists.what[mine], (WRITE, READ, DIVERGING))].tolist()
 
     def _contradictions(self, row: int, name: str) -> Iterator[list[int]]:
-        found = contradictions(self._beside(row), self._facts.ops, self._lists)
+        found = contradictions(self._beside(row), self.facts.ops, self._lists)
         return (values for each, at, values in found if each == name and at == row)
+
+
+def anomalies(found: AppendFacts, narrator: AppendNarrator) -> FoundAnomalies:
+    """Explain the anomalies without a cycle."""
+    odd = found.facts.odd
+    evidence = FoundAnomalies(found.facts.txns.invocation)
+    evidence.add_all("duplicate-elements", odd["duplicate-elements"], narrator.duplicates)
+    evidence.add_all("lost-update", found.lost, narrator.lost_update)
+    evidence.add_all("dirty-update", odd["dirty-update"], narrator.dirty_update)
+    evidence.add_all("G1a", odd["G1a"], narrator.aborted)
+    evidence.add_all("garbage-read", odd["garbage-read"], narrator.garbage)
+    evidence.add_all("incompatible-order", odd["incompatible-order"], narrator.diverging)
+    evidence.add_all("incompatible-order", odd["own-order"], narrator.own_order)
+    evidence.add_all("G1b", odd["G1b"], narrator.intermediate)
+    evidence.add_all("future-read", odd["future-read"], narrator.future)
+    evidence.add_all("internal", odd["internal"], narrator.internal)
+    return evidence

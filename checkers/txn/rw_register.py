@@ -17,7 +17,7 @@ from quorumquake.checkers.arrays import grouped, last_of_each
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.dsg import NONE, Case, Versions
 from quorumquake.checkers.txn.columns import READ, WRITE, MicroOps, Transactions, Written, written
-from quorumquake.checkers.txn.explain import TxnExplanations, TxnNarrator
+from quorumquake.checkers.txn.explain import TxnNarrator
 from quorumquake.checkers.txn.facts import (
     Facts,
     Groups,
@@ -199,7 +199,7 @@ def _ordered_pairs(
 
 
 class RegisterNarrator(TxnNarrator):
-    """Explains dependencies between transactions over registers."""
+    """Explains the dependencies and the anomalies of transactions over registers."""
 
     def _replaced(self, version: int, by: int) -> str:
         parent, value = self.facts.versions.parent[by], self.value(self.row_of(by))
@@ -212,19 +212,71 @@ class RegisterNarrator(TxnNarrator):
             return f"{self._seen(read)}, which {writer} overwrote with {self.value(row)}."
         return f"{self._seen(read)}, an earlier version than {self.value(row)}, which {writer} wrote."
 
+    def _writer_of_read(self, row: int) -> int:
+        return int(self.facts.written.txn[self.facts.written.seen[row]])
+
+    def cycle(self, versions: list[int]) -> Explained:
+        """Versions that replaced each other in a cycle."""
+        writer = self.facts.versions.writer
+        txns = [int(writer[version]) for version in versions]
+        steps = " ".join(
+            f"{self.writer(a)} {self.written(a)}, and {self.writer(b)} read that and {self.written(b)}."
+            for a, b in pairwise([*versions, versions[0]])
+        )
+        return txns, f"versions of one key replaced each other in a cycle. {steps}"
+
+    def lost_update(self, versions: list[int]) -> Explained:
+        """Transactions that read the same version and replaced it."""
+        facts = self.facts
+        txns = [int(facts.versions.writer[version]) for version in versions]
+        cycle = self.rw_cycle(*txns[:2])
+        read = (facts.read_txn == txns[0]) & (facts.read_version == facts.versions.parent[versions[0]])
+        row = int(facts.read_row[np.flatnonzero(read)[0]])
+        text = (
+            f"{len(txns)} transactions read {self.key(row)} as {self.value(row)}, and each "
+            f"replaced it: {self._listed(txns)}. {' '.join(edge.why for edge in cycle)} "
+            f"Whichever came first, its update is lost."
+        )
+        return txns, text, cycle
+
+    def aborted(self, row: int) -> Explained:
+        """A value of a failed transaction."""
+        writer = self._writer_of_read(row)
+        text = f"{self._read(row)}, but {self.describe(writer)} wrote that and failed."
+        return [self._txn(row), writer], text
+
+    def garbage(self, row: int) -> Explained:
+        """A value that no transaction wrote."""
+        return [self._txn(row)], f"{self._read(row)}, but no transaction wrote {self.value(row)} to it."
+
+    def intermediate(self, row: int) -> Explained:
+        """A value that its writer overwrote in the same transaction."""
+        writer = self._writer_of_read(row)
+        text = f"{self._read(row)}, but {self.describe(writer)} overwrote that before it ended."
+        return [self._txn(row), writer], text
+
+    def future(self, row: int) -> Explained:
+        """A value that its reader wrote later."""
+        return [self._txn(row)], f"{self._read(row)}, but it wrote that later."
+
+    def internal(self, pair: list[int]) -> Explained:
+        """A value that contradicts an earlier read or write of its transaction."""
+        row, before = pair
+        did = "read it as" if self.facts.ops.what[before] == READ else "written"
+        return [self._txn(row)], f"{self._read(row)}, after it had {did} {self.value(before)}."
+
 
 def anomalies(found: RegisterFacts, narrator: RegisterNarrator) -> FoundAnomalies:
     """Explain the anomalies without a cycle."""
-    explain = _RegisterExplanations(narrator)
     odd = found.facts.odd
     evidence = FoundAnomalies(found.facts.txns.invocation)
-    evidence.add_all("cyclic-versions", found.cycles, explain.cycle)
-    evidence.add_all("lost-update", found.lost, explain.lost_update)
-    evidence.add_all("G1a", odd["G1a"], explain.aborted)
-    evidence.add_all("garbage-read", odd["garbage-read"], explain.garbage)
-    evidence.add_all("G1b", odd["G1b"], explain.intermediate)
-    evidence.add_all("future-read", odd["future-read"], explain.future)
-    evidence.add_all("internal", odd["internal"], explain.internal)
+    evidence.add_all("cyclic-versions", found.cycles, narrator.cycle)
+    evidence.add_all("lost-update", found.lost, narrator.lost_update)
+    evidence.add_all("G1a", odd["G1a"], narrator.aborted)
+    evidence.add_all("garbage-read", odd["garbage-read"], narrator.garbage)
+    evidence.add_all("G1b", odd["G1b"], narrator.intermediate)
+    evidence.add_all("future-read", odd["future-read"], narrator.future)
+    evidence.add_all("internal", odd["internal"], narrator.internal)
     return evidence
 
 
@@ -243,59 +295,3 @@ def anomalies_backwards(
         return [writer], text
 
     evidence.add_all("cyclic-versions", list(zip(*(part.tolist() for part in pairs), strict=True)), sentence)
-
-
-class _RegisterExplanations(TxnExplanations):
-    def _writer(self, row: int) -> int:
-        return int(self._facts.written.txn[self._facts.written.seen[row]])
-
-    def cycle(self, versions: list[int]) -> Explained:
-        """Versions that replaced each other in a cycle."""
-        writer = self._facts.versions.writer
-        txns = [int(writer[version]) for version in versions]
-        steps = " ".join(
-            f"{self._words.writer(a)} {self._words.written(a)}, and {self._words.writer(b)} read "
-            f"that and {self._words.written(b)}."
-            for a, b in pairwise([*versions, versions[0]])
-        )
-        return txns, f"versions of one key replaced each other in a cycle. {steps}"
-
-    def lost_update(self, versions: list[int]) -> Explained:
-        """Transactions that read the same version and replaced it."""
-        facts = self._facts
-        txns = [int(facts.versions.writer[version]) for version in versions]
-        cycle = self._words.rw_cycle(*txns[:2])
-        read = (facts.read_txn == txns[0]) & (facts.read_version == facts.versions.parent[versions[0]])
-        row = int(facts.read_row[np.flatnonzero(read)[0]])
-        text = (
-            f"{len(txns)} transactions read {self._words.key(row)} as {self._words.value(row)}, and each "
-            f"replaced it: {self._listed(txns)}. {' '.join(edge.why for edge in cycle)} "
-            f"Whichever came first, its update is lost."
-        )
-        return txns, text, cycle
-
-    def aborted(self, row: int) -> Explained:
-        """A value of a failed transaction."""
-        writer = self._writer(row)
-        text = f"{self._read(row)}, but {self._words.describe(writer)} wrote that and failed."
-        return [self._txn(row), writer], text
-
-    def garbage(self, row: int) -> Explained:
-        """A value that no transaction wrote."""
-        return [self._txn(row)], f"{self._read(row)}, but no transaction wrote {self._words.value(row)} to it."
-
-    def intermediate(self, row: int) -> Explained:
-        """A value that its writer overwrote in the same transaction."""
-        writer = self._writer(row)
-        text = f"{self._read(row)}, but {self._words.describe(writer)} overwrote that before it ended."
-        return [self._txn(row), writer], text
-
-    def future(self, row: int) -> Explained:
-        """A value that its reader wrote later."""
-        return [self._txn(row)], f"{self._read(row)}, but it wrote that later."
-
-    def internal(self, pair: list[int]) -> Explained:
-        """A value that contradicts an earlier read or write of its transaction."""
-        row, before = pair
-        did = "read it as" if self._facts.ops.what[before] == READ else "written"
-        return [self._txn(row)], f"{self._read(row)}, after it had {did} {self._words.value(before)}."

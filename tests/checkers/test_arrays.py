@@ -6,9 +6,13 @@ from hypothesis import strategies as st
 
 from quorumquake.checkers.arrays import (
     first_of_each,
+    grouped,
+    last_of_chains,
     last_of_each,
     last_where,
+    matches,
     next_where,
+    places_in,
     ranges,
     running_maximum,
     running_total,
@@ -74,3 +78,25 @@ def test_first_and_last_of_each_run(pairs):
     assert last_of_each(columns[1]).tolist() == [
         at == len(pairs) - 1 or pairs[at + 1][1] != pair[1] for at, pair in enumerate(pairs)
     ]
+
+
+@random_cases
+@given(SMALL.map(sorted), SMALL)
+def test_look_ups_in_sorted_values(known, wanted):
+    arrays = np.array(known, np.int64), np.array(wanted, np.int64)
+    assert places_in(*arrays).tolist() == [known.index(each) if each in known else -1 for each in wanted]
+    pairs = [(a, b) for a, one in enumerate(wanted) for b, other in enumerate(known) if one == other]
+    assert list(zip(*matches(*arrays), strict=True)) == pairs
+
+
+@random_cases
+@given(SMALL)
+def test_groups_keep_the_order_of_their_places(key):
+    places = np.arange(len(key))[::-1]
+    groups = [group.tolist() for group in grouped(places, np.array(key, np.int64))]
+    assert groups == [[place for place in places if key[place] == each] for each in sorted(set(key))]
+
+
+def test_long_chains_end_also_beside_a_cycle():
+    following = np.array([1, 2, 0, *range(4, 66), 65])
+    assert set(last_of_chains(following)[3:].tolist()) == {65}
