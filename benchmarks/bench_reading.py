@@ -28,7 +28,7 @@ from quorumquake.checkers.txn.columns import ListAppendEncoder
 from quorumquake.cluster.tikv.clients.client_go.build import build_program, is_available
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history import reader
-from quorumquake.harness.history.edn_ops import edn_line
+from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.history import History
 
 CLIENTS = 32

@@ -14,7 +14,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import LINE
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.compression import GzipWriter
-from quorumquake.harness.history.edn_ops import edn_line
+from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.format import validated
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.reader import format_of

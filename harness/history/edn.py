@@ -177,7 +177,7 @@ def _opened(match: re.Match[bytes], text: bytes) -> _Frame | None:
         return _Frame(_DISCARD, [], begin, begin + 2)
     if len(tag) > NAME.default:  # the namespace of a map is repeated in each key
         raise EdnLimitError(begin, f"a tag is longer than {NAME}")
-    return None if text.startswith(b"#", begin - 1) else _Frame(b"#" + tag, [], begin, match.end())
+    return None if text.endswith(b"#", 0, begin) else _Frame(b"#" + tag, [], begin, match.end())
 
 
 def _at_end(text: bytes, at: int, *, inside: bool) -> tuple[Any, int]:
@@ -202,7 +202,7 @@ def _atom(match: re.Match[bytes], text: bytes, *, inside: bool) -> Any:
         if token_type == _TAG:
             return None  # ##Inf and ##NaN, which JSON does not have
         if token_type == _STRING:
-            return token.decode() if text.startswith(b"#", match.start(_STRING) - 2) else _string(token.decode())
+            return token.decode() if text.endswith(b'#"', 0, match.start(_STRING)) else _string(token.decode())
         if token_type == _CHARACTER:
             return _character(token.decode())
         return _CONSTANTS[token] if token in _CONSTANTS else _other(token)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import random
 
 import msgspec
 import pytest
@@ -12,12 +13,12 @@ from hypothesis import strategies as st
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history import jepsen as edn_history
-from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import END, EdnError, Unfinished, read_value
-from quorumquake.harness.history.edn_ops import edn_line, parse_op
+from quorumquake.harness.history.edn_spelling import respell
+from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.format import JsonLines, Malformed
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.jepsen import Edn, FastLines, is_plain
+from quorumquake.harness.history.jepsen import Edn
 from quorumquake.harness.history.source import Source
 from tests.harness.formats.edn_texts import edn_histories, edn_ops, edn_values, json_ops
 from tests.harness.histories import random_ops
@@ -81,7 +82,7 @@ THOROUGH = settings(derandomize=True, deadline=None, max_examples=examples(200))
     ],
 )  # fmt: skip
 def test_values_are_parsed(text, value):
-    for behind in ("\n", " 5", "]"):
+    for behind in ("\n", " 5", "]", " #"):
         found, end = read_value((text + behind).encode())
         assert found == value
         assert type(found) is type(value)
@@ -140,25 +141,33 @@ def test_every_value_becomes_json(text):
     assert msgspec.json.decode(msgspec.json.encode(value)) == value or "1/3" in text
 
 
-# Fast and slow.
+# Respelt as JSON, and token by token.
 
 
-@given(st.data())
-@THOROUGH
-def test_the_fast_parser_agrees_with_the_slow_one(data):
-    lines = [data.draw(edn_ops(index)).replace("\n", " ").encode() + b"\n" for index in range(3)]
-    fast = FastLines()
-    for line in lines:  # whatever was learned, and from whom
+def respelt_values(text: bytes):
+    """Return the values of the pieces that are JSON, after checking that the parser finds the same."""
+    values = []
+    for start, (json, end) in respell(text).items():
         try:
-            value, _ = read_value(line)
-        except EdnError:
+            values.append(msgspec.json.decode(json))
+        except (msgspec.MsgspecError, UnicodeDecodeError):
             continue
-        if isinstance(value, dict):
-            fast.learn(line, value)
-    for line in lines:
-        raws = fast.decode(line, 1) if is_plain(line) else None
-        if raws is not None:
-            assert msgspec.to_builtins(settle(raws[0])) == msgspec.to_builtins(op_or_reason(line))
+        assert repr((values[-1], end)) == repr(read_value(text, start))
+    return values
+
+
+@given(st.lists(edn_ops(0), min_size=3, max_size=3))
+@THOROUGH
+def test_respelt_operations_have_the_values_that_the_parser_finds(lines):
+    respelt_values("\n".join(lines).encode())
+
+
+def test_any_row_of_tokens_is_respelt_correctly_or_spoilt():
+    tokens = [*'{}[]:;\\"#1\n   ', ":a", ":a ", "nil", '"{"', '" :"', "{}", "-0", "#_", "#jepsen.history.Op"]
+    draw = random.Random(0)
+    rows = ("".join(draw.choices(tokens, k=draw.randrange(6))) for _ in range(examples(5000)))
+    texts = (draw.choice(["{%s}", "[%s]", "{:a %s}", "{1 [%s] :b 2}"]) % row for row in rows)
+    assert sum(len(respelt_values(text.encode())) for text in texts) > examples(5000) // 10
 
 
 @pytest.mark.parametrize(
@@ -187,18 +196,19 @@ def test_the_fast_parser_agrees_with_the_slow_one(data):
         "{:r{0 1}}",
         "{0 1, 0 2}",
         '{"\x01" "\x02"}',
+        '{:a "{{"}',
+        '[:",  "]',
+        "{1.50 1}",
+        "[:a#jepsen.history.Op{}]",
+        '[" #jepsen.history.Op{"]',
+        pytest.param("[" * 500 + "]" * 500, id="too deep"),
     ],
 )
 def test_text_that_resembles_json_is_parsed_correctly(value):
-    teacher = b"{:index 3, :time 5, :type :ok, :process 0, :f :read, :value [[:r 1 nil] {:a 1, :b [2]}]}\n"
+    plain = b"{:index 3, :time 5, :type :ok, :process 0, :f :read, :value [[:r 1 nil] {:a 1, :b [2]}]}\n"
     line = b"{:index 4, :time 5, :type :ok, :process 0, :f :read, :value %b}\n" % value.encode()
-    fast = FastLines()
-    fast.learn(teacher, read_value(teacher)[0])
-    assert fast.decode(teacher, 1) is not None  # a parser that declines everything would pass
-    for lines in (line, teacher + line):
-        raws = fast.decode(lines, lines.count(b"\n")) if is_plain(lines) else None
-        if raws is not None:
-            assert raws[-1].value == parse_op(line, 4).value
+    values = respelt_values(plain + line + plain)
+    assert values[0] == values[-1] == read_value(plain)[0]  # to spoil everything would be correct, too
 
 
 @pytest.mark.parametrize(
@@ -208,31 +218,14 @@ def test_text_that_resembles_json_is_parsed_correctly(value):
         ("{0 10 1 20}", {"0": 10, "1": 20}),
         ("[{-3 nil}, {4 5}]", [{"-3": None}, {"4": 5}]),
         ('[{1 2} "{3 4} :r"]', [{"1": 2}, "{3 4} :r"]),
+        ('{"n1" :a, :b [1 :c 2]}, :extra {}', {"n1": "a", "b": [1, "c", 2]}),
+        ("#jepsen.history.Op{:a\n  1} ; a [comment\n", {"a": 1}),
     ],
 )
-def test_maps_of_integers_are_read_fast(value, expected):
+def test_maps_of_plain_values_are_read_fast(value, expected):
     line = b"{:index 4, :time 5, :type :ok, :process 0, :f :read, :value %b}\n" % value.encode()
-    fast = FastLines()
-    fast.learn(line, read_value(line)[0])
-    [first, second] = fast.decode(line + line, 2) or [None, None]
-    assert first is not None
-    assert first.value == second.value == expected == parse_op(line, 4).value
-
-
-def settle(raw):
-    from quorumquake.harness.history.edn_ops import complete
-
-    try:
-        return complete(raw, 4, Dialect())
-    except ValueError as error:
-        return str(error)
-
-
-def op_or_reason(line):
-    try:
-        return parse_op(line, 4)
-    except ValueError as error:
-        return str(error)
+    odd = b'{:value [#{1 2 3} "\\"" \\[]}\n'
+    assert [each["value"] for each in respelt_values(line + odd + line)] == [expected, expected]
 
 
 def all_of(text: bytes):
@@ -252,15 +245,14 @@ def all_of(text: bytes):
 
 
 def only_tokens(monkeypatch):
-    monkeypatch.setattr(edn_history._Reader, "_parse_lines", lambda *_: False)
+    monkeypatch.setattr(edn_history, "respell", lambda _: {})
 
 
 @given(edn_histories().map(str.encode))
 @THOROUGH
 @example(b"{:type :invoke :value [[:r 1 nil]]}\n")
-def test_parsing_lines_agrees_with_parsing_tokens(text):
+def test_respelling_agrees_with_parsing_tokens(text):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(edn_history, "_TO_LEARN", 1)
         fast = all_of(text)
         only_tokens(patch)
         slow = all_of(text)
@@ -329,7 +321,7 @@ def test_edn_is_written_like_jepsens():
     assert b":ext {:index 5}" in edn_line(op.replace(ext={"index": 5}))
     with pytest.raises(ValueError, match="not a JSON value"):
         edn_line(op.replace(value={1}))
-    assert math.pi == parse_op(edn_line(op.replace(value=math.pi)), 3).value
+    assert math.pi == Edn().op(edn_line(op.replace(value=math.pi)), 3).value
 
 
 def test_malformed_edn_is_a_usage_error():

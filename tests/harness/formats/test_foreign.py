@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE
-from quorumquake.harness.history.edn_ops import edn_line
+from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.recorder import LINE_LIMIT

@@ -1,4 +1,4 @@
-"""Converts operations from and to the maps of Jepsen's histories in EDN. ``entries`` fills in what they lack."""
+"""Writes operations as the maps of Jepsen's histories in EDN."""
 
 from __future__ import annotations
 
@@ -6,9 +6,7 @@ import re
 from typing import Any, Final
 
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.dialect import Dialect
-from quorumquake.harness.history.edn import EdnError, read_value
-from quorumquake.harness.history.entries import FIELDS, complete, parse_map
+from quorumquake.harness.history.entries import FIELDS
 
 MICRO_OPERATIONS: Final = frozenset(("append", "r", "w"))
 _KEYWORD: Final = re.compile(r"[A-Za-z][A-Za-z0-9_*!?-]*+(?:/[A-Za-z][A-Za-z0-9_*!?-]*+)?")
@@ -23,22 +21,6 @@ _ESCAPES: Final = str.maketrans(
         "\\": "\\\\",
     }
 )
-
-
-def parse_op(text: bytes, index: int, dialect: Dialect | None = None) -> Op:
-    """Return the operation at the beginning of ``text``; see ``complete``.
-
-    Raises:
-        ValueError: there is none.
-    """
-    try:
-        value, _ = read_value(text)
-    except EdnError as error:
-        raise ValueError(str(error)) from None
-    return complete(parse_map(value), index, dialect or Dialect())
-
-
-# Writing.
 
 
 def edn_line(op: Op) -> bytes:
