@@ -8,13 +8,12 @@ answer. A signal breaks nothing off: it sets an event, and the threads look at i
 from __future__ import annotations
 
 import contextlib
-import json
 import math
 import os
 import pickle
+import queue
 import signal
 import socket
-import subprocess
 import sys
 import threading
 import time
@@ -22,22 +21,16 @@ import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future, ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 from types import FrameType
 from typing import Any, Final, TypeVar
 
+from quorumquake.harness.core.children import Child
 from quorumquake.harness.core.frames import Frames, frame
 from quorumquake.harness.core.signals import STOPPING, handle_signals
 from quorumquake.reports.text import say
 
 R = TypeVar("R")
 
-_PROGRAM: Final = """\
-import json, sys
-sys.path[:] = json.loads(sys.argv[1])
-from quorumquake.harness.campaigns.processes import serve
-serve(int(sys.argv[2]), float(sys.argv[3]))
-"""
 _PATIENCE_S: Final = 7.0
 _LIMIT_S: Final = 60  # after a signal; then SIGALRM ends the program, whose output perhaps has no reader
 _TICK_S: Final = 0.1
@@ -101,7 +94,7 @@ class _Workers(ThreadPoolExecutor):
     def __init__(self, workers: int, patience_s: float) -> None:
         super().__init__(workers)
         self._patience_s = patience_s
-        self._idle: list[_Worker] = []
+        self._idle: list[Child] = []
         self._is_closing = False
 
     def submit(self, fn: Callable[..., R], /, *args: Any, **kwargs: Any) -> Future[R]:
@@ -126,113 +119,53 @@ class _Workers(ThreadPoolExecutor):
         try:
             worker = self._idle.pop()
         except IndexError:
-            worker = _Worker(self._patience_s)
+            # In a group of its own: Ctrl-C in the terminal reaches only the program, which stops its workers once.
+            worker = Child.spawn(serve, self._patience_s, process_group=0)
+        answer = None
         try:
-            result, error = pickle.loads(worker.carry_out(task, self._must_stop))  # noqa: S301 (from this program)
-        except EOFError:
-            if self._must_stop():
-                raise KeyboardInterrupt from None
-            raise BrokenExecutor("a worker process was killed") from None
+            answer = self._ask(worker, task)
         finally:
-            if worker.is_usable:
-                self._idle.append(worker)
-            else:
+            if answer is None or self._must_stop():
                 worker.kill()
+            else:
+                self._idle.append(worker)
+        if answer is None:
+            raise KeyboardInterrupt if self._must_stop() else BrokenExecutor("a worker process was killed")
+        result, error = pickle.loads(answer)  # noqa: S301 (from this program)
         if error is not None:
             raise error
         return result
 
-
-class _Worker:
-    """A worker process, as this program sees it. It stops its task when its standard input ends.
-
-    Attributes:
-        is_usable: whether it can carry out another task.
-    """
-
-    def __init__(self, patience_s: float) -> None:
-        self.is_usable = False
-        self._patience_s = patience_s
-        self._frames = Frames()
-        paths = json.dumps([path or str(Path.cwd()) for path in sys.path])
-        self._socket, theirs = socket.socketpair()
-        with theirs:
-            self._process = subprocess.Popen(  # noqa: S603 (this program itself)
-                [sys.executable, "-c", _PROGRAM, paths, str(theirs.fileno()), str(patience_s)],
-                stdin=subprocess.PIPE,
-                pass_fds=[theirs.fileno()],
-                process_group=0,  # Ctrl-C in the terminal reaches only the program, which stops its workers once
-            )
-
-    def carry_out(self, task: bytes, must_stop: Callable[[], bool]) -> bytes:
-        """Return the answer to a task. As soon as ``must_stop`` returns True, the process has to finish in time.
-
-        Raises:
-            EOFError: the process has ended without an answer.
-        """
-        self.is_usable = False
-        kill_at = math.inf
-        stopping = False
-        try:
-            self._socket.settimeout(_LIMIT_S)
-            self._socket.sendall(frame(task))
-            self._socket.settimeout(_TICK_S)
-        except OSError:  # the process has ended
-            raise EOFError from None
-        while time.monotonic() < kill_at:
-            if must_stop() and not stopping:
-                assert self._process.stdin is not None
-                self._process.stdin.close()
-                stopping, kill_at = True, time.monotonic() + self._patience_s
-            if answer := self._receive():
-                self.is_usable = not stopping
-                return answer
-        raise EOFError
-
-    def _receive(self) -> bytes:
-        """Wait a moment for the answer; return nothing if it is not complete."""
-        has_ended = self._process.poll() is not None
-        try:
-            block = self._socket.recv(_BLOCK)
-        except TimeoutError:
-            block = b""
-            if not has_ended:  # a child of an ended process can keep the connection open
-                return b""
-        except ConnectionResetError:
-            block = b""
-        if not block:
-            raise EOFError
-        return b"".join(self._frames.feed(block))  # at most one answer
-
-    def kill(self) -> None:
-        """End the process at once."""
-        self._process.kill()
-        self._process.wait()
-        self._socket.close()
-        assert self._process.stdin is not None
-        self._process.stdin.close()
+    def _ask(self, worker: Child, task: bytes) -> bytearray | None:
+        """Return the answer to a task; None if the process has ended, or takes too long after it was told to stop."""
+        kill_at = None
+        with contextlib.suppress(EOFError, OSError):
+            worker.connection.settimeout(_LIMIT_S)
+            worker.connection.sendall(frame(task))
+            while kill_at is None or time.monotonic() < kill_at:
+                if kill_at is None and self._must_stop():
+                    worker.connection.shutdown(socket.SHUT_WR)  # it can still answer
+                    kill_at = time.monotonic() + self._patience_s
+                if answers := worker.receive(_TICK_S):
+                    return answers[0]
+        return None
 
 
-def serve(connection: int, patience_s: float) -> None:
+def serve(connection: socket.socket, patience_s: float) -> None:
     """Carry out the tasks that come through a socket. This is the program of a worker process."""
     handle_signals(_ignore)  # a run handles them itself
     signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # a terminal may stop processes in the background that write to it
-    program = os.dup(0)
-    with open(os.devnull, "rb") as null:  # noqa: PTH123
-        os.dup2(null.fileno(), 0)
-    threading.Thread(target=_stop_with, args=(program, patience_s), daemon=True).start()
-    frames = Frames()
-    with contextlib.suppress(OSError), socket.socket(fileno=connection) as tasks:  # the program has ended
-        tasks.set_inheritable(False)
-        while block := tasks.recv(_BLOCK):
-            for task in frames.feed(block):
-                answer = _answer(bytes(task))
-                sys.stdout.flush()
-                tasks.sendall(frame(answer))
-                _working.clear()
+    tasks: queue.SimpleQueue[bytearray] = queue.SimpleQueue()
+    threading.Thread(target=_listen, args=(connection, tasks, patience_s), daemon=True).start()
+    with contextlib.suppress(OSError):  # the program has ended
+        while True:
+            answer = _answer(tasks.get())
+            sys.stdout.flush()
+            connection.sendall(frame(answer))
+            _working.clear()
 
 
-def _answer(task: bytes) -> bytes:
+def _answer(task: bytearray) -> bytes:
     """Carry out a task. Return its result and None, or None and its error."""
     try:
         fn, args, kwargs = pickle.loads(task)  # noqa: S301 (from the program that started this process)
@@ -248,9 +181,13 @@ def _answer(task: bytes) -> bytes:
             return pickle.dumps((None, RuntimeError(f"{type(error).__name__}: {error}")))
 
 
-def _stop_with(program: int, patience_s: float) -> None:
-    """Stop the task, and then this process, as soon as the program closes the other end of a pipe, or has ended."""
-    os.read(program, 1)
+def _listen(connection: socket.socket, tasks: queue.SimpleQueue[bytearray], patience_s: float) -> None:
+    """Pass tasks on until the program shuts the socket down or ends. Then stop the task, and then this process."""
+    frames = Frames()
+    with contextlib.suppress(OSError):
+        while block := connection.recv(_BLOCK):
+            for task in frames.feed(block):
+                tasks.put(task)
     _stopping.set()
     end = time.monotonic() + patience_s
     while _working.is_set() and time.monotonic() < end:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import importlib
 import os
-import signal
 import socket
 import time
 import traceback
@@ -50,17 +49,11 @@ def _store_opener(job: messages.Job) -> OpenStore:
 
 def run_client_process(job: messages.Job, sock: socket.socket) -> NoReturn:
     """Serve the harness at the other end of ``sock`` until it sends ``Stop`` or closes the socket."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
     os.environ["RUST_BACKTRACE"] = "0"  # one line for each panic of the client is enough
-    code = 1
-    try:
-        # uvloop needs less CPU time, which is left for the cluster under test.
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            runner.run(_serve(job, sock))
-            code = 0
-            os._exit(code)  # closing the loop could crash in a thread of tikv-client
-    finally:
-        os._exit(code)
+    # uvloop needs less CPU time, which is left for the cluster under test.
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(_serve(job, sock))
+        os._exit(0)  # closing the loop could crash in a thread of tikv-client
 
 
 async def _serve(job: messages.Job, sock: socket.socket) -> None:
