@@ -58,6 +58,8 @@ class PartialOp(Op, kw_only=True, forbid_unknown_fields=True):
 
 
 FIELDS: Final = frozenset(PartialOp.__struct_fields__)
+ALL_KEYS: Final = msgspec.json.Decoder(FullOp)
+SOME_KEYS: Final = msgspec.json.Decoder(PartialOp)
 
 
 def parse_map(value: Any) -> PartialOp:

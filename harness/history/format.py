@@ -8,6 +8,7 @@ The harness's own format has one operation in each line, as a JSON object.
 
 from __future__ import annotations
 
+import contextlib
 import io
 import re
 from array import array
@@ -26,6 +27,7 @@ from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.nesting import TOO_DEEP, has_deep_line, is_too_deep
 from quorumquake.harness.history.source import Source
 
+UNREADABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)  # what decoding JSON can raise
 TOO_MANY_DIGITS: Final = f"a number has more than {DIGITS}"
 
 _TYPE_OF = TYPE_CODES.__getitem__
@@ -265,21 +267,28 @@ class JsonLines:
         return len(text) - len(text.lstrip())
 
 
+def decode_lines(text: bytes, *decoders: msgspec.json.Decoder[Any]) -> tuple[list[Any], Integers] | None:
+    """Return the objects of the first decoder that can read exactly one from each line, and the ends of the lines."""
+    if not (text.startswith(b"{") and text.endswith(b"}\n")):
+        return None
+    ends = np.flatnonzero(np.frombuffer(text, np.uint8) == ord("\n")) + 1
+    # Strings in JSON cannot contain a line break. So if there are as many objects as lines, each line has one object.
+    if text.count(b"}\n{") != len(ends) - 1 or has_deep_line(text, np.diff(ends, prepend=0)):
+        return None
+    for decoder in decoders:
+        with contextlib.suppress(*UNREADABLE):
+            objects = decoder.decode_lines(text)
+            return (objects, ends) if len(objects) == len(ends) else None
+    return None
+
+
 def _decode_all(text: bytes, start: int, first: int, time: int) -> Block | None:
     """Return the block of these lines, or None if there is a problem."""
-    ends = np.flatnonzero(np.frombuffer(text, np.uint8) == ord("\n"))
-    # Strings in JSON cannot contain a line break. So if there are as many objects as lines, each line has one object.
-    if not (text.startswith(b"{") and text.endswith(b"}\n") and text.count(b"}\n{") == len(ends) - 1):
-        return None
-    lengths = np.diff(ends, prepend=-1)
-    if has_deep_line(text, lengths):
+    if (decoded := decode_lines(text, _DECODER)) is None:
         return None
     try:
-        ops = _DECODER.decode_lines(text)
-        if len(ops) != len(ends):
-            return None
-        block = make_block(ops, start, lengths)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, OverflowError, TypeError):
+        block = make_block(decoded[0], start, np.diff(decoded[1], prepend=0))
+    except (OverflowError, TypeError):
         return None
     in_time = block.time[0] >= time and not (np.diff(block.time) < 0).any()
     return block if in_time and is_in_order(block, first) else None
@@ -299,7 +308,7 @@ class _Parser:
             raise ValueError(TOO_DEEP)
         try:
             op = _DECODER.decode(line)
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        except UNREADABLE as error:
             # A killed harness leaves the beginning of an operation without a line break.
             if not line.endswith(b"\n") and line.startswith(b"{"):
                 raise IncompleteLine from None

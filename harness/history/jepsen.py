@@ -13,14 +13,21 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import END, Closed, EdnError, Unfinished, closes_collection, read_value, skip
 from quorumquake.harness.history.edn_spelling import respell
-from quorumquake.harness.history.entries import HALVES, Assembler, FullOp, PartialOp, complete, parse_map
-from quorumquake.harness.history.format import Block, Malformed
+from quorumquake.harness.history.entries import (
+    ALL_KEYS,
+    HALVES,
+    SOME_KEYS,
+    Assembler,
+    FullOp,
+    PartialOp,
+    complete,
+    parse_map,
+)
+from quorumquake.harness.history.format import UNREADABLE, Block, Malformed
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
 
 _BLOCK: Final = 1 << 20  # bytes to read at once
-_ALL_KEYS: Final = msgspec.json.Decoder(FullOp)
-_SOME_KEYS: Final = msgspec.json.Decoder(PartialOp)
 _BRACKETS: Final = {b"[": b"]", b"(": b")"}
 _HALF: Final = re.compile(rb"\\u[dD][89abAB]..(?!\\u[dD][c-fC-F])")  # half a character; the other half is missing
 _NEXT: Final = re.compile(rb"\n[ \t\r\f\v,]*+(?:#jepsen[^\s{]*+)?\{")
@@ -99,15 +106,15 @@ class _Reader:
     def _parse(self, text: bytes, *, final: bool) -> None:
         """Parse the complete operations. If there is none, find out why."""
         pieces = respell(text)
-        decoder = _SOME_KEYS if b":ext" in text else _ALL_KEYS  # ``Assembler`` looks into ext only if keys are missing
+        decoder = SOME_KEYS if b":ext" in text else ALL_KEYS  # ``Assembler`` looks into ext only if keys are missing
         at: int | None = 0
         while at is not None and (at in pieces or not self._ends):
             json, end = pieces.get(at, (b"", 0))
             try:
                 raw = decoder.decode(json)
-            except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+            except UNREADABLE as error:
                 if isinstance(error, msgspec.ValidationError):
-                    decoder = _SOME_KEYS
+                    decoder = SOME_KEYS
                 raw = _decode_any(json)
             if raw is None:
                 at = self._parse_tokens(text, at, final=final)

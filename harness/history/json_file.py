@@ -14,20 +14,25 @@ from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import without_halves
-from quorumquake.harness.history.entries import HALVES, Assembler, FullOp, PartialOp, complete, parse_map
-from quorumquake.harness.history.format import Block, JsonLines, Malformed, describe_error
-from quorumquake.harness.history.nesting import TOO_DEEP, find_values, has_deep_line, is_too_deep
+from quorumquake.harness.history.entries import (
+    ALL_KEYS,
+    HALVES,
+    SOME_KEYS,
+    Assembler,
+    FullOp,
+    PartialOp,
+    complete,
+    parse_map,
+)
+from quorumquake.harness.history.format import UNREADABLE, Block, JsonLines, Malformed, decode_lines, describe_error
+from quorumquake.harness.history.nesting import TOO_DEEP, find_values, is_too_deep
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source, too_long
 
 _BLOCK: Final = 1 << 20  # bytes to read at once
 _BETWEEN: Final = b" \t\r\n,"  # may stand between two operations
-_NEWLINE: Final = ord("\n")
 
-_ALL_KEYS: Final = msgspec.json.Decoder(FullOp)
-_SOME_KEYS: Final = msgspec.json.Decoder(PartialOp)
 _LISTS: Final = (msgspec.json.Decoder(list[FullOp]), msgspec.json.Decoder(list[PartialOp]))
-_UNREADABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 
 _Parsed = tuple[Sequence[PartialOp | FullOp], Sequence[int] | Integers]  # entries, and the ends of their spans
 
@@ -67,14 +72,14 @@ class JsonFile(JsonLines):
         if not self.foreign:
             return super().op(text, index)
         try:
-            raw = _SOME_KEYS.decode(text)
-        except _UNREADABLE:
+            raw = SOME_KEYS.decode(text)
+        except UNREADABLE:
             raw = _parse(text, None)
         return complete(raw, index, self._dialect)
 
     def lead(self, text: bytes) -> int:
         """See ``Format``."""
-        return len(text) - len(text.lstrip(_BETWEEN))
+        return _lead(text)
 
 
 class _Reader:
@@ -100,7 +105,7 @@ class _Reader:
         size = _BLOCK
         while True:
             text = self._source.read(self.at, self.at + size)
-            found = _parse_lines(text) or self._parse_objects(text)
+            found = decode_lines(text[: text.rfind(b"\n") + 1], ALL_KEYS, SOME_KEYS) or self._parse_objects(text)
             if found is not None or self.problem is not None:
                 return found
             if len(text) < size:
@@ -129,7 +134,7 @@ class _Reader:
         for decoder in _LISTS:
             try:
                 return decoder.decode(array), ends
-            except _UNREADABLE:
+            except UNREADABLE:
                 continue
         raws: list[PartialOp | FullOp] = []
         for each, start in zip(objects, starts, strict=True):
@@ -166,28 +171,9 @@ def _reason(rest: bytes) -> str:
     """Say why the value at the beginning of ``rest`` is not JSON."""
     try:
         msgspec.json.decode(rest.partition(b"\n")[0])
-    except _UNREADABLE as error:
+    except UNREADABLE as error:
         return _in_words(error)
     return "not JSON: an operation is an object in braces"
-
-
-def _parse_lines(text: bytes) -> _Parsed | None:
-    """Parse all complete lines; None if one of them is not exactly one operation."""
-    end = text.rfind(b"\n") + 1
-    text = text[:end]
-    # Strings in JSON cannot contain a line break. So if there are as many objects as lines, each line has one object.
-    if not (text.startswith(b"{") and text.endswith(b"}\n")):
-        return None
-    ends = np.flatnonzero(np.frombuffer(text, np.uint8) == _NEWLINE) + 1
-    if text.count(b"}\n{") != len(ends) - 1 or has_deep_line(text, np.diff(ends, prepend=0)):
-        return None
-    for decoder in (_ALL_KEYS, _SOME_KEYS):
-        try:
-            raws = decoder.decode_lines(text)
-        except _UNREADABLE:
-            continue
-        return (raws, ends) if len(raws) == len(ends) else None
-    return None
 
 
 def _parse(text: bytes, source: Source | None) -> PartialOp:
@@ -198,7 +184,7 @@ def _parse(text: bytes, source: Source | None) -> PartialOp:
     """
     try:
         value = msgspec.json.decode(text)
-    except _UNREADABLE as error:
+    except UNREADABLE as error:
         value = _parse_halves(text, error)
         if source is not None:
             source.assume(HALVES)

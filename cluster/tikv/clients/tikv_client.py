@@ -311,30 +311,46 @@ class TikvStore:
             self.roll_back(beginning.result())
 
 
-class TikvTxn:
-    """A transaction. After its first error it is rolled back, unless the error came from ``commit``."""
+class _Reads:
+    """The reads of a snapshot, and those of a transaction: all at its start_ts, even if it is pessimistic."""
 
-    for_update_ts: int | None = None  # the client does not reveal it, nor who answers a read
-    read_sources: Sequence[ReadSource] = ()
+    read_sources: Sequence[ReadSource] = ()  # the client does not reveal who answers a read
 
     def __init__(self, store: TikvStore, inner: Any) -> None:
         self._store = store
-        self._inner: Any = inner  # the client's object; None once the transaction has ended
-        self._rolling_back: asyncio.Future[None] | None = None
-        self.committed_by: CommitMode | None = None
-
-    @property
-    def start_ts(self) -> int | None:
-        """None: the client does not reveal it."""
-        return None
+        self._inner: Any = inner  # the client's object; None once a transaction has ended
 
     async def get(self, key: bytes) -> bytes | None:
-        """Read at start_ts, even in a pessimistic transaction."""
+        """Read one key."""
         return await self._call(self._active().get(key))
 
     async def batch_get(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
-        """Read several keys at start_ts; absent keys are left out."""
+        """Read several keys; absent keys are left out."""
         return dict(await self._call(self._active().batch_get(list(keys))))
+
+    async def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Read at most ``limit`` keys (and 4 MiB for each region) of ``start <= key < end``, in order."""
+        return list(await self._call(self._active().scan(start, end, limit, True, False)))
+
+    def _call(self, calling: Awaitable[T]) -> Awaitable[T]:
+        return self._store.call(calling)
+
+    def _active(self) -> Any:
+        if self._inner is None:
+            raise Aborted("the transaction has ended")
+        return self._inner
+
+
+class TikvTxn(_Reads):
+    """A transaction. After its first error it is rolled back, unless the error came from ``commit``."""
+
+    start_ts: int | None = None  # the client reveals neither
+    for_update_ts: int | None = None
+
+    def __init__(self, store: TikvStore, inner: Any) -> None:
+        super().__init__(store, inner)
+        self._rolling_back: asyncio.Future[None] | None = None
+        self.committed_by: CommitMode | None = None
 
     async def get_for_update(self, key: bytes) -> bytes | None:
         """Lock the key and read its newest committed value. Only for pessimistic transactions.
@@ -346,10 +362,6 @@ class TikvTxn:
     async def lock_keys(self, keys: Sequence[bytes]) -> None:
         """Lock keys without writing them."""
         await self._call_locking(self._active().lock_keys(list(keys)))
-
-    async def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """Read at most ``limit`` keys (and 4 MiB for each region) of ``start <= key < end`` at start_ts, in order."""
-        return list(await self._call(self._active().scan(start, end, limit, True, False)))
 
     async def put(self, key: bytes, value: bytes) -> None:
         """Write a key. A pessimistic transaction locks it now."""
@@ -411,11 +423,6 @@ class TikvTxn:
             self.end()
             raise
 
-    def _active(self) -> Any:
-        if self._inner is None:
-            raise Aborted("the transaction has ended")
-        return self._inner
-
     def _take_inner(self) -> Any:
         inner = self._active()
         self._inner = None
@@ -423,29 +430,9 @@ class TikvTxn:
         return inner
 
 
-class TikvSnapshot:
-    """Reads at one timestamp."""
-
-    read_sources: Sequence[ReadSource] = ()
+class TikvSnapshot(_Reads):
+    """Reads at the timestamp ``ts``."""
 
     def __init__(self, store: TikvStore, inner: Any, ts: int) -> None:
-        self._store = store
-        self._inner = inner
-        self._ts = ts
-
-    @property
-    def ts(self) -> int:
-        """The timestamp."""
-        return self._ts
-
-    async def get(self, key: bytes) -> bytes | None:
-        """Read one key."""
-        return await self._store.call(self._inner.get(key))
-
-    async def batch_get(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
-        """Read several keys; absent keys are left out."""
-        return dict(await self._store.call(self._inner.batch_get(list(keys))))
-
-    async def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
-        """Read at most ``limit`` keys (and 4 MiB for each region) of ``start <= key < end``, in order."""
-        return list(await self._store.call(self._inner.scan(start, end, limit, True, False)))
+        super().__init__(store, inner)
+        self.ts = ts
