@@ -196,7 +196,6 @@ def test_a_user_without_root_needs_helpers_and_cannot_change_clocks(nodes):
 
 
 def test_a_helper_has_the_labels_of_its_node_and_few_rights(engine, nodes, monkeypatch):
-    monkeypatch.setattr(helper_container, "COMMAND_S", 0.5)
     node = nodes[1]
     runner = HelpedNamespace(engine, node.name, node.address, f"qq-{NAME}-kv1-net")
 
@@ -208,7 +207,8 @@ def test_a_helper_has_the_labels_of_its_node_and_few_rights(engine, nodes, monke
         (found,) = helpers(engine)
         assert {name: found["Labels"][name] for name in (CLUSTER, NODE)} == {CLUSTER: NAME, NODE: "kv1"}
         assert found["Names"][0].startswith(f"/qq-{NAME}-kv1-helper-")
-        with pytest.raises(EnvironmentFailure, match="sleep did not end within"):
+        with monkeypatch.context() as patch, pytest.raises(EnvironmentFailure, match="sleep did not end within"):  # noqa: PT012
+            patch.setattr(helper_container, "COMMAND_S", 0.5)
             await runner.run(["sleep", "20"])
         engine.api.remove_container(found["Id"], force=True)
         sockets = await runner.open_sockets(250)  # creates a new helper
