@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import string
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,12 +17,14 @@ from numpy.typing import NDArray
 from quorumquake.harness.core.arrays import Integers, Mask
 
 _SPOILT: Final = 1
+_UL, _LAST = b"\2", b"\3"  # stand for two bytes: the middle of null, and the last brace of a piece with a line break
 _DEEPEST: Final = 60  # levels; each has a bit in an integer
 _SPACE, _COMMA, _COLON, _QUOTE = b' ,:"'
 _BLANKS: Final = b" ,\t\n\r"
 _PLAIN: Final = (string.ascii_letters + string.digits + "{}[]-+.*!_?/<>=%&$|").encode()
 _SPELLING: Final = bytes(byte if byte in _PLAIN else _SPACE if byte in _BLANKS else _SPOILT for byte in range(256))
 _BLANK, _WORD, _STRING, _OPEN, _CLOSE = range(5)
+_OUTSIDE, _IN_VECTOR, _IN_MAP = range(3)
 _KINDS: Final = bytes(
     _BLANK if byte in _BLANKS else _OPEN if byte in b"[{(" else _CLOSE if byte in b"]})" else _WORD
     for byte in range(256)
@@ -33,8 +35,8 @@ _TAG: Final = b"#jepsen.history.Op"
 _TAGGED: Final = re.compile(rb"%b(?<![^\s,]%b)(?=\{)" % (re.escape(_TAG), re.escape(_TAG)))
 
 
-def respell(text: bytes) -> dict[int, tuple[bytes, int]]:
-    """Cut the text behind each outermost collection. Return the JSON and the end of each piece, by its start."""
+def respell(text: bytes) -> tuple[list[bytes], list[int]]:
+    """Cut the text behind each outermost collection. Return the JSON of each piece, and its end in the text."""
     if b";" in text or b"\\" in text:
         text = _OPAQUE.sub(_masked, text)
     if b"#" in text:
@@ -54,24 +56,28 @@ def respell(text: bytes) -> dict[int, tuple[bytes, int]]:
     depth = np.cumsum(steps)  # behind each bracket
     ends = brackets[(depth == 0) & (np.minimum.accumulate(depth) >= 0)] + 1
     if not len(ends):
-        return {}
+        return [], []
     json[brackets[depth > _DEEPEST]] = _SPOILT
 
-    # The last blank before each element of a collection, except the first element.
-    following = np.roll(kinds, -1)
-    gaps = _spread(brackets, depth > 0, len(text)) & (kinds == _BLANK) & (following != _BLANK) & (following != _CLOSE)
+    following = np.append(kinds[1:], np.uint8(_BLANK))
+    where = _spread(brackets, _find_collections(letters[brackets], steps, depth), len(text))
+    before_element = (where != _OUTSIDE) & (following != _BLANK) & (following != _CLOSE)
+    gaps = before_element & (kinds == _BLANK)
     json += gaps * np.uint8(_COMMA - _SPACE)
-    in_map = _spread(brackets, _is_in_map(letters[brackets], steps, depth), len(text))
-    keys, colons = _find_keys(in_map & (gaps | ((kinds == _OPEN) & (following != _CLOSE))), ends)
+    keys, colons = _find_keys((where == _IN_MAP) & (gaps | (before_element & (kinds == _OPEN))), ends)
     json[colons] = _COLON
+    json[ends - 1] = np.where(json[ends - 1] == ord("}"), ord(_LAST), ord("\n"))  # only a map is an operation
 
-    keywords, behind_keywords, nils = _find_words(letters, kinds == _WORD)
-    json[keywords], json[nils + 1] = _QUOTE, ord("u")
+    in_word = kinds == _WORD
+    first = in_word & ~np.append(False, in_word[:-1])
+    nils = np.flatnonzero(first[:-2] & (letters[:-2] == ord("n")))
+    json[nils[(letters[nils + 1] == ord("i")) & (letters[nils + 2] == ord("l"))] + 1] = ord(_UL)
+    keywords = first & (letters == _COLON) & (following == _WORD)
+    json[np.flatnonzero(keywords)] = _QUOTE
     is_bare = (letters[keys] != _COLON) & (letters[keys] != _QUOTE)
-    places = [np.append(behind_keywords, _select_integers(text, keys[is_bare], colons[is_bare])), nils + 2, ends]
-    inserted = np.repeat(np.frombuffer(b'"l\n', np.uint8), [len(each) for each in places])
-    pieces = np.insert(json, np.concatenate(places), inserted).tobytes().split(b"\n")[:-1]
-    return dict(zip([0, *ends[:-1].tolist()], zip(pieces, ends.tolist(), strict=True), strict=True))
+    quotes = np.append(_find_ends(keywords, in_word), _select_integers(text, keys[is_bare], colons[is_bare]))
+    lines = np.insert(json, quotes, _QUOTE).tobytes().replace(_UL, b"ul").replace(_LAST, b"}\n")
+    return lines.split(b"\n")[:-1], ends.tolist()
 
 
 def _masked(match: re.Match[bytes]) -> bytes:
@@ -82,17 +88,17 @@ def _masked(match: re.Match[bytes]) -> bytes:
     return bytes([_SPOILT]) * len(token) if b"\\" in token else token
 
 
-def _spread(places: Integers, values: Mask, size: int) -> Mask:
-    """Return for each of ``size`` bytes the value of the last place up to it; False before the first."""
+def _spread(places: Integers, values: NDArray[Any], size: int) -> NDArray[Any]:
+    """Return for each of ``size`` bytes the value of the last place up to it; 0 before the first."""
     return np.repeat(np.append(False, values), np.diff(places, prepend=0, append=size))
 
 
-def _is_in_map(brackets: NDArray[np.uint8], steps: Integers, depth: Integers) -> Mask:
-    """Return whether the innermost collection behind each bracket is a map."""
+def _find_collections(brackets: NDArray[np.uint8], steps: Integers, depth: Integers) -> NDArray[np.uint8]:
+    """Return for each bracket whether the text behind it is outside all collections, or in a vector or a map."""
     level = np.clip(depth + (steps < 0), 0, _DEEPEST)
     is_brace = (brackets == ord("{")) | (brackets == ord("}"))
     open_maps = np.cumsum(steps * is_brace << level)  # a bit for each level
-    return open_maps >> np.clip(depth, 0, _DEEPEST) & 1 == 1
+    return ((depth > 0) + (open_maps >> np.clip(depth, 0, _DEEPEST) & 1)).astype(np.uint8)
 
 
 def _find_keys(before_element: Mask, ends: Integers) -> tuple[Integers, Integers]:
@@ -107,15 +113,11 @@ def _find_keys(before_element: Mask, ends: Integers) -> tuple[Integers, Integers
     return places[values - 1] + 1, places[values]
 
 
-def _find_words(letters: NDArray[np.uint8], in_word: Mask) -> tuple[Integers, Integers, Integers]:
-    """Return the starts and the ends of the keywords, and the start of each nil."""
-    starts, ends = np.flatnonzero(np.diff(in_word, prepend=False, append=False)).reshape(-1, 2).T
-    initial = letters[starts]
-    keywords = np.flatnonzero(initial == _COLON)
-    keywords = keywords[ends[keywords] > starts[keywords] + 1]
-    nils = np.flatnonzero(initial == ord("n"))
-    nils = starts[nils[ends[nils] == starts[nils] + 3]]
-    return starts[keywords], ends[keywords], nils[(letters[nils + 1] == ord("i")) & (letters[nils + 2] == ord("l"))]
+def _find_ends(starts: Mask, in_word: Mask) -> Integers:
+    """Return the ends of the words with these starts. If the masks are added as numbers, the carries end there."""
+    ones, words = (int.from_bytes(np.packbits(mask, bitorder="little"), "little") for mask in (starts, in_word))
+    ends = ((words + ones) & ~words).to_bytes(len(starts) // 8 + 1, "little")
+    return np.flatnonzero(np.unpackbits(np.frombuffer(ends, np.uint8), bitorder="little").view(bool))
 
 
 def _select_integers(text: bytes, starts: Integers, ends: Integers) -> Integers:

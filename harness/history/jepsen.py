@@ -105,11 +105,12 @@ class _Reader:
 
     def _parse(self, text: bytes, *, final: bool) -> None:
         """Parse the complete operations. If there is none, find out why."""
-        pieces = respell(text)
+        pieces, ends = respell(text)
         decoder = SOME_KEYS if b":ext" in text else ALL_KEYS  # ``Assembler`` looks into ext only if keys are missing
         at: int | None = 0
-        while at is not None and (at in pieces or not self._ends):
-            json, end = pieces.get(at, (b"", 0))
+        for start, end, json in zip([0, *ends], ends, pieces, strict=False):
+            if start != at:
+                continue  # after a problem, or because ``#_`` has joined two pieces
             try:
                 raw = decoder.decode(json)
             except UNREADABLE as error:
@@ -117,10 +118,12 @@ class _Reader:
                     decoder = SOME_KEYS
                 raw = _decode_any(json)
             if raw is None:
-                at = self._parse_tokens(text, at, final=final)
+                at = self._parse_tokens(text, start, final=final)
             else:
                 self._raws.append(raw)
                 self._ends.append(at := end)
+        if not pieces:
+            self._parse_tokens(text, 0, final=final)
 
     def _parse_tokens(self, text: bytes, at: int, *, final: bool) -> int | None:
         """Parse an operation that is no JSON. Return its end; None if there is no operation."""

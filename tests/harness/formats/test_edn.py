@@ -147,7 +147,8 @@ def test_every_value_becomes_json(text):
 def respelt_values(text: bytes):
     """Return the values of the pieces that are JSON, after checking that the parser finds the same."""
     values = []
-    for start, (json, end) in respell(text).items():
+    pieces, ends = respell(text)
+    for start, end, json in zip([0, *ends], ends, pieces, strict=False):
         try:
             values.append(msgspec.json.decode(json))
         except (msgspec.MsgspecError, UnicodeDecodeError):
@@ -166,7 +167,7 @@ def test_any_row_of_tokens_is_respelt_correctly_or_spoilt():
     tokens = [*'{}[]:;\\"#1\n   ', ":a", ":a ", "nil", '"{"', '" :"', "{}", "-0", "#_", "#jepsen.history.Op"]
     draw = random.Random(0)
     rows = ("".join(draw.choices(tokens, k=draw.randrange(6))) for _ in range(examples(5000)))
-    texts = (draw.choice(["{%s}", "[%s]", "{:a %s}", "{1 [%s] :b 2}"]) % row for row in rows)
+    texts = (draw.choice(["{%s}", "{:a [%s]}", "{:a %s}", "{1 [%s] :b 2}"]) % row for row in rows)
     assert sum(len(respelt_values(text.encode())) for text in texts) > examples(5000) // 10
 
 
@@ -245,7 +246,7 @@ def all_of(text: bytes):
 
 
 def only_tokens(monkeypatch):
-    monkeypatch.setattr(edn_history, "respell", lambda _: {})
+    monkeypatch.setattr(edn_history, "respell", lambda _: ([], []))
 
 
 @given(edn_histories().map(str.encode))
