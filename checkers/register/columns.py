@@ -47,7 +47,6 @@ class RegisterEncoder:
     def __init__(self, codes: Mapping[str, int] = REGISTER_F) -> None:
         """``codes`` has the kind of operation for each ``f``."""
         self._codes = codes
-        self.is_native = codes is REGISTER_F
         self._reads = {f for f, access in codes.items() if access == READ}
         self._names = Interner()
         self._keyed: bool | None = None
