@@ -13,7 +13,8 @@ from typing import Final
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.server_exits import START_S, ServerExit, write_exits
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.server_exits import START_S, ServerExit
 
 EVERY_S: Final = 1.0
 
@@ -94,7 +95,7 @@ class _Watch:
 
     def _write(self, exits: list[ServerExit]) -> None:
         if exits != self._written:
-            write_exits(self._path, exits)
+            RunFolder.write_json(self._path, exits)
             self._written = exits
 
     def _report_once(self, each: ServerExit, *, late: bool) -> None:

@@ -116,7 +116,8 @@ class RunFolder:
             raise EnvironmentFailure(f"cannot make {self.logs}: {error.strerror}") from None
         self.write_json(self.origin, {"epoch_ns": epoch_ns})
 
-    def write_json(self, path: Path, content: Any) -> None:
+    @staticmethod
+    def write_json(path: Path, content: Any) -> None:
         """Write a JSON file atomically.
 
         Raises:

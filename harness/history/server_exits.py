@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Literal
 
@@ -10,7 +9,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.run_folder import read_regular, write_whole
+from quorumquake.harness.history.run_folder import read_regular
 
 # A crash is a failure of the server itself: a panic, or a signal such as SIGSEGV. Anything else may have other reasons.
 # "unwatched" is no exit: the harness could not watch the servers from this time on, so a crash may be missing.
@@ -79,15 +78,6 @@ class ServerExit(msgspec.Struct):
             return " and was down until the end"
         when = f" at {self.restarted / SECOND:.1f} s" if self.restarted >= 0 else ""
         return f"; it started{when}" if self.failed_starts else f"; it was started again{when}"
-
-
-def write_exits(path: Path, exits: Sequence[ServerExit]) -> None:
-    """Replace the file atomically.
-
-    Raises:
-        EnvironmentFailure: it cannot be written.
-    """
-    write_whole(path, msgspec.json.format(msgspec.json.encode(exits), indent=2) + b"\n")
 
 
 def read_exits(path: Path) -> list[ServerExit] | None:

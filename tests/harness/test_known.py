@@ -19,7 +19,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly, contains
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
-from quorumquake.harness.history.server_exits import ServerExit, write_exits
+from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.judge_run import judge_run
 from quorumquake.harness.known import accept
 from quorumquake.harness.known_file import draft_entries, general_text, read_known
@@ -73,14 +73,14 @@ def folder(tmp_path_factory):
     ],
 )
 def test_a_known_panic_is_accepted_and_nothing_else(folder, exits, known, valid):
-    write_exits(folder.exits, exits)
+    folder.write_json(folder.exits, exits)
     results, _ = judge_run(folder, known=known)
     assert results.valid == valid
     assert results.exit_code == {True: 0, False: 1, "unknown": 3}[valid]
 
 
 def test_reports_name_what_is_known_and_keep_the_anomaly(folder):
-    write_exits(folder.exits, [crash(1, OVERFLOW)])
+    folder.write_json(folder.exits, [crash(1, OVERFLOW)])
     known = [entry(), entry("no such panic"), entry("gone", expired=True)]
     results, history = judge_run(folder, known=known)
     folder.write_json(folder.results, results)
@@ -185,7 +185,7 @@ def test_each_of_many_anomalies_is_compared(folder):
         yield from (("wrong-total", [], f"read {number} had a known total") for number in range(299))
         yield "wrong-total", [], last
 
-    write_exits(folder.exits, [])
+    folder.write_json(folder.exits, [])
     _, history = judge_run(folder)
     for last, valid in (("read 299 had a known total", True), ("a total that nobody knows", False)):
         context = CheckContext(known=frozenset({"wrong-total"}))
@@ -287,7 +287,7 @@ pd.find(0xc0001)
 
 
 def test_a_draft_covers_the_same_bug_in_the_next_run_and_no_other(folder, tmp_path):
-    write_exits(folder.exits, [crash(1, OVERFLOW), crash(2, UNWRAP)])
+    folder.write_json(folder.exits, [crash(1, OVERFLOW), crash(2, UNWRAP)])
     draft = draft_entries(judge_run(folder)[0])
     path = tmp_path / "known.toml"
     path.write_text(draft)
@@ -297,10 +297,10 @@ def test_a_draft_covers_the_same_bug_in_the_next_run_and_no_other(folder, tmp_pa
     known = read_known(path)
     assert len(known) == 2
     later = panic("region 123: index 9 out of bounds", at="23:59:59.999")
-    write_exits(folder.exits, [crash(2, later, node="kv1"), crash(2, UNWRAP, node="kv3")])
+    folder.write_json(folder.exits, [crash(2, later, node="kv1"), crash(2, UNWRAP, node="kv3")])
     assert judge_run(folder, known=known)[0].valid is True
     for other in (panic("region 7: no such peer"), panic("called `Option::unwrap()` on a `None` value", "src/x.rs:5")):
-        write_exits(folder.exits, [crash(1, other)])
+        folder.write_json(folder.exits, [crash(1, other)])
         assert judge_run(folder, known=known)[0].valid is False
 
 
@@ -318,7 +318,7 @@ def test_a_draft_covers_the_same_bug_in_the_next_run_and_no_other(folder, tmp_pa
     ],
 )
 def test_the_draft_of_a_panic_names_its_place(folder, lines, text):
-    write_exits(folder.exits, [crash(1, "", lines=lines)])
+    folder.write_json(folder.exits, [crash(1, "", lines=lines)])
     results, _ = judge_run(folder)
     assert general_text(results.anomalies()[0]) == text
 
@@ -331,7 +331,7 @@ def test_an_expired_entry_of_a_run_stays_as_it_was(tmp_path):
     done = run(plan_run(spec))
     file.unlink()
     assert done.code == ExitCode.VALID
-    write_exits(done.folder.exits, [crash(1, OVERFLOW)])
+    done.folder.write_json(done.folder.exits, [crash(1, OVERFLOW)])
     results, _ = judge_run(done.folder)
     assert results.valid is True
     assert results.known[0].label == "tikv#12345"

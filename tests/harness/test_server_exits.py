@@ -14,7 +14,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.server_exits import ServerExit, read_exits, write_exits
+from quorumquake.harness.history.server_exits import ServerExit, read_exits
 from quorumquake.harness.judge_run import judge_run
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.run import run
@@ -64,7 +64,7 @@ def folder(tmp_path_factory):
     ],
 )
 def test_a_crash_is_a_failure_and_any_other_exit_leaves_the_verdict_open(folder, exits, valid):
-    write_exits(folder.exits, exits)
+    folder.write_json(folder.exits, exits)
     results, history = judge_run(folder)
     assert results.valid == valid
     assert results.exit_code == {True: 0, False: 1, "unknown": 3}[valid]
