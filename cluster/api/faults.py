@@ -196,3 +196,5 @@ class Membership(Protocol):
 
 class Faults(Processes, Network, Clocks, Leaders, Regions, Membership, Protocol):
     """All faults that the nemesis can inject. A cluster refuses those that it lacks."""
+
+    restart_resets_clocks: bool  # of ``Clocks``; a public attribute, and annotations are not inherited
