@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Sequence
 
 from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
-from quorumquake.cluster.sql.claims import REPEATABLE_READ, WITH_LOCKS, level_claim
+from quorumquake.cluster.sql.claims import REPEATABLE_READ, WITH_LOCKS, level_claim, with_lag
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, dialect_of
+from quorumquake.harness.core.database_url import DatabaseUrl
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.options import RUN, RunSpec
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.history import History
 from quorumquake.harness.registry import judges_only_timestamps
 
 
@@ -23,6 +28,10 @@ def for_database(spec: RunSpec, workload: Workload) -> RunSpec:
     """
     if judges_only_timestamps(workload):
         raise UsageError(f"the workload {spec.workload} has neither `kind` nor `checkers`, so {NO_TIMESTAMPS}")
+    if spec.reader and not _tests_the_level(workload):
+        raise UsageError(f"--reader is for append and rw-register: {spec.workload} must read its own writes")
+    if spec.reader and DatabaseUrl.parse(spec.reader).protocol != DatabaseUrl.parse(spec.cluster).protocol:
+        raise UsageError("--reader must be the same kind of database as --cluster")
     server, default_level = identify(spec.cluster)
     claim = level_claim(server, spec.isolation or default_level)
     spec = dataclasses.replace(spec, server=server, isolation=claim.level)
@@ -39,20 +48,48 @@ def for_database(spec: RunSpec, workload: Workload) -> RunSpec:
 
 def has_tikv_transactions(spec: RunSpec) -> bool:
     """Return whether the transactions of an SQL run have the modes of TiKV, and keep what its timestamps promise."""
-    return dialect_of(spec.server).has_timestamps and spec.isolation == REPEATABLE_READ
+    return dialect_of(spec.server).has_timestamps and spec.isolation == REPEATABLE_READ and not spec.reader
 
 
 def session_of(spec: RunSpec) -> Session:
     """Return how the clients of a run use its database. Before ``for_database``, only the URL is known."""
     needs_locks = bool(spec.server) and level_claim(spec.server, spec.isolation).needs_locks
-    return Session(spec.cluster, spec.server, spec.isolation or "", needs_locks and spec.locks == "pessimistic")
+    return Session(
+        spec.cluster, spec.server, spec.isolation or "", needs_locks and spec.locks == "pessimistic", spec.reader
+    )
 
 
 def claim_of(spec: RunSpec, workload: Workload) -> str:
     """Return the model that a run must satisfy, on any cluster."""
     if not spec.uses_sql or not _tests_the_level(workload):
         return workload.claim
-    return WITH_LOCKS if spec.locks == "pessimistic" else level_claim(spec.server, spec.isolation).model
+    model = WITH_LOCKS if spec.locks == "pessimistic" else level_claim(spec.server, spec.isolation).model
+    return with_lag(model, spec.server) if spec.reader else model
+
+
+def sees_all_commits(spec: RunSpec) -> bool:
+    """Return whether a source says that each statement of an SQL run sees all that was acknowledged before it."""
+    return not spec.reader and not level_claim(spec.server, spec.isolation).assumed
+
+
+def doubt_assumed(spec: RunSpec, claim: str, verdicts: Sequence[Verdict]) -> None:
+    """Make the breach of a claim unknown if no source has that claim. What held and what broke stays."""
+    if not level_claim(spec.server, spec.isolation).assumed:
+        return
+    for verdict in verdicts:
+        if verdict.valid is False and verdict.models.get(claim) is False:
+            verdict.valid = "unknown"
+            verdict.note = f"no source says that {spec.server} promises {claim}; to require it, add --model {claim}"
+
+
+def judge_replicas(history: History) -> Verdict:
+    """Return whether the reads from ``--reader`` have shown anything. Lag alone must not make a run valid."""
+    for op in history.ops(OK_CODE):
+        if op.ext and op.ext.get("read_from") == "follower" and any(value for _, _, value in op.value):
+            return Verdict("replicas", valid=True)
+    return Verdict(
+        "replicas", "unknown", note="no read from --reader saw a write: it is too far behind for this --rate"
+    )
 
 
 def missing_locks(spec: RunSpec, workload: Workload) -> list[str]:

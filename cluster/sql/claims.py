@@ -7,6 +7,7 @@ a statement sees everything that was committed before it.
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from quorumquake.harness.core.errors import UsageError
@@ -30,6 +31,7 @@ class LevelClaim(NamedTuple):
         model: what transactions must satisfy that read without locks.
         promise: what the vendor promises, in our words.
         sources: where it says so, and the reports that tested it.
+        assumed: no source says this of the server. It is the claim of the database that the server resembles.
     """
 
     product: str
@@ -38,6 +40,7 @@ class LevelClaim(NamedTuple):
     model: str
     promise: str
     sources: tuple[str, ...]
+    assumed: bool = False
 
     @property
     def needs_locks(self) -> bool:
@@ -86,36 +89,73 @@ CLAIMS: Final = (
 
 # TiDB and MariaDB also give the version of a MySQL, so they come first.
 _VERSIONS: Final = {
-    TIDB: r"TiDB-v?(\d+(?:\.\d+)*)",
+    TIDB: r"TiDB-v?((?:CLOUD\.)?\d+(?:\.\d+)*|\w+)",
     MARIADB: r"^(?:5\.5\.5-)?(\d+(?:\.\d+)*).*MariaDB",
     POSTGRESQL: r"^PostgreSQL (\d+(?:\.\d+)*)",
-    MYSQL: r"^(\d+(?:\.\d+)+)(?!.*TiDB)",
+    MYSQL: r"^(\d+(?:\.\d+)+)",
+}
+# Products that answer like one of those, and how the text shows them and their own version.
+_LOOKALIKES: Final = {
+    "YugabyteDB": r"-YB-([\d.]+)",
+    "CockroachDB": r"^CockroachDB \w+ v([\d.]+)",
+    "Greenplum": r"Greenplum Database ([\d.]+)",
+    "PolarDB": r"PolarDB ?([\d.]*)",
+    "Vitess": r"(?:Vitess|PlanetScale)-?([\d.]*)",
+    "OceanBase": r"OceanBase\w*(?:-v| )?([\d.]*)",
+    "SingleStore": r"SingleStore()",
+    "Galera": r"wsrep_on=ON()",
+    "Group Replication": r"group_replication_single_primary_mode=OFF()",
 }
 
 
 def name_server(version: str) -> str:
-    """Return product and version, such as ``MariaDB 10.11.6``, for the result of ``SELECT version()``."""
-    found = ((product, re.search(pattern, version)) for product, pattern in _VERSIONS.items())
-    return next((f"{product} {match[1]}" for product, match in found if match), version)
+    """Return product and version, such as ``MariaDB 10.11.6`` or ``YugabyteDB 2.20.1.0 (like PostgreSQL 11.2)``.
+
+    ``version`` is the result of ``SELECT version()``, and after it the variables that tell a cluster, as NAME=VALUE.
+    """
+    known, other = _find(_VERSIONS, version), _find(_LOOKALIKES, version)
+    return f"{other} (like {known or POSTGRESQL})" if other else known or version
+
+
+def _find(patterns: Mapping[str, str], version: str) -> str:
+    found = ((product, re.search(pattern, version)) for product, pattern in patterns.items())
+    return next((f"{product} {match[1]}".rstrip() for product, match in found if match), "")
+
+
+def _resembled(server: str) -> str:
+    return server.rpartition(" (like ")[2].removesuffix(")")
 
 
 def product_of(server: str) -> str:
-    """Return ``MariaDB`` for ``MariaDB 10.11.6``."""
-    return server.partition(" ")[0]
+    """Return the product whose SQL a server speaks: ``MariaDB`` for ``MariaDB 10.11.6``, also with Galera."""
+    return _resembled(server).partition(" ")[0]
 
 
 def claims_of(server: str) -> dict[str, LevelClaim]:
     """Return the claim of each level that a server has, the weakest level first.
 
     Raises:
-        UsageError: the table has no row for this product and version.
+        UsageError: the table has no row for this product and version, or for those that it resembles.
     """
-    version = tuple(map(int, re.findall(r"\d+", server)))
-    found = {row.level: row for row in CLAIMS if row.product == product_of(server) and row.since <= version}
-    if not found:
+    version = tuple(map(int, re.findall(r"\d+", _resembled(server))))
+    rows = [row for row in CLAIMS if row.product == product_of(server) and (row.since <= version or not version)]
+    if not rows:
         oldest = (f"{row.product} {'.'.join(map(str, row.since))}" for row in CLAIMS if row.level == READ_COMMITTED)
         raise UsageError(f"quorumquake does not know what {server!r} promises; it needs {', '.join(oldest)} or newer")
-    return found
+    if server != _resembled(server) or not version:
+        rows = [row._replace(promise=f"Assumed, as for {row.product}: {row.promise}", assumed=True) for row in rows]
+    return {row.level: row for row in rows}
+
+
+def with_lag(model: str, server: str) -> str:
+    """Return what remains of a model if transactions that only read use replicas, which may be behind.
+
+    A standby of PostgreSQL shows whole transactions, but not always in the order in which the primary shows them. That
+    is the long fork that Jepsen found in Amazon RDS, so snapshot isolation is not required.
+    """
+    if model in (_SNAPSHOT, _SERIAL) and product_of(server) == POSTGRESQL:
+        return "read-atomic"
+    return _DIRTY if model == _DIRTY else "read-committed"
 
 
 def level_claim(server: str, level: str | None) -> LevelClaim:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
+import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from importlib.metadata import version
 from typing import Any, Final
@@ -16,14 +17,20 @@ from quorumquake.cluster.api import Capability, OnStep, ignore_step
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sql.claims import claims_of, name_server
+from quorumquake.cluster.sql.connection import DRIVERS, Connection, SqlError
 from quorumquake.cluster.sql.dialects import TABLE
-from quorumquake.cluster.sql.drivers import DRIVERS, Connection, SqlError, connect, tcp_address
+from quorumquake.cluster.sql.drivers import connect, tcp_addresses
+from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, SqlStore, dialect_of
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.core.database_url import DatabaseUrl
-from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.database_url import MYSQL, DatabaseUrl
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
 ANSWER_S: Final = 30.0  # for each step before a run
+LAG_S: Final = 60.0  # for a write to reach the replica
+_TELLING: Final = (
+    "SHOW VARIABLES WHERE variable_name IN ('version_comment', 'wsrep_on', 'group_replication_single_primary_mode')"
+)
 _REPLICAS: Final = "it needs the replicas of TiKV, which SQL does not show"
 _LACKING: Final = {
     **dict.fromkeys((api.TIMESTAMPS, api.COLLECT_GARBAGE), NO_TIMESTAMPS),
@@ -46,12 +53,17 @@ def identify(url: str) -> tuple[str, str]:
 
     Raises:
         EnvironmentFailure: it does not answer, or refuses the connection.
-        UsageError: the table of claims does not have it.
+        UsageError: the URL is wrong, or the table of claims does not have the product.
     """
+    if parameters_of(url).target in ("read-only", "standby"):
+        raise UsageError("the database must take writes: give a URL that asks for a standby as --reader")
 
     async def ask() -> tuple[str, str]:
         async with _step(f"connect to {url}"), _connected(url) as connection:
-            server = name_server((await connection.fetch("SELECT version()"))[0][0])
+            version = (await connection.fetch("SELECT version()"))[0][0]
+            if DatabaseUrl.parse(url).protocol == MYSQL:
+                version += "".join(f" {name}={value}" for name, value in await connection.fetch(_TELLING))
+            server = name_server(version)
             claims_of(server)
             level = (await connection.fetch(dialect_of(server).default_level))[0][-1]
         return server, level.lower().replace(" ", "-")
@@ -74,7 +86,7 @@ class SqlCluster(ExternalCluster):
     """The database of a session. Implements ``cluster.api.Cluster``.
 
     Attributes:
-        session: how clients connect; after ``start`` it has the address of the proxy.
+        session: how clients connect; after ``start`` it has the addresses of the proxy.
     """
 
     name = "sql"
@@ -86,7 +98,7 @@ class SqlCluster(ExternalCluster):
     def capabilities(self) -> Mapping[str, Capability]:
         """Return that the harness can kill its clients and cut their connections."""
         lacking = {name: Capability(False, reason) for name, reason in _LACKING.items()}
-        cuts = Capability(tcp_address(self.session.url) is not None, "the proxy needs a URL with a host")
+        cuts = Capability(bool(tcp_addresses(self.session.url)), "the proxy needs a URL with a host")
         return {**super().capabilities(), **lacking, api.CUT_CONNECTIONS: cuts}
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
@@ -100,14 +112,39 @@ class SqlCluster(ExternalCluster):
         on_step("preparing the table")
         async with _step(f"create the table {TABLE} in {url}"), _connected(url) as connection:
             await self._require_table(connection)
-        if self.proxy is not None and (address := tcp_address(url)):
-            self.session = msgspec.structs.replace(self.session, proxy=await self.proxy.route(address))
+        if self.proxy is not None:
+            urls = filter(None, (url, self.session.reader))
+            proxies = {each: [await self.proxy.route(address) for address in tcp_addresses(each)] for each in urls}
+            self.session = msgspec.structs.replace(self.session, proxies=proxies)
+        if self.session.reader:
+            on_step("waiting for the replica")
+            await self._require_replica()
         store = self.store("probe")
         async with _step(f"write to the table {TABLE} in {url}"):
             txn = await store.begin("pessimistic")
             await txn.insert(f"qq/probe/{secrets.token_hex(6)}".encode(), b"")
             await txn.rollback()
         await store.close()
+
+    async def _require_replica(self) -> None:
+        """Wait until a write reaches the reader. Another database would pass as a replica that is far behind."""
+        key, reader, store = f"qq/probe/{secrets.token_hex(6)}".encode(), self.session.reader, self.store("probe")
+        async with _step(f"connect to {reader}"):
+            await (await connect(reader, to_read=True)).close()
+        async with _step(f"write to the table {TABLE} in {self.session.url}"):
+            txn = await store.begin("pessimistic")
+            await txn.put(key, b"1")
+            await txn.commit()
+        deadline, why = time.monotonic() + LAG_S, "is it a replica of --cluster?"
+        while time.monotonic() < deadline:
+            try:
+                async with asyncio.timeout(ANSWER_S):
+                    if await store.read_latest(lambda txn: txn.get(key), "follower"):
+                        return await store.close()
+            except (StoreError, TimeoutError) as error:  # the table may not have arrived
+                why = str(error) or why
+            await asyncio.sleep(0.1)
+        raise EnvironmentFailure(f"a write has not reached {reader} within {LAG_S:g} s: {why}")
 
     async def _require_table(self, connection: Connection) -> None:
         dialect = dialect_of(self.session.server)
@@ -138,6 +175,7 @@ class SqlCluster(ExternalCluster):
         return {
             "kind": self.name,
             "url": session.url,
+            **({"reader": session.reader} if session.reader else {}),
             "server": session.server,
             "isolation": session.level,
             "table": TABLE,

@@ -11,7 +11,7 @@ from typing import ClassVar, Final, NamedTuple
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.cluster.api.errors import Aborted, Deadlock, LockTimeout, WriteConflict
 from quorumquake.cluster.sql.claims import SERIALIZABLE
-from quorumquake.cluster.sql.drivers import Connection
+from quorumquake.cluster.sql.connection import Connection
 
 TABLE: Final = "quorumquake_kv"
 LOCK_WAIT_S: Final = 2
@@ -20,13 +20,14 @@ _LEAST_WAIT_MS: Final = 30
 
 
 class Begin(NamedTuple):
-    """How a transaction begins. ``as_of`` is the timestamp of a stale read."""
+    """How a transaction begins. ``as_of`` is the timestamp of a stale read; ``on_replica``: it uses ``--reader``."""
 
     level: str
     locks: Locks = "optimistic"
     commit: CommitMode = "two-phase"
     read_from: ReadFrom = "leader"
     as_of: int | None = None
+    on_replica: bool = False
 
 
 def _in_sql(level: str) -> str:
@@ -77,7 +78,7 @@ class Dialect(ABC):
 
     @abstractmethod
     async def prepare(self, connection: Connection) -> None:
-        """Configure a new session."""
+        """Get ready to use a new connection."""
 
     @abstractmethod
     async def begin(self, connection: Connection, how: Begin) -> int | None:
@@ -110,20 +111,23 @@ class Postgresql(Dialect):
     aborts: ClassVar = {"40001": WriteConflict, "40P01": Deadlock, "55P03": LockTimeout}
     _now_ms = "SELECT extract(epoch FROM clock_timestamp()) * 1000"
 
+    _settings = ""
+
     async def prepare(self, connection: Connection) -> None:
-        """Let deadlocks end soon. By default each takes a second, in which nearly all clients would wait."""
+        """Find out how to let deadlocks end soon. By default each takes a second, in which nearly all clients wait."""
         began = time.monotonic()
-        await connection.execute("SET enable_seqscan = off")  # at serializable, it would conflict with all writers
+        is_superuser = await connection.execute("SELECT 1 WHERE current_setting('is_superuser') = 'on'") == "SELECT 1"
         wait_ms = max(_LEAST_WAIT_MS, round((time.monotonic() - began) * 1000 * _ROUND_TRIPS))
-        rows = await connection.fetch("SHOW is_superuser")
-        if rows[0][0] == "on":
-            await connection.execute(f"SET deadlock_timeout = '10ms'; SET lock_timeout = '{LOCK_WAIT_S}s'")
+        settings = {"enable_seqscan": "off"}  # at serializable, such a scan would conflict with all writers
+        if is_superuser:
+            settings |= {"deadlock_timeout": "10ms", "lock_timeout": f"{LOCK_WAIT_S}s"}
         else:
-            await connection.execute(f"SET lock_timeout = {wait_ms}")
+            settings["lock_timeout"] = f"{min(wait_ms, LOCK_WAIT_S * 1000)}ms"  # a pooler may have let us wait
+        self._settings = "".join(f"; SET LOCAL {name} = '{value}'" for name, value in settings.items())
 
     async def begin(self, connection: Connection, how: Begin) -> int | None:
-        """Begin a transaction."""
-        await connection.execute(f"BEGIN ISOLATION LEVEL {_in_sql(how.level)}")
+        """Begin a transaction, with settings for it alone: behind a pooler, the session is not ours."""
+        await connection.execute(f"BEGIN ISOLATION LEVEL {_in_sql(how.level)}{self._settings}")
 
 
 class Mysql(Dialect):
@@ -146,12 +150,14 @@ class Mysql(Dialect):
     _now_ms = "SELECT UNIX_TIMESTAMP(NOW(3)) * 1000"
 
     async def prepare(self, connection: Connection) -> None:
-        """Set the level, and override the settings of the server that change what the statements mean."""
+        """Override the settings of the server that change what the statements mean.
+
+        MySQL cannot set them for one transaction. So its poolers restore them for each client, or keep its session.
+        """
         await connection.execute(
             f"SET innodb_lock_wait_timeout = {LOCK_WAIT_S}, completion_type = 'NO_CHAIN', time_zone = '+00:00', "
             "sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'"
         )
-        await connection.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {_in_sql(self.level)}")
 
     async def begin(self, connection: Connection, how: Begin) -> int | None:
         """Begin a transaction."""
@@ -159,5 +165,4 @@ class Mysql(Dialect):
         await connection.execute("START TRANSACTION")
 
     async def _set_next_level(self, connection: Connection, level: str) -> None:
-        if level != self.level:
-            await connection.execute(f"SET TRANSACTION ISOLATION LEVEL {_in_sql(level)}")
+        await connection.execute(f"SET TRANSACTION ISOLATION LEVEL {_in_sql(level)}")

@@ -14,8 +14,9 @@ from quorumquake.cluster.api import LOGICAL_BITS, CommitMode, Locks, ReadFrom, T
 from quorumquake.cluster.api.errors import RefusedByServer, UnavailableBeforeCommit
 from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql import claims
+from quorumquake.cluster.sql.connection import Connection, SqlError
 from quorumquake.cluster.sql.dialects import Begin, Dialect, Mysql, Postgresql
-from quorumquake.cluster.sql.drivers import Connection, SqlError, connect
+from quorumquake.cluster.sql.drivers import connect
 from quorumquake.cluster.sql.tidb import Tidb
 from quorumquake.cluster.sql.transactions import Lease, OneStatement, SeveralStatements, SqlTxn, sources_of
 from quorumquake.harness.core.user_errors import OperationError
@@ -42,14 +43,16 @@ class Session(msgspec.Struct, frozen=True):
         level: the isolation level.
         compensates: the level permits lost updates, and the run makes up for it, as an application should. Writers
             lock; a transaction that no row lock can protect gets a level that does.
-        proxy: where to connect instead of the server.
+        reader: the URL for transactions that only read and may be behind; empty: there is none.
+        proxies: by URL, where to connect instead of each of its servers.
     """
 
     url: str
     server: str
     level: str
     compensates: bool = False
-    proxy: Address | None = None
+    reader: str = ""
+    proxies: dict[str, list[Address]] = {}
 
 
 class SqlStore:
@@ -62,7 +65,7 @@ class SqlStore:
         self._session = session
         self._dialect = dialect_of(session.server)(session.level)
         self._before_commit = before_commit
-        self._idle: list[Connection] = []
+        self._idle: dict[bool, list[Connection]] = {False: [], True: []}  # True: those to a replica
         self._busy: set[Connection] = set()
 
     async def begin(self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader") -> SqlTxn:
@@ -77,7 +80,11 @@ class SqlStore:
         At read committed, one statement is one snapshot, and several are not. So if the session compensates for such a
         level, a read with several statements begins again at repeatable read. Read uncommitted has no snapshots at all.
         """
-        how = Begin(self._session.level, read_from=read_from)
+        how = Begin(
+            self._session.level, read_from=read_from, on_replica=read_from == "follower" and bool(self._session.reader)
+        )
+        if how.on_replica and how.level == claims.SERIALIZABLE:  # a standby of PostgreSQL refuses that level
+            how = how._replace(level=claims.REPEATABLE_READ)
         if self._session.compensates and how.level != claims.REPEATABLE_READ:
             with contextlib.suppress(SeveralStatements):
                 return await self.read(body, how._replace(level=claims.READ_COMMITTED), OneStatement)
@@ -118,7 +125,7 @@ class SqlStore:
 
     async def close(self) -> None:
         """Close all connections. The server rolls back what is still open."""
-        idle, self._idle = self._idle, []
+        idle, self._idle = [*self._idle[False], *self._idle[True]], {False: [], True: []}
         try:
             with contextlib.suppress(SqlError, TimeoutError):
                 async with asyncio.timeout(CLOSE_S):
@@ -129,21 +136,22 @@ class SqlStore:
                 connection.abort()
 
     async def _begin(self, how: Begin, kind: type[SqlTxn] = SqlTxn) -> SqlTxn:
-        txn = kind(await self._lease(), self._dialect)
+        txn = kind(await self._lease(how.on_replica), self._dialect)
         await txn.begin(how)
         return txn
 
-    async def _lease(self) -> Lease:
+    async def _lease(self, on_replica: bool = False) -> Lease:
         try:
-            connection = self._idle.pop() if self._idle else await self._connect()
+            connection = self._idle[on_replica].pop() if self._idle[on_replica] else await self._connect(on_replica)
         except SqlError as error:
             await asyncio.sleep(RECONNECT_S)
             raise UnavailableBeforeCommit(str(error)) from None
         self._busy.add(connection)
-        return Lease(connection, partial(self._release, connection), self._before_commit)
+        return Lease(connection, partial(self._release, connection, on_replica), self._before_commit)
 
-    async def _connect(self) -> Connection:
-        connection = await connect(self._session.url, self._session.proxy)
+    async def _connect(self, on_replica: bool) -> Connection:
+        url = self._session.reader if on_replica else self._session.url
+        connection = await connect(url, self._session.proxies.get(url, ()), to_read=on_replica)
         try:
             await self._dialect.prepare(connection)
         except BaseException:
@@ -151,10 +159,10 @@ class SqlStore:
             raise
         return connection
 
-    def _release(self, connection: Connection, reuse: bool) -> None:
+    def _release(self, connection: Connection, on_replica: bool, reuse: bool) -> None:
         self._busy.discard(connection)
         if reuse:
-            self._idle.append(connection)
+            self._idle[on_replica].append(connection)
         else:
             connection.abort()
 

@@ -10,8 +10,8 @@ import msgspec
 from quorumquake.cluster.api import LOGICAL_BITS, CommitMode
 from quorumquake.cluster.api.errors import WriteConflict
 from quorumquake.cluster.sql.claims import REPEATABLE_READ
+from quorumquake.cluster.sql.connection import Connection
 from quorumquake.cluster.sql.dialects import Begin, Mysql
-from quorumquake.cluster.sql.drivers import Connection
 
 _COMMIT_MODES: Final[Mapping[str, CommitMode]] = {"2pc": "two-phase", "async_commit": "async", "1pc": "one-phase"}
 

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple, TypeVar
 
 from quorumquake.cluster.api import CommitMode, ReadSource
 from quorumquake.cluster.api.errors import Aborted, KeyExists, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.sql.connection import Connection, Rows, SqlError
 from quorumquake.cluster.sql.dialects import Begin, Dialect
-from quorumquake.cluster.sql.drivers import Connection, Rows, SqlError
 
 T = TypeVar("T")
 
@@ -54,7 +54,9 @@ class SqlTxn:
     async def begin(self, how: Begin) -> None:
         """Begin the transaction on the server."""
         self.start_ts = await self._call(self._dialect.begin, self._lease.connection, how)
-        if self._dialect.has_timestamps:
+        if how.on_replica:
+            self.read_sources = [ReadSource(self._lease.connection.host, how.read_from)]
+        elif self._dialect.has_timestamps:
             self.read_sources = sources_of(how)
 
     async def get(self, key: bytes) -> bytes | None:

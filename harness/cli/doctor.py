@@ -13,7 +13,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from quorumquake.cluster.sql.drivers import DRIVERS
+from quorumquake.cluster.sql.connection import DRIVERS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.install_hint import install_hint
 from quorumquake.reports.text import as_json, show

@@ -10,19 +10,30 @@ import hashlib
 import os
 import re
 from typing import Final, NamedTuple
-from urllib.parse import parse_qsl, unquote, urlsplit
+from urllib.parse import parse_qsl, quote, unquote, urlsplit
+
+from quorumquake.harness.core.errors import UsageError
 
 POSTGRESQL: Final = "postgresql"
 MYSQL: Final = "mysql"
 DATABASE_URLS: Final = "postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE"
 _PROTOCOLS: Final = {"postgresql": POSTGRESQL, "postgres": POSTGRESQL, "mysql": MYSQL, "mariadb": MYSQL}
-_PASSWORD_PARAMETER: Final = re.compile(r"(?<=[?&])password=([^&]*)&?", re.IGNORECASE)
+_PASSWORD_PARAMETER: Final = re.compile(r"(?<=[?&])(?:password|passwd|pass|pwd)=([^&]*)&?", re.IGNORECASE)
+_SECRET: Final = re.compile(r"pass(?!file)|pwd|secret|token|credential|api_?key", re.IGNORECASE)
+_PARAMETER: Final = re.compile(r"[?&]([\w.-]+)=")
+# Parameters whose values may well contain an @.
+_WITH_AT: Final = ("user", "application_name", "options", "host", "socket", "passfile", "sslrootcert", "ssl-ca")
+_HOST: Final = re.compile(r"(?:\[([^\]]+)\]|([^:\[\]]*))(?::(\d{0,5}))?")
+
+
+def _scheme(url: str) -> str:
+    """SQLAlchemy adds its driver, as in ``postgresql+psycopg``."""
+    return url.partition("://")[0].partition("+")[0]
 
 
 def is_database(cluster: str) -> bool:
     """Return whether this value of ``--cluster`` names an SQL database."""
-    scheme, separator, _ = cluster.partition("://")
-    return bool(separator) and scheme in _PROTOCOLS
+    return "://" in cluster and _scheme(cluster) in _PROTOCOLS
 
 
 def take_password(url: str) -> str:
@@ -30,16 +41,30 @@ def take_password(url: str) -> str:
 
     Raises:
         ValueError: this is not the URL of a database.
+        UsageError: it is not clear where its host begins.
     """
     parameter = _PASSWORD_PARAMETER.search(url)
-    scheme, _, rest = _PASSWORD_PARAMETER.sub("", url).rstrip("?&").partition("://")
-    credentials, _, place = rest.rpartition("@")  # people rarely escape the @, / or # in a password
+    credentials, place = _split(_PASSWORD_PARAMETER.sub("", url).rstrip("?&").partition("://")[2])
     user, _, password = credentials.partition(":")
-    public = f"{scheme}://{user}{'@' if user else ''}{place}"
+    public = f"{_scheme(url)}://{user}{'@' if user else ''}{place}"
+    if not is_database(url) or "/" in user:
+        raise ValueError
     DatabaseUrl.parse(public)
     if password := parameter[1] if parameter else password:
         os.environ[_variable(public)] = unquote(password)
     return public
+
+
+def _split(rest: str) -> tuple[str, str]:
+    """Return what precedes the host, and the rest. People rarely escape the @, / or # in a password, or in a value."""
+    credentials, _, place = rest.rpartition("@")
+    query = re.search(r"\?[\w.-]+=", credentials)
+    if query and _PARAMETER.findall(credentials)[-1] in _WITH_AT:
+        credentials, place = _split(rest[: query.start()])
+        return credentials, place + rest[query.start() :]
+    if query or ("/" not in place and re.search(r"@[^/@]+/", credentials)):
+        raise UsageError("it is not clear which @ of the URL precedes the host: write the others as %40")
+    return credentials, place
 
 
 def password_of(url: str) -> str | None:
@@ -52,12 +77,15 @@ def _variable(url: str) -> str:
 
 
 class DatabaseUrl(NamedTuple):
-    """The parts of a URL without a password. Those that it leaves out are empty."""
+    """The parts of a URL without a password. Those that it leaves out are empty.
+
+    Attributes:
+        hosts: the name and the port of each server, at least one; only PostgreSQL may have several.
+    """
 
     protocol: str
     user: str
-    host: str
-    port: int | None
+    hosts: tuple[tuple[str, int | None], ...]
     database: str
     parameters: dict[str, str]
 
@@ -68,9 +96,28 @@ class DatabaseUrl(NamedTuple):
         Raises:
             ValueError: it is malformed, or has a further secret, such as that of a key file.
         """
-        parts = urlsplit(url)
+        authority, rest = re.split(r"(?=[/?#]|$)", url.partition("://")[2], maxsplit=1)
+        parts = urlsplit(f"//{rest}")  # it would refuse a list of hosts
         parameters = dict(parse_qsl(parts.query, strict_parsing=True))
-        if not is_database(url) or parts.fragment or any("password" in name.lower() for name in parameters):
+        if not is_database(url) or parts.fragment or any(map(_SECRET.search, parameters)):
             raise ValueError
-        user, host, database = (unquote(part or "") for part in (parts.username, parts.hostname, parts.path[1:]))
-        return DatabaseUrl(_PROTOCOLS[parts.scheme], user, host, parts.port, database, parameters)
+        protocol = _PROTOCOLS[_scheme(url)]
+        user, _, names = authority.rpartition("@")
+        if protocol == POSTGRESQL:
+            given, ports = parameters.pop("host", ""), parameters.pop("port", "")
+            hosts = _hosts(names or quote(given, safe=",:[]"), ports)
+        elif len(hosts := _hosts(names, "")) > 1:
+            raise ValueError
+        return DatabaseUrl(protocol, unquote(user), hosts, unquote(parts.path[1:]), parameters)
+
+
+def _hosts(names: str, ports: str) -> tuple[tuple[str, int | None], ...]:
+    """Read ``HOST[:PORT],...``. ``ports`` has one port for all hosts without their own, or one for each."""
+    hosts, usual = names.split(","), ports.split(",")
+    found = []
+    for host, other in zip(hosts, usual * len(hosts) if len(usual) == 1 else usual, strict=True):
+        match = _HOST.fullmatch(host)
+        if match is None or not 0 <= (port := int(match[3] or other or 0)) < 2**16:
+            raise ValueError
+        found.append((unquote(match[1] or match[2]), port or None))
+    return tuple(found)

@@ -60,7 +60,7 @@ class EnvironmentFailure(QuorumquakeError):
 
 def _without_passwords(text: str) -> str:
     """Hide the passwords of URLs. A message may quote one that was given in the wrong place."""
-    text = re.sub(r"(password=)[^&\s]+", r"\1***", text, flags=re.IGNORECASE)
+    text = re.sub(r"((?:pass(?:word|wd)?|pwd|secret|token)=)[^&\s]+", r"\1***", text, flags=re.IGNORECASE)
     return re.sub(r"(:/+[^\s:/@]*:)\S*@", r"\1***@", text)
 
 

@@ -200,6 +200,7 @@ SUBNET: Final = OptionType(
     "CIDR", "an IPv4 network such as 198.18.0.0/24", lambda value: str(ipaddress.IPv4Network(value))
 )
 DATABASE: Final = OptionType("URL", DATABASE_URLS, take_password, is_secret=True)
+READER: Final = OptionType("URL", DATABASE_URLS, lambda url: url and take_password(url), is_secret=True)
 CLUSTER: Final = OptionType("sim|docker[:NAME]|URL", CLUSTER_FORMS, checked_cluster, is_secret=True)
 SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler)
 TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)

@@ -31,6 +31,7 @@ from quorumquake.harness.core.option_types import (
     NAMES,
     NONE,
     PAIRS,
+    READER,
     SCHEDULER,
     SUBNET,
     TARGET,
@@ -220,6 +221,9 @@ class RunSpec:
     )
     isolation: str | None = cluster_option(
         None, choice(*ISOLATION_LEVELS), "Level of an SQL database. [default: the server's]", needs=SQL, off=None
+    )
+    reader: str = cluster_option(
+        "", READER, "Replicas of an SQL database, for transactions that only read.", needs=SQL, off=""
     )
     model: tuple[str, ...] | None = check_option(
         None, NAMES, "Consistency models that the run must satisfy. [default: its claim]", off=None

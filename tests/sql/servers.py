@@ -12,7 +12,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from quorumquake.cluster.sql.drivers import SqlError, connect
+from quorumquake.cluster.sql.connection import SqlError
+from quorumquake.cluster.sql.drivers import connect
 
 START_S = 120
 
@@ -27,7 +28,7 @@ def find_program(name):
     folders = [os.environ["PATH"], "/usr/sbin", *map(str, sorted(Path("/usr/lib/postgresql").glob("*/bin"))[::-1])]
     found = shutil.which(name, path=os.pathsep.join(folders))
     if found is None:
-        raise FileNotFoundError("SQL servers: install them (Debian: apt install postgresql mariadb-server openssl)")
+        raise FileNotFoundError("SQL servers: install them (apt install postgresql mariadb-server pgbouncer openssl)")
     return found
 
 
@@ -35,7 +36,7 @@ def query(url, *statements):
     """Run statements outside the harness; return the rows of the last one."""
 
     async def main():
-        connection = await connect(url)
+        connection = await connect(url, to_read=True)
         try:
             return [[tuple(row) for row in await connection.fetch(each)] for each in statements][-1]
         finally:
@@ -112,7 +113,8 @@ class Postgresql(Server):
 
     def _install(self):
         self._call("initdb", "--no-sync", "--no-locale", "--encoding=UTF8", "--username=root", self.data)
-        rules = ["local all root trust", "host all root 127.0.0.1/32 trust", "host all all 127.0.0.1/32 scram-sha-256"]
+        rules = ["local all,replication root trust", "host all root 127.0.0.1/32 trust"]
+        rules += ["host all all 127.0.0.1/32 scram-sha-256"]
         (self.data / "pg_hba.conf").write_text("\n".join(rules))
 
     def _command(self):
@@ -123,6 +125,45 @@ class Postgresql(Server):
     def add_user(self, url, name, password, *, may_create=True):
         grant = f"GRANT {'ALL' if may_create else 'USAGE'} ON SCHEMA public TO {name}"
         query(url, f"CREATE USER {name} PASSWORD '{password}'", "REVOKE ALL ON SCHEMA public FROM public", grant)
+
+
+class Standby(Postgresql):
+    """Follows a primary, ``lag`` behind it."""
+
+    def __init__(self, primary, lag="0"):
+        super().__init__(f"--recovery_min_apply_delay={lag}")
+        self._primary = primary
+
+    def _install(self):
+        source = ["-h", self._primary.folder, "-p", str(self._primary.port), "-U", "root"]
+        self._call("pg_basebackup", *source, "--no-sync", "--checkpoint=fast", "--write-recovery-conf", "-D", self.data)
+
+    def new_database(self):
+        return self._url_of(self._primary.url.rpartition("/")[2])
+
+
+class Pgbouncer(Server):
+    """Pools the connections to a server for each transaction."""
+
+    kind, scheme = "pgbouncer", "postgresql"
+    first_database = "postgres"
+    crash_signal = signal.SIGKILL
+
+    def __init__(self, server, size):
+        super().__init__()
+        self._server, self._size = server, size
+
+    def _install(self):
+        lines = ["[databases]", f"* = host=127.0.0.1 port={self._server.port} user=root", "[pgbouncer]"]
+        lines += ["listen_addr = 127.0.0.1", f"listen_port = {self.port}", "unix_socket_dir =", "auth_type = any"]
+        lines += ["pool_mode = transaction", f"default_pool_size = {self._size}"]
+        (self.folder / "pgbouncer.ini").write_text("\n".join(lines))
+
+    def _command(self):
+        return ["pgbouncer", "pgbouncer.ini"]
+
+    def new_database(self):
+        return self._url_of(self._server.new_database().rpartition("/")[2])
 
 
 class Mariadb(Server):

@@ -1,6 +1,7 @@
 """URLs, passwords, TLS, privileges and the table."""
 
 import json
+import re
 import sys
 import uuid
 from urllib.parse import quote
@@ -12,7 +13,7 @@ from hypothesis import strategies as st
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.harness.core.database_url import password_of, take_password
-from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from tests.cluster.sim.clients import read_now
 from tests.sql.fixtures import on_database, running
 from tests.sql.servers import SERVERS, free_port, query
@@ -38,8 +39,13 @@ def test_a_password_leaves_the_url_however_it_is_written(password):
     escaped = quote(password, safe="")
     for url in (*(public.replace("@", f":{each}@") for each in (password, escaped)), f"{public}&password={escaped}"):
         take_password(public.replace("@", ":other@"))
-        assert take_password(url) == public
-        assert password_of(public) == password
+        try:
+            assert take_password(url) == public
+        except UsageError:  # it could also be a host and its query
+            assert re.search(r"\?\w+=", password)
+            assert escaped not in url
+        else:
+            assert password_of(public) == password
 
 
 def test_the_password_is_in_no_file_and_no_message(sql_server, command_line, tmp_path):
@@ -58,7 +64,12 @@ def test_the_password_is_in_no_file_and_no_message(sql_server, command_line, tmp
     [
         "run bank --cluster postgresql://me:hunter2@127.0.0.1:port/db",
         "run bank --cluster postgresql://me:hunter2/db",
-        "run bank --cluster postgresql+asyncpg://me:hunter2@127.0.0.1/db",
+        "run bank --cluster postgresql://127.0.0.1/db?auth_token=hunter2",
+        "run bank --cluster mysql://127.0.0.1/db?pwd=hunter2&no=1",
+        "run bank mysql://127.0.0.1/db?pwd=hunter2",
+        "run bank --cluster postgresql://me:hunter2@127.0.0.1/db?what=a@127.0.0.2",
+        "run bank --cluster postgresql://me:hunter2@127.0.0.1/d@127.0.0.2",
+        "run append --cluster postgresql://127.0.0.1/db --reader postgresql://me:hunter2@127.0.0.1:port/db",
         "run bank --cluster postgresql://127.0.0.1/db?sslpassword=hunter2",
         "run bank --cluster mysql:/me:hunter2@127.0.0.1/db",
         "run bank mysql://me:hunter2@127.0.0.1/db",

@@ -31,9 +31,7 @@ def test_repeatable_read_depends_on_product_and_version(version, server, model, 
     assert words in claim.promise
 
 
-@pytest.mark.parametrize(
-    "version", ["CockroachDB CCL v23.1.11", "PostgreSQL 9.0.4", "8.0.11-TiDB-None", "8.0.11-TiDB-v8.5.4"]
-)
+@pytest.mark.parametrize("version", ["SQLite 3.45", "PostgreSQL 9.0.4", "8.0.11-TiDB-None", "8.0.11-TiDB-v8.5.4"])
 def test_nothing_is_claimed_of_an_unknown_server_or_level(version):
     with pytest.raises(UsageError, match=r"does not know what|has no level serializable"):
         claims.level_claim(claims.name_server(version), "serializable")

@@ -17,7 +17,7 @@ from quorumquake.cluster.api.errors import (
     WriteConflict,
 )
 from quorumquake.cluster.proxy import Proxy
-from quorumquake.cluster.sql.drivers import SqlError
+from quorumquake.cluster.sql.connection import SqlError
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.workloads.parts.client import Keyspace, Transaction

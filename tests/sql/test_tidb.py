@@ -8,7 +8,7 @@ import pytest
 from quorumquake.checkers.kinds import RW_REGISTER
 from quorumquake.cluster.api.errors import Undetermined, WriteConflict
 from quorumquake.cluster.sql import store as sql_store
-from quorumquake.cluster.sql.drivers import SqlError
+from quorumquake.cluster.sql.connection import SqlError
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.user_errors import OperationError
 from quorumquake.harness.history.history import History
@@ -44,7 +44,7 @@ class Scripted:
 @pytest.fixture
 def tidb(monkeypatch):
     connection = Scripted()
-    monkeypatch.setattr(sql_store, "connect", lambda *_: asyncio.sleep(0, connection))
+    monkeypatch.setattr(sql_store, "connect", lambda *_, **__: asyncio.sleep(0, connection))
     return connection
 
 

@@ -24,6 +24,7 @@ class Modes(msgspec.Struct, frozen=True):
         read_from: which replicas answer them.
         staleness_ms: the age of the snapshots that stale reads use.
         reads_replicas: whether clients can read from a replica of their choice.
+        writers_stay: a transaction that writes reads from the leader in any case, as in SQL.
     """
 
     locks: tuple[Locks, ...] = ("optimistic",)
@@ -31,6 +32,7 @@ class Modes(msgspec.Struct, frozen=True):
     read_from: tuple[ReadFrom, ...] = ("leader",)
     staleness_ms: int = 5000
     reads_replicas: bool = False
+    writers_stay: bool = False
 
     @staticmethod
     def of(spec: RunSpec, usual_locks: str = PLAIN["locks"]) -> Modes:
@@ -38,9 +40,10 @@ class Modes(msgspec.Struct, frozen=True):
         return Modes(
             _chosen(spec.locks or usual_locks, get_args(Locks)),
             _chosen(spec.commit, get_args(CommitMode)),
-            _chosen(spec.read_from, get_args(ReadFrom)),
+            _chosen("follower" if spec.reader else spec.read_from, get_args(ReadFrom)),
             round(spec.staleness_s * 1000),
             not spec.simulated and reads_replicas(spec.client),
+            bool(spec.reader),
         )
 
     def unusual(self) -> tuple[str, ...]:
@@ -53,7 +56,9 @@ class Modes(msgspec.Struct, frozen=True):
         return _without_defaults(
             locks=stream.choice(self.locks),
             commit=stream.choice(self.commit),
-            read_from=stream.choice([each for each in self.read_from if each != "stale"] or ["leader"]),
+            read_from=stream.choice(
+                [each for each in self.read_from if each != "stale" and not self.writers_stay] or ["leader"]
+            ),
         )
 
     def draw_read(self, stream: Stream, *, may_be_stale: bool) -> dict[str, Any]:
