@@ -118,9 +118,7 @@ def frozen(server):
 
 
 @pytest.mark.servers
-def test_clients_follow_a_failover_although_the_old_primary_is_only_frozen(monkeypatch):
-    monkeypatch.setattr("quorumquake.cluster.sql.postgresql.SILENCE_S", 2.0)
-
+def test_clients_follow_a_failover_although_the_old_primary_is_only_frozen():
     async def work(database):
         store = database.store("a")
         await write(store, {b"a": b"1"})
@@ -131,7 +129,6 @@ def test_clients_follow_a_failover_although_the_old_primary_is_only_frozen(monke
             with pytest.raises(StoreError, match="no answer within") as caught:
                 await write(store, {b"a": b"2"})
             assert caught.value.definite
-            monkeypatch.undo()
             await write(store, {b"a": b"3"})
 
     with running(Postgresql()) as old, running(Standby(old)) as new:

@@ -7,6 +7,7 @@ from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.harness.core.database_url import DatabaseUrl, password_of, take_password
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from tests.sql.servers import query
+from tests.conftest import checkers_pass
 
 
 @pytest.fixture(autouse=True)
@@ -88,6 +89,6 @@ def test_a_url_of_a_console_works_in_its_schema_and_the_rest_is_named(postgresql
     more = "schema=Shop&connect_timeout=30&keepalives=1&channel_binding=prefer&application_name=ci@home"
     url = f"{plain.replace('://', '+psycopg://')}?{more}"
     results, _ = judged(workload="counter", cluster=url, time_limit=2, rate=300)
-    assert results.valid is True
+    assert checkers_pass(results)
     assert results.warnings == ["these parameters of the URL are ignored: keepalives, channel_binding"]
     assert query(plain, "SELECT schemaname FROM pg_tables WHERE tablename = 'quorumquake_kv'") == [("Shop",)]
