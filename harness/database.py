@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
 from quorumquake.cluster.sql.claims import REPEATABLE_READ, WITH_LOCKS, level_claim, with_lag
 from quorumquake.cluster.sql.cluster import identify
+from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, dialect_of
 from quorumquake.harness.core.database_url import DatabaseUrl
 from quorumquake.harness.core.errors import UsageError
@@ -80,6 +81,13 @@ def doubt_assumed(spec: RunSpec, claim: str, verdicts: Sequence[Verdict]) -> Non
         if verdict.valid is False and verdict.models.get(claim) is False:
             verdict.valid = "unknown"
             verdict.note = f"no source says that {spec.server} promises {claim}; to require it, add --model {claim}"
+
+
+def deployment_warnings(spec: RunSpec) -> list[str]:
+    """Return what the reader of a verdict must know about the server and its URLs."""
+    is_assumed = level_claim(spec.server, spec.isolation).assumed
+    assumed = [f"this is {spec.server}; no source says what it promises, so its claim is assumed"] if is_assumed else []
+    return assumed + ignored_parameters(spec.cluster, spec.reader)
 
 
 def judge_replicas(history: History) -> Verdict:

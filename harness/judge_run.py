@@ -15,14 +15,20 @@ from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.checkers.snapshots import Snapshots
 from quorumquake.checkers.stuck_locks import StuckLocks
 from quorumquake.checkers.upgrade import Upgraded
-from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.replaced import replaces, warn_replaced
 from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.database import claim_of, doubt_assumed, has_tikv_transactions, judge_replicas, missing_locks
+from quorumquake.harness.database import (
+    claim_of,
+    deployment_warnings,
+    doubt_assumed,
+    has_tikv_transactions,
+    judge_replicas,
+    missing_locks,
+)
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit, read_exits
@@ -140,7 +146,7 @@ def judge(
     if spec.uses_library and blame_client(context)[1]:
         note_origin(verdicts)
     if spec.uses_sql:
-        about.warnings += ignored_parameters(spec.cluster, spec.reader)
+        about.warnings += deployment_warnings(spec)
         verdicts += [judge_replicas(history)] if spec.reader else []
         doubt_assumed(spec, "" if models else context.claim, verdicts)
     if exits is not None:  # apart from the others: dropped writes do not excuse a crash

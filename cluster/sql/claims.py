@@ -150,11 +150,11 @@ def claims_of(server: str) -> dict[str, LevelClaim]:
 def with_lag(model: str, server: str) -> str:
     """Return what remains of a model if transactions that only read use replicas, which may be behind.
 
-    A standby of PostgreSQL shows whole transactions, but not always in the order in which the primary shows them. That
-    is the long fork that Jepsen found in Amazon RDS, so snapshot isolation is not required.
+    A standby of PostgreSQL shows a snapshot, but has no serializable level. A replica of MySQL may apply commits in
+    another order.
     """
     if model in (_SNAPSHOT, _SERIAL) and product_of(server) == POSTGRESQL:
-        return "read-atomic"
+        return "snapshot-isolation"
     return _DIRTY if model == _DIRTY else "read-committed"
 
 

@@ -15,7 +15,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.plan import make_spec, plan_run
 from tests.cluster.sim.clients import write
 from tests.sql.fixtures import on_database, running
-from tests.sql.servers import Pgbouncer, Postgresql, Standby, query
+from tests.sql.servers import Mariadb, Pgbouncer, Postgresql, Standby, free_port, query
 from tests.sql.test_runs import search
 
 SESSION = "SELECT name, setting FROM pg_settings UNION ALL SELECT name, statement FROM pg_prepared_statements"
@@ -37,6 +37,19 @@ SESSION = "SELECT name, setting FROM pg_settings UNION ALL SELECT name, statemen
 def test_the_real_product_is_named(version, server, assumed):
     assert claims.name_server(version) == server
     assert claims.level_claim(server, "repeatable-read").assumed is assumed
+
+
+@pytest.mark.servers
+def test_a_real_galera_is_no_single_mariadb():
+    galera = [
+        "on=ON",
+        "provider=/usr/lib/galera/libgalera_smm.so",
+        "cluster-address=gcomm://",
+        "node-address=127.0.0.1",
+    ]
+    galera += [f"provider-options=gmcast.listen_addr=tcp://127.0.0.1:{free_port()};gcache.size=8M"]
+    with running(Mariadb("--binlog-format=row", *(f"--wsrep-{each}" for each in galera))) as server:
+        assert cluster.identify(server.url)[0].startswith("Galera (like MariaDB 1")
 
 
 def test_the_breach_of_an_assumed_claim_is_unknown_unless_the_user_names_it(postgresql, judged, monkeypatch):
@@ -75,7 +88,7 @@ def test_a_lagging_standby_raises_no_false_alarm(postgresql, lagging, judged, wo
         results, history = judged(workload=workload, time_limit=seconds, **options)
         if results.valid != "unknown":
             break
-    assert (results.valid, results.claim) == (True, "read-atomic"), results.verdicts
+    assert (results.valid, results.claim) == (True, "snapshot-isolation"), results.verdicts
     ok = [op for op in history.ops() if op.type == "ok"]
     sources = {(op.f, *source) for op in ok for source in op.ext.get("read_sources", ())}
     assert sources == {("read", f"127.0.0.1:{lagging.port}", "follower")}

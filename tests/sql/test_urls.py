@@ -6,8 +6,8 @@ from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.harness.core.database_url import DatabaseUrl, password_of, take_password
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from tests.sql.servers import query
 from tests.conftest import checkers_pass
+from tests.sql.servers import query
 
 
 @pytest.fixture(autouse=True)
