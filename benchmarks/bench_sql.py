@@ -99,7 +99,7 @@ def run_slice(name: str, url: str, folder: str) -> None:
         uvloop.run(bare(url, operation, dialect_of(identify(url)[0])(LEVEL)))
     else:
         workload, reads = OPERATIONS[operation]
-        side_by_side.harness(url, folder, workload, {"read_share": reads}, isolation=LEVEL)
+        side_by_side.harness(url, folder, workload, {"read_share": reads}, isolation=LEVEL, steady=True)
 
 
 def compare(url: str, folder: str) -> None:

@@ -242,6 +242,9 @@ class RunSpec:
         "leader", choice("leader", "follower", "stale", MIXED), "Which replicas answer reads.", off="leader"
     )
     staleness_s: float = load_option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
+    steady: bool = load_option(
+        False, FLAG, "No pauses and no short-lived keys in append and rw-register on SQL.", needs=SQL, off=False
+    )
     readback: float = check_option(
         0.1, number("SHARE", 0, 1), "Share of the commits on a real TiKV to verify at the end.", needs=REAL, off=0.0
     )

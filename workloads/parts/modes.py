@@ -25,6 +25,7 @@ class Modes(msgspec.Struct, frozen=True):
         staleness_ms: the age of the snapshots that stale reads use.
         reads_replicas: whether clients can read from a replica of their choice.
         writers_stay: a transaction that writes reads from the leader in any case, as in SQL.
+        varies: whether ``workloads.parts.variation`` applies.
     """
 
     locks: tuple[Locks, ...] = ("optimistic",)
@@ -33,6 +34,7 @@ class Modes(msgspec.Struct, frozen=True):
     staleness_ms: int = 5000
     reads_replicas: bool = False
     writers_stay: bool = False
+    varies: bool = False
 
     @staticmethod
     def of(spec: RunSpec, usual_locks: str = PLAIN["locks"]) -> Modes:
@@ -44,6 +46,7 @@ class Modes(msgspec.Struct, frozen=True):
             round(spec.staleness_s * 1000),
             not spec.simulated and reads_replicas(spec.client),
             bool(spec.reader),
+            varies=spec.uses_sql and not spec.steady,
         )
 
     def unusual(self) -> tuple[str, ...]:
