@@ -124,6 +124,8 @@ _OF_TRANSACTIONS: Final = {
         "A transaction read a value that was only written later.", READ_COMMITTED),
     "stale-read": Description(_DATED, "Stale read",
         "A read missed data that was committed before its timestamp.", STRONG_SNAPSHOT_ISOLATION),
+    "missed-commit": Description("freshness", "Stale read (missed-commit)",
+        "A transaction read a version that is older than a write that was acknowledged before it began."),
     "commit-order": Description(_DATED, "Wrong order of commit timestamps",
         "A transaction replaced a version that was not the latest before its own commit timestamp.",
         STRONG_SNAPSHOT_ISOLATION),

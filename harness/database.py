@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Sequence
 
 from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
+from quorumquake.checkers.models import is_below
 from quorumquake.cluster.sql.claims import REPEATABLE_READ, WITH_LOCKS, level_claim, with_lag
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.parameters import ignored_parameters
@@ -71,6 +72,15 @@ def claim_of(spec: RunSpec, workload: Workload) -> str:
 def sees_all_commits(spec: RunSpec) -> bool:
     """Return whether a source says that each statement of an SQL run sees all that was acknowledged before it."""
     return not spec.reader and not level_claim(spec.server, spec.isolation).assumed
+
+
+def needs_freshness(spec: RunSpec, workload: Workload, models: Sequence[str]) -> bool:
+    """Return whether stale reads break the promise of an SQL run, although its claim permits them.
+
+    Stronger claims forbid them themselves. Read uncommitted does not promise fresh reads, nor do weaker ``models``.
+    """
+    claim = claim_of(spec, workload)
+    return claim == "strong-read-committed" and sees_all_commits(spec) and is_below(claim, models or [claim])
 
 
 def doubt_assumed(spec: RunSpec, claim: str, verdicts: Sequence[Verdict]) -> None:

@@ -28,6 +28,7 @@ from quorumquake.harness.database import (
     has_tikv_transactions,
     judge_replicas,
     missing_locks,
+    needs_freshness,
 )
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -121,8 +122,8 @@ def judge(
         UsageError: the history is malformed, or the spec has unknown names.
     """
     workload = make_workload(spec.workload, spec.workload_options, "check")
-    checkers = _checkers_of(spec, workload)
     models = models or spec.model or ()
+    checkers = _checkers_of(spec, workload, models)
     context = CheckContext(
         spec.workload_options,
         claim_of(spec, workload),
@@ -184,12 +185,16 @@ def _coverage_of(spec: RunSpec, workload: Workload, minimums: Mapping[str, int])
     return Coverage(main=0, faults=faults)  # the author of the scenario decides how many operations are enough
 
 
-def _checkers_of(spec: RunSpec, workload: Workload) -> list[Checker]:
+def _checkers_of(spec: RunSpec, workload: Workload, models: Sequence[str]) -> list[Checker]:
     """Return the checkers of the workload, and those of the run."""
     checkers = [*workload.checkers(), _coverage_of(spec, workload, workload.MINIMUMS)]
     if spec.upgrade_to and spec.docker:
         nodes = spec.docker.pd + spec.docker.kv
         checkers.append(Upgraded(spec.docker.version, spec.upgrade_to, nodes, spec.concurrency))
+    if spec.uses_sql and needs_freshness(spec, workload, models):
+        from quorumquake.checkers.txn.freshness import with_freshness  # noqa: PLC0415 (slow to import)
+
+        checkers = with_freshness(checkers)
     if spec.uses_sql:  # a checker without the data that it needs must not be listed as passed
         idle = {CLIENT_ANOMALY} if has_tikv_transactions(spec) else {CLIENT_ANOMALY, Snapshots.name}
         return [each for each in checkers if each.name not in idle]

@@ -124,10 +124,22 @@ def test_a_database_with_one_connection_shows_nothing_on_isolation(postgresql, j
     assert (results.valid, "no two transactions overlapped" in coverage.note) == ("unknown", True), results.verdicts
 
 
-def run_with_a_crash(server, folder):
+def run_with_a_crash(server, folder, workload="set", *options):
     """Return the results and the operations of a run during which the server crashes and starts again."""
-    words = ["run", "set", "--cluster", server.url, "--time-limit", "8", "--rate", "300", "--format", "json"]
-    history = folder / "runs/set/latest/history.jsonl"
+    words = [
+        "run",
+        workload,
+        "--cluster",
+        server.url,
+        "--time-limit",
+        "8",
+        "--rate",
+        "300",
+        "--format",
+        "json",
+        *options,
+    ]
+    history = folder / "runs" / workload / "latest/history.jsonl"
     with subprocess.Popen([sys.executable, "-m", "quorumquake", *words], cwd=folder, stdout=subprocess.PIPE) as process:
         while process.poll() is None and (not history.exists() or history.read_text().count('"ok"') < 200):
             time.sleep(0.05)
@@ -152,7 +164,11 @@ def test_a_run_goes_on_after_the_server_has_crashed(kind, tmp_path):
 def test_commits_that_a_crash_loses_are_found(tmp_path):
     with running(Mariadb("--innodb-flush-log-at-trx-commit=0", "--innodb-flush-log-at-timeout=600")) as server:
         results, _ = run_with_a_crash(server, tmp_path)
+        plain = ("--isolation", "read-committed", "--locks", "optimistic")
+        registers, _ = run_with_a_crash(server, tmp_path, "rw-register", *plain)
     assert results["valid"] is False
+    assert (registers["valid"], registers["models"]["strong-read-committed"]) == (False, True)
+    assert [each["checker"] for each in registers["verdicts"] if each["valid"] is False] == ["freshness"]
 
 
 @pytest.mark.long
