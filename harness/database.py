@@ -18,7 +18,7 @@ from quorumquake.harness.core.options import RUN, RunSpec
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.harness.registry import judges_only_timestamps
+from quorumquake.harness.registry import is_built_in, judges_only_timestamps
 
 
 def for_database(spec: RunSpec, workload: Workload) -> RunSpec:
@@ -44,8 +44,7 @@ def for_database(spec: RunSpec, workload: Workload) -> RunSpec:
                     f"--{option.name} needs TiKV, or TiDB at {REPEATABLE_READ}; this is {server} at {claim.level}"
                 )
     must_lock = claim.needs_locks and getattr(workload, "has_transactions", False)
-    locks = spec.locks or ("pessimistic" if must_lock else None)
-    return dataclasses.replace(spec, locks=locks)
+    return dataclasses.replace(spec, locks="pessimistic", added_locks=True) if must_lock and not spec.locks else spec
 
 
 def has_tikv_transactions(spec: RunSpec) -> bool:
@@ -118,6 +117,13 @@ def missing_locks(spec: RunSpec, workload: Workload) -> list[str]:
         return []
     permits = f"{spec.isolation} of {spec.server} permits lost updates unless all transactions lock what they read"
     return [f"{permits}: an anomaly here shows a mistake of the application, not a defect of the database"]
+
+
+def unasked_locks(spec: RunSpec, workload: Workload) -> list[str]:
+    """Return a phrase for the headline if a user's workload got locks that may hide the race that it tests."""
+    if not spec.added_locks or is_built_in(workload) or getattr(workload, "usual_locks", "") == "pessimistic":
+        return []
+    return ["FOR UPDATE was added to the workload's reads, which hides races (--locks optimistic turns it off)"]
 
 
 def _tests_the_level(workload: Workload) -> bool:

@@ -29,6 +29,7 @@ from quorumquake.harness.database import (
     judge_replicas,
     missing_locks,
     needs_freshness,
+    unasked_locks,
 )
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -148,6 +149,7 @@ def judge(
         note_origin(verdicts)
     if spec.uses_sql:
         about.warnings += deployment_warnings(spec)
+        verdicts[0].assumed = [*verdicts[0].assumed, *unasked_locks(spec, workload)]
         verdicts += [judge_replicas(history)] if spec.reader else []
         doubt_assumed(spec, "" if models else context.claim, verdicts)
     if exits is not None:  # apart from the others: dropped writes do not excuse a crash

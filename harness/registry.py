@@ -197,6 +197,11 @@ def _choose(module_name: str, shown: str, class_name: str = "") -> UsageError:
     return UsageError(f"{missing}: use {' or '.join(found)}")
 
 
+def is_built_in(workload: Workload) -> bool:
+    """Return whether a workload is a part of quorumquake, and not a user's own."""
+    return type(workload).__module__.startswith(f"{workloads.__name__}.")
+
+
 def judges_only_timestamps(workload: Workload) -> bool:
     """Return whether no checker knows what the operations of a workload promise."""
     return (

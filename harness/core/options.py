@@ -180,6 +180,7 @@ class RunSpec:
         client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
         server: product and version of an SQL database, on which the claim depends.
+        added_locks: whether it chose ``locks``, because the level of an SQL database permits lost updates.
     """
 
     workload: str
@@ -272,6 +273,7 @@ class RunSpec:
     client_reason: str = ""
     server: str = ""
     needs_overlap: bool = False
+    added_locks: bool = False
 
     @staticmethod
     def of(content: Mapping[str, Any]) -> RunSpec:

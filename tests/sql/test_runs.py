@@ -1,5 +1,6 @@
 """Whole runs on PostgreSQL and MariaDB. QUORUMQUAKE_SQL_SEEDS=10 repeats each with ten seeds, at every level."""
 
+import dataclasses
 import json
 import os
 import subprocess
@@ -10,10 +11,15 @@ from pathlib import Path
 import pytest
 
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.option_types import ISOLATION_LEVELS
 from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.history import History
+from quorumquake.harness.judge_run import judge
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.registry import WORKLOADS
+from quorumquake.reports.wording import headline
+from quorumquake.workloads.set import Set
 from tests.conftest import checkers_pass
 from tests.sql.fixtures import running
 from tests.sql.servers import SERVERS, Mariadb, query
@@ -42,6 +48,10 @@ CASES = [
     if ASKED or number < 2 or level == ISOLATION_LEVELS[number % 4]
 ]
 PLAIN = {"locks": "optimistic", "rate": 0, "time_limit": 3, "workload_options": {"keys": 4}}
+
+
+class Own(Set):
+    """A workload of a user."""
 
 
 def search(judged, anomaly, **options):
@@ -89,6 +99,25 @@ def test_a_bank_without_locks_loses_money_and_the_application_gets_the_blame(sql
     results, _ = judged(cluster=sql_server.url, locks="optimistic", rate=0, time_limit=1, seed=1)
     assert {"lost-update", "wrong-total"} <= results.counts().keys()
     assert "not a defect of the database" in results.warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("workload", "options", "says"),
+    [
+        (f"{__name__}:Own", {}, True),
+        (f"{__name__}:Own", {"locks": "pessimistic"}, False),
+        (f"{__name__}:Own", {"isolation": "serializable"}, False),
+        ("set", {}, False),
+    ],
+)
+def test_the_headline_names_locks_that_a_users_workload_did_not_ask_for(postgresql, workload, options, says):
+    planned = plan_run(make_spec(workload, cluster=postgresql.url, **options))
+    replayed = plan_run(dataclasses.replace(planned.spec, operations=()))
+    steps = [("invoke", "add", 1), ("ok", "add", 1), ("invoke", "read", None), ("ok", "read", [1])]
+    history = History.from_ops([Op(at, at, 0, *step) for at, step in enumerate(steps)], planned.workload.encoder())
+    line = headline(judge(history, replayed.spec))
+    assert line.startswith("Valid")
+    assert ("FOR UPDATE" in line, "--locks optimistic" in line) == (says, says)
 
 
 @pytest.mark.long
