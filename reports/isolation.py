@@ -10,6 +10,7 @@ import msgspec
 
 from quorumquake.checkers.anomalies import rank
 from quorumquake.checkers.models import TRANSACTIONAL, closed, strongest_surviving, weakest_broken
+from quorumquake.checkers.txn.freshness import MISSED_COMMIT
 from quorumquake.cluster.sql.claims import LevelClaim
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.verdict import Anomaly, Results, Validity, worst
@@ -127,7 +128,7 @@ def _examples(runs: Sequence[LevelRun], claim: str, boundary: Sequence[str]) -> 
         name = anomaly.name
         is_telling = not name.endswith(_VARIANTS) or not {claim, *boundary}.isdisjoint(anomaly.rules_out)
         if is_telling and name not in examples:
-            heading, permitted = describe_anomaly(name)[0], claim not in anomaly.rules_out
+            heading, permitted = describe_anomaly(name)[0], claim not in anomaly.rules_out and name != MISSED_COMMIT
             examples[name] = Example(name, heading, permitted, in_short(anomaly), anomaly.explanation, folder)
     return sorted(examples.values(), key=lambda example: (example.permitted, rank(example.name)))
 

@@ -12,6 +12,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.judge_run import judge
 from quorumquake.harness.plan import make_spec
+from quorumquake.reports.isolation import LevelRun, _examples
 from tests.checkers.txn.txns import Txns, load
 from tests.properties import examples
 
@@ -170,3 +171,5 @@ def test_it_applies_where_a_database_promises_fresh_reads(changes, applies, work
     results = judge(history, dataclasses.replace(spec, **{"server": "PostgreSQL 15.1", **changes}))
     assert ("missed-commit" in results.counts()) == applies
     assert results.models["strong-read-committed"] is True
+    table = _examples([LevelRun("", results.exit_code, "", 2, results)], "strong-read-committed", [])
+    assert [each.name for each in table if not each.permitted] == ["missed-commit"] * applies
