@@ -64,6 +64,35 @@ class Anomaly(msgspec.Struct, frozen=True):
     faults: list[FaultSpan] | None = None
 
 
+class Incident(msgspec.Struct, frozen=True):
+    """What happened, as the simplest statement that the history proves. It never changes a verdict.
+
+    Attributes:
+        kind: what a client saw: ``lost-writes``, ``stale-reads``, ``partial-commit``, ``failed-write-shows``,
+            ``lost-update``, ``timestamps-out-of-order``, ``no-recovery``, or ``other``.
+        sentence: what the history proves. It can hold values of the history, so reports must escape it.
+        coincides: sentences about the faults at that time. They prove no cause.
+        start_ns: when it began, in ns since the start of the run; None if the history has no times.
+        end_ns: when it ended.
+        keys: the keys or accounts concerned; of many, the first ones.
+        ops: the operations concerned, numbered as ``Anomaly.ops``; of many, the first ones.
+        anomalies: the names of the anomalies that are its proof.
+        proof: the positions of these anomalies in ``Results.anomalies()``.
+        count: the number that the sentence begins with or states; None if it has none.
+    """
+
+    kind: str
+    sentence: str
+    coincides: list[str] = []
+    start_ns: int | None = None
+    end_ns: int | None = None
+    keys: list[Any] = []
+    ops: list[int] = []
+    anomalies: list[str] = []
+    proof: list[int] = []
+    count: int | None = None
+
+
 class Verdict(msgspec.Struct):
     """The result of a checker.
 
@@ -168,6 +197,7 @@ class Results(msgspec.Struct):
         took_s: the CPU seconds of all checks.
         known: the entries of ``--known``. The anomalies that they cover are here, and no longer in ``verdicts``.
         failure: the error with which the run ended, in one sentence.
+        incidents: what happened, the most important first. Only a verdict that is not valid has any.
     """
 
     schema_version: int = 1
@@ -189,6 +219,7 @@ class Results(msgspec.Struct):
     took_s: float = 0.0
     known: list[AcceptedAnomaly] = []
     failure: str = ""
+    incidents: list[Incident] = []
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts. Those that another cause may explain follow the others."""
