@@ -70,7 +70,8 @@ class Incident(msgspec.Struct, frozen=True):
     Attributes:
         kind: what a client saw: ``lost-writes``, ``stale-reads``, ``partial-commit``, ``failed-write-shows``,
             ``lost-update``, ``timestamps-out-of-order``, ``no-recovery``, or ``other``.
-        sentence: what the history proves. It can hold values of the history, so reports must escape it.
+        sentence: what the history proves, in one sentence. Reports must escape it, like all texts here.
+        details: further sentences that the history proves, for example about money.
         coincides: sentences about the faults at that time. They prove no cause.
         start_ns: when it began, in ns since the start of the run; None if the history has no times.
         end_ns: when it ended.
@@ -78,11 +79,12 @@ class Incident(msgspec.Struct, frozen=True):
         ops: the operations concerned, numbered as ``Anomaly.ops``; of many, the first ones.
         anomalies: the names of the anomalies that are its proof.
         proof: the positions of these anomalies in ``Results.anomalies()``.
-        count: the number that the sentence begins with or states; None if it has none.
+        count: how many operations the sentence counts; None if it only describes an anomaly.
     """
 
     kind: str
     sentence: str
+    details: list[str] = []
     coincides: list[str] = []
     start_ns: int | None = None
     end_ns: int | None = None
@@ -197,7 +199,7 @@ class Results(msgspec.Struct):
         took_s: the CPU seconds of all checks.
         known: the entries of ``--known``. The anomalies that they cover are here, and no longer in ``verdicts``.
         failure: the error with which the run ended, in one sentence.
-        incidents: what happened, the most important first. Only a verdict that is not valid has any.
+        incidents: what happened, the most important first. There are none unless ``valid`` is False.
     """
 
     schema_version: int = 1
