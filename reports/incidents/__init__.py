@@ -1,0 +1,5 @@
+"""Says what happened in a history with anomalies: the simplest statements that it proves.
+
+``diagnosis.py`` is the entry. ``sources.py`` reads a history into the transactions of ``versions.py``, ``symptoms.py``
+finds what clients saw go wrong in them, and ``sentences.py`` and ``coincidences.py`` put that into words.
+"""

@@ -1,0 +1,41 @@
+"""Incidents for anomalies that the transactions do not explain: they say what the checkers found, and no more."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.checkers.anomalies import ANOMALIES
+from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.reports.incidents import symptoms
+from quorumquake.reports.text import count, printable, upper_first
+
+_KINDS: Final = {
+    symptoms.LOST_WRITES: ("lost", "lost-key", "lost-row", "lost-payment", "lost-transfer"),
+    symptoms.PARTIAL_COMMIT: ("half-commit", "single-entry"),
+    symptoms.LOST_UPDATE: ("lost-update", "double-cas"),
+    symptoms.STALE_READS: ("stale-read", "stale-final-read", "G-single-realtime", "fractured-read-realtime"),
+    symptoms.FAILED_WRITE: ("G1a", "dirty-update", "refused-but-executed", "log-of-failed-order"),
+    symptoms.TIMESTAMPS: ("commit-before-start", "duplicate-commit-ts"),
+    symptoms.NO_RECOVERY: ("slow-recovery",),
+}
+_KIND_OF: Final = {name: kind for kind, names in _KINDS.items() for name in names}
+_EXPLANATION: Final = 400  # characters
+
+
+def kind_of(name: str, history_kind: str) -> str:
+    """Return the kind of incident that an anomaly shows by itself."""
+    return symptoms.TIMESTAMPS if history_kind == "timestamps" else _KIND_OF.get(name, symptoms.OTHER)
+
+
+def general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[str]:
+    """Return a sentence for anomalies of one name, and those that add to it."""
+    name, explanation = anomalies[0].name, anomalies[0].explanation
+    own = upper_first(printable(explanation.removeprefix(f"{name}: ").rstrip("."), _EXPLANATION)) + "."
+    entry = ANOMALIES.get(name)
+    number = results.counts().get(name, 0)
+    found = [f"The checkers found {count(number, 'such anomaly', 'such anomalies')} in all."] if number > 1 else []
+    if entry is None or name == "slow-recovery":
+        return [own, *found]
+    is_money = "money" in entry.checkers or "totals" in entry.checkers or "balances" in entry.checkers
+    return [entry.sentence, *found, *[own] * is_money]
