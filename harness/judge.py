@@ -33,6 +33,7 @@ from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 from quorumquake.harness.known import accept
 from quorumquake.harness.readings import Readings
+from quorumquake.reports.incidents.diagnosis import with_incidents
 
 Report = Callable[[Results], None]
 
@@ -127,7 +128,9 @@ def judge_file(
     if isinstance(source, Spreadsheet):
         same = {"key_order": key_order, "total": total, "initial": initial, "deadline": deadline, "known": known}
         source.confirm(results.valid, lambda other: judge_file(other, kind, models, **same)[0].valid)
-    return results, history
+    if results.valid is False:
+        report(results)  # the verdict stands if the check is stopped now
+    return with_incidents(results, history, chosen.name), history
 
 
 def open_source(path: str | Path | Source, columns: Mapping[str, str] | None) -> Source:

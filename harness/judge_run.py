@@ -40,6 +40,7 @@ from quorumquake.harness.plan import make_spec
 from quorumquake.harness.registry import make_workload
 from quorumquake.harness.stored_run import load_history, read_spec
 from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
+from quorumquake.reports.incidents.diagnosis import with_incidents
 from quorumquake.reports.text import listed
 from quorumquake.workloads.parts.modes import Modes
 
@@ -72,7 +73,16 @@ def judge_run(
         exits=read_exits(folder.exits),
         known=spec.accepted if known is None else known,
     )
-    return results, history
+    return diagnose_run(results, history, spec, report), history
+
+
+def diagnose_run(results: Results, history: History, spec: RunSpec, report: Report = ignore) -> Results:
+    """Add the incidents to the results of ``judge``, which leaves them out because searches call it often."""
+    if results.valid is not False:
+        return results
+    report(results)  # the verdict stands if the check is stopped now
+    kind = getattr(make_workload(spec.workload, spec.workload_options, "check"), "kind", None)
+    return with_incidents(results, history, kind.name if kind else "")
 
 
 def _takes_names(judge: Callable[P, Results]) -> Callable[P, Results]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from quorumquake.checkers.stats import Outage
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
@@ -31,6 +32,16 @@ def in_force_words(anomaly: Anomaly) -> str:
     faults = fault_names(anomaly.faults) or "none"
     when = f" ({period(anomaly.start_ns, anomaly.end_ns)})" if anomaly.end_ns else ""  # 0: the history has no times
     return f"Faults in force at that time{when}: {faults}."
+
+
+def outage_faults(outage: Outage) -> str:
+    """Name the faults of an outage: first those in force when it began, then those that came later."""
+    first = fault_names([fault for fault in outage.faults if fault.start_ns <= outage.begin])
+    later = [fault for fault in outage.faults if fault.start_ns > outage.begin]
+    if first or not later:
+        return f"it began under {first or 'no fault'}" + (f"; later came {fault_names(later)}" if later else "")
+    then = f", then {fault_names(later[1:])}" if later[1:] else ""
+    return f"{fault_names(later[:1])} came {duration(later[0].start_ns - outage.begin)} after the last success{then}"
 
 
 def fault_names(faults: Sequence[InjectedFault | FaultSpan]) -> str:

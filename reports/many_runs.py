@@ -172,7 +172,7 @@ def junit(outcomes: Mapping[str, RunOutcome]) -> bytes:
         )
         if outcome.code != ExitCode.VALID:
             tag = "failure" if outcome.code == ExitCode.ANOMALY else "error"
-            problem = ET.SubElement(case, tag, type=outcome.verdict, message=printable(outcome.headline))
+            problem = ET.SubElement(case, tag, type=outcome.verdict, message=printable(outcome.headline, _TEXT))
             problem.text = f"{printable(outcome.summary, _TEXT)}\n{printable(outcome.report, _TEXT)}"
         elif outcome.assumed:
             ET.SubElement(case, "system-out").text = printable(outcome.headline, _TEXT)
@@ -212,13 +212,18 @@ def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
         for name, outcome in outcomes.items():
             known = known_labels(outcome.known)
             limits = [f"known: {known}"] * bool(known) + outcome.assumed
-            why = "; ".join(limits) if outcome.code == ExitCode.VALID else outcome.summary
+            why = "; ".join(limits) if outcome.code == ExitCode.VALID else _why(outcome)
             lines.append(_row(name, outcome.verdict, why))
         if entries:
             lines += ["", "| known | |", "|---|---|"]
             lines += [_row(each.name, each.problem() or each.words(len(outcomes))) for each in entries]
         with Path(path).open("a", encoding="utf-8") as file:
             file.write("\n".join([*lines, "", ""]))
+
+
+def _why(outcome: RunOutcome) -> str:
+    """Return why a run is not valid. An anomaly begins with its headline, as on the terminal."""
+    return f"{outcome.headline}. {outcome.summary}" if outcome.verdict == "anomaly" else outcome.summary
 
 
 def _row(*texts: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.models import (
@@ -30,31 +30,48 @@ SQL: Final[Mapping[str, str]] = {
 }
 STATES: Final[Mapping[Validity, str]] = {True: "holds", False: "broken", "unknown": "unknown"}
 
+NOT_PROMISED: Final = "not promised"  # the state of a model that does not hold, and need not
+
 _NAMED: Final = 3  # unknown models
 
 
 class Cell(NamedTuple):
-    """A model and its state: a word of ``STATES``, ``not decided``, or empty where a level has no model."""
+    """A model and its state: a word of ``STATES``, ``not decided``, ``NOT_PROMISED``, or empty where a level has no model."""
 
     model: str
     state: str
 
 
-def transaction_rows(models: Mapping[str, Validity]) -> list[tuple[str, list[Cell]]]:
+def promised(results: Results) -> list[str]:
+    """Return the models that a run must satisfy; none for a history file, which promises nothing."""
+    return [model for model in (results.claim, *results.asked) if model] if results.workload else []
+
+
+def _beyond(models: Mapping[str, Validity], promises: Sequence[str]) -> list[str]:
+    """Return the models that do not hold, although that breaks none of the promises."""
+    broken = [model for model, valid in models.items() if valid is False and promises]
+    owed = [model for model in broken if not set(promises).isdisjoint(stronger(model))]
+    return [model for model in broken if not any(model in stronger(each) for each in owed)]
+
+
+def transaction_rows(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> list[tuple[str, list[Cell]]]:
     """Return the levels of transactions, the strongest first, with a cell for each of ``ORDERS``."""
     if not any(model in models for row in TABLE.values() for model in row):
         return []
     return [
-        (level, [_cell(models, model) if model else Cell("", "") for model in row]) for level, row in TABLE.items()
+        (level, [_cell(models, model, promises) if model else Cell("", "") for model in row])
+        for level, row in TABLE.items()
     ][::-1]
 
 
-def register_cells(models: Mapping[str, Validity]) -> list[Cell]:
+def register_cells(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> list[Cell]:
     """Return the decided models of registers, the strongest first."""
-    return [_cell(models, model) for model in OF_REGISTERS if model in models][::-1]
+    return [_cell(models, model, promises) for model in OF_REGISTERS if model in models][::-1]
 
 
-def _cell(models: Mapping[str, Validity], model: str) -> Cell:
+def _cell(models: Mapping[str, Validity], model: str, promises: Sequence[str]) -> Cell:
+    if model in _beyond(models, promises):
+        return Cell(model, NOT_PROMISED)
     return Cell(model, STATES[models[model]] if model in models else "not decided")
 
 
@@ -87,12 +104,19 @@ def boundary(models: Mapping[str, Validity]) -> dict[str, list[str]]:
     return {state: names for state, names in found.items() if names}
 
 
-def boundary_words(models: Mapping[str, Validity]) -> dict[str, str]:
+def boundary_words(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> dict[str, str]:
     """Return the same in words: ``{"broken": "eventual, so also linearizable"}``.
 
     Models are no ladder: ``sequential`` can hold while ``eventual`` is broken. So the words say what follows from what.
+    With ``promises``, the models that fail without breaking one of them are not ``broken``, but ``beyond``.
     """
-    return {state: _words(state, names, models) for state, names in boundary(models).items()}
+    beyond = _beyond(models, promises)
+    rest: dict[str, Validity] = {model: valid for model, valid in models.items() if model not in beyond}
+    words = {state: _words(state, names, rest) for state, names in boundary(rest).items()}
+    if weakest := weakest_broken(dict.fromkeys(beyond, False)):
+        verbs = "was not promised, and does" if len(weakest) == 1 else "were not promised, and do"
+        words["beyond"] = f"{listed(weakest)} {verbs} not hold"
+    return words
 
 
 def _words(state: str, names: list[str], models: Mapping[str, Validity]) -> str:

@@ -16,11 +16,11 @@ from quorumquake.checkers.models import VISIBLE, weakest_broken
 from quorumquake.checkers.stats import NOTABLE_NS
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.verdict import Anomaly, Results, Validity, code_of
-from quorumquake.reports.fault_wording import fault_names, in_force_words
+from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, code_of
+from quorumquake.reports.fault_wording import in_force_words, outage_faults
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
-from quorumquake.reports.model_table import as_text, boundary, boundary_words, read_levels, sql_levels
+from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
 from quorumquake.reports.server_exits import exits_in
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.text import as_json, count, duration, either, escaped, instant, listed, lower_first, printable
@@ -31,6 +31,9 @@ from quorumquake.reports.wording import (
     describe_anomaly,
     fault_counts,
     headline,
+    incident_summary,
+    incident_words,
+    leading_anomaly,
     modes_used,
     reading_words,
     served_words,
@@ -43,6 +46,7 @@ _MARGIN: Final = 12  # columns of the names before entries
 _LINE: Final = 3_000  # characters of a path or a command, which are never wrapped
 _TEXT: Final = 4_000  # characters of an explanation
 _NOTE: Final = 600  # characters of a warning or a checker's note
+_INCIDENTS: Final = 4  # that are listed after the first one
 _EDGES: Final = 8  # of a cycle that are shown
 _PLACES: Final = 4  # anomalies of one name whose operations are listed
 _PARTIES: Final = 8  # operations of one anomaly that are listed
@@ -150,7 +154,7 @@ def run_text(
     _add_availability(page, seen, leaders)
     _add_exits(page, results)
     _add_checkers(page, results)
-    _add_boundary(page, results.models)
+    _add_boundary(page, results.models, promised(results))
     for number, (reads, words) in enumerate(read_levels(results).items()):
         page.entry("" if number else "levels", f"{reads}: {words}")
     if report:
@@ -171,6 +175,7 @@ def file_text(file: str, results: Results, outcomes: tuple[int, int, int] | None
     """
     page = Page()
     page.verdict(f"{printable(file, 500)}: {_file_headline(results)} {_exit_code(results)}", code_of(results.valid))
+    page.add(incident_summary(results) if incident_words(results) else "")
     _add_anomalies(page, results, "--format json explains")
     page.blank()
     if results.models:
@@ -206,20 +211,25 @@ def _file_headline(results: Results) -> str:
     broken = [model for model in results.asked if results.models.get(model) is False]
     headings = dict.fromkeys(lower_first(describe_anomaly(anomaly.name)[0]) for anomaly in results.anomalies())
     if not broken:
-        return f"{what}, anomalies found: {listed(list(headings))}"
+        return f"{what}, anomalies found: {incident_words(results) or listed(list(headings))}"
     missing = f"not {either(broken)}"
-    why = next(iter(headings), missing)
+    why = incident_words(results) or next(iter(headings), missing)
     return f"{what}, {missing}" if why == missing else f"{what}, {missing}: {why}"
 
 
 def _add_anomalies(page: Page, results: Results, elsewhere: str) -> None:
-    """Explain the first anomaly and list the operations of the others, which are explained ``elsewhere``."""
+    """Explain the leading anomaly and list the operations of the others, which are explained ``elsewhere``."""
     found = results.anomalies()
     if not found:
         return
     page.blank()
-    _add_explanation(page, found[0])
-    page.add(anomaly_words(found[0], results), indent=2)
+    first = leading_anomaly(results)
+    if incident_words(results):
+        title = "An anomaly of this incident" if results.incidents[0].proof else "The first anomaly, at another time"
+        page.add(f"{title}: {lower_first(describe_anomaly(first.name)[0])}")
+    _add_explanation(page, first)
+    page.add(anomaly_words(first, results), indent=2)
+    _add_other_incidents(page, results.incidents[1:])
     if len(found) == 1:
         return
     page.blank()
@@ -230,6 +240,16 @@ def _add_anomalies(page: Page, results: Results, elsewhere: str) -> None:
         places = [" ".join(map(str, ops[:_PARTIES])) + " ..." * (len(ops) > _PARTIES) for ops in of_name]
         where = f": {'; '.join(places)}{'; ...' * (number > len(places))}" if places else ""
         page.add(f"{anomaly_counts({name: number})}{where}", indent=2)
+
+
+def _add_other_incidents(page: Page, others: Sequence[Incident]) -> None:
+    if others:
+        page.blank()
+        page.add("Other incidents:")
+    for incident in others[:_INCIDENTS]:
+        page.add(printable(incident.sentence, _NOTE), indent=2)
+    if len(others) > _INCIDENTS:
+        page.add(f"and {len(others) - _INCIDENTS} more", indent=2)
 
 
 def _add_explanation(page: Page, anomaly: Anomaly) -> None:
@@ -274,7 +294,7 @@ def _add_availability(page: Page, seen: Overview, leaders: Sequence[LeaderChange
         page.entry("served", served_words(seen.served_share))
     if seen.longest_outage is not None and seen.outages:
         outage = seen.longest_outage
-        cause = f" ({fault_names(outage.faults)})" if outage.faults else ""
+        cause = f" ({outage_faults(outage)})" if outage.faults else ""
         words = f"no operation succeeded for {duration(outage.length)}, from {instant(outage.begin)} on{cause}"
         page.entry("outage", words)
     recoveries = [(fault.recovery.last_ns or 0, fault) for fault in seen.faults if fault.recovery]
@@ -309,9 +329,9 @@ def _add_checkers(page: Page, results: Results) -> None:
             name = ""
 
 
-def _add_boundary(page: Page, models: Mapping[str, Validity]) -> None:
+def _add_boundary(page: Page, models: Mapping[str, Validity], promises: Sequence[str] = ()) -> None:
     """Add which consistency models hold and which are broken."""
-    for state, words in boundary_words(models).items():
+    for state, words in boundary_words(models, promises).items():
         page.entry(state, words)
 
 

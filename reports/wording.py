@@ -11,13 +11,14 @@ from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.cluster.api import CommitMode, ReadFrom
 from quorumquake.harness.core.cluster_choice import parse_cluster
-from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.core.verdict import Anomaly, Incident, Results
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.text import count, lower_first, printable, upper_first
 
 _NAME: Final = 60  # characters of a name from outside
+_SENTENCE: Final = 600  # characters of a sentence of an incident
 _PHRASE: Final = 300  # characters of an assumption
 
 _LEVELS: Final = {
@@ -91,13 +92,44 @@ def _verdict_words(results: Results) -> str:
     where = tested_cluster(results.cluster)
     found = results.anomalies()
     if results.valid is False:
-        return f"Anomaly found{where}" + (f": {lower_first(describe_anomaly(found[0].name)[0])}" if found else "")
+        what = incident_words(results) or (found and lower_first(describe_anomaly(leading_anomaly(results).name)[0]))
+        return f"Anomaly found{where}" + (f": {what}" if what else "")
     if _client_note(results) and not _reasons(results):
         verdict = f"Valid{where}, except for" if results.valid is True else f"Client anomaly{where}:"
         return f"{verdict} half commits"
     if results.valid is True and (known := known_labels(results.known)):
         return f"Valid{where}, apart from what is known: {known}"
     return f"Valid: no anomaly found{where}" if results.valid is True else f"Unknown: the run{where} proves nothing"
+
+
+def incident_words(results: Results) -> str:
+    """Return the sentence of the first incident for a headline; empty if it only describes an anomaly."""
+    first = next(iter(results.incidents), None)
+    if first is None or first.count is None:
+        return ""
+    return printable(first.sentence.removesuffix(".").replace("At least", "at least", 1), _SENTENCE)
+
+
+def leading_anomaly(results: Results) -> Anomaly:
+    """Return the anomaly that proves the first incident, or else the first one. There must be one."""
+    anomalies = results.anomalies()
+    proof = results.incidents[0].proof if results.incidents else []
+    return anomalies[next((at for at in proof if 0 <= at < len(anomalies)), 0)]
+
+
+def incident_summary(results: Results) -> str:
+    """Return what the first incident adds to the headline, and what coincides with it; empty without incidents."""
+    if not results.incidents:
+        return ""
+    first = results.incidents[0]
+    proved = first.details if incident_words(results) else [first.sentence, *first.details]
+    return " ".join(filter(None, (*(printable(each, _SENTENCE) for each in proved), coincidence_words(first))))
+
+
+def coincidence_words(incident: Incident) -> str:
+    """Return the faults at the time of an incident, marked as no proof; empty if there were none."""
+    faults = " ".join(printable(each, _SENTENCE) for each in incident.coincides)
+    return faults and f"At the same time, which proves no cause: {faults}"
 
 
 def tested_cluster(cluster: str) -> str:
@@ -112,7 +144,8 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
     if results.valid is False:
         found = results.anomalies()
         broken = describe_anomaly(found[0].name)[1] if found else "A checker found a broken promise."
-        return f"{broken} {client}." if client else broken
+        broken = incident_summary(results) if results.incidents else broken
+        return f"{broken} {client}.".lstrip() if client else broken
     done = f"{seen.ok:,} of {count(seen.operations, 'operation')} succeeded"
     if names_faults:
         done += f", under {fault_counts(seen.faults)}" if seen.faults else ", without faults"
@@ -187,9 +220,9 @@ def anomaly_counts(counts: Mapping[str, int]) -> str:
 
 
 def first_finding(results: Results, name: str = "") -> str:
-    """Return the first anomaly, or the first of this name, in a sentence: its heading, and what happened."""
+    """Return the leading anomaly, or the first of this name, in a sentence: its heading, and what happened."""
     anomalies = results.anomalies()
-    found = next((anomaly for anomaly in anomalies if anomaly.name == name), anomalies[0])
+    found = next((anomaly for anomaly in anomalies if anomaly.name == name), None) or leading_anomaly(results)
     heading, _ = describe_anomaly(found.name)
     return f"{heading}: {found.explanation.removeprefix(f'{found.name}: ').rstrip('.')}."
 

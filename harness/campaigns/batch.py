@@ -22,7 +22,7 @@ from quorumquake.harness.plan import plan_run
 from quorumquake.harness.run import run
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.statistics import measure, overview
-from quorumquake.reports.wording import first_finding, headline, summary
+from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -47,7 +47,8 @@ def run_one(spec: RunSpec) -> RunOutcome:
     unknown = finished.history.ops(INFO_CODE)
     text = finished.failure
     if not text and finished.results.anomalies():
-        text = first_finding(finished.results)
+        told = incident_summary(finished.results) if incident_words(finished.results) else ""
+        text = f"{told} {first_finding(finished.results)}".lstrip()
     return RunOutcome(
         code=finished.code,
         folder=str(finished.folder.path),

@@ -77,8 +77,8 @@ class Incident(msgspec.Struct, frozen=True):
         end_ns: when it ended.
         keys: the keys or accounts concerned; of many, the first ones.
         ops: the operations concerned, numbered as ``Anomaly.ops``; of many, the first ones.
-        anomalies: the names of the anomalies that are its proof.
-        proof: the positions of these anomalies in ``Results.anomalies()``.
+        anomalies: the names of the anomalies that belong to it.
+        proof: the positions of these anomalies in ``Results.anomalies()``; first those with one of ``ops``.
         count: how many operations the sentence counts; None if it only describes an anomaly.
     """
 

@@ -60,7 +60,11 @@ def _kept(history: History, writers: Mapping[int, Txn], temporary: set[int]) -> 
     """Follow the records of each account back from the final reads. A closed account holds what any closing held."""
     flags, rows = history.fields["flags"], history.rows
     is_final = (flags & FINAL > 0) & (history.type == OK_CODE)
-    if not is_final.any() or max(rows["writer"].max(), rows["previous"].max()) >> _ID_BITS or rows["account"].max() >> 20:
+    if (
+        not is_final.any()
+        or max(rows["writer"].max(), rows["previous"].max()) >> _ID_BITS
+        or rows["account"].max() >> 20
+    ):
         return {}
     sizes = np.diff(history.row_start)
     used = np.repeat(is_final | (history.fields["amount"] >= 0), sizes)

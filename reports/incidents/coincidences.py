@@ -8,7 +8,7 @@ from typing import Final
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.reports.fault_wording import fault_names
-from quorumquake.reports.text import count, listed, printable, upper_first
+from quorumquake.reports.text import count, listed, printable
 
 _NAMED: Final = 3  # faults, or nodes of one
 _ROLES: Final = {"region-leader": ", a region's leader,", "pd-leader": ", the leader of PD,"}
@@ -50,4 +50,4 @@ def _sentence(fault: InjectedFault) -> str:
         role = _ROLES.get(str(fault.plan.get("on")), "") if is_one else ""
         nodes = listed([printable(target, 40) for target in fault.targets])
         return f"{nodes}{role} {'was' if is_one else 'were'} {happened[fault.kind]}."
-    return f"{upper_first(fault_names([fault]))} {when}."
+    return f"Fault {when}: {fault_names([fault])}."

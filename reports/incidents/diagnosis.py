@@ -19,7 +19,7 @@ from quorumquake.reports.incidents.coincidences import coincidences
 from quorumquake.reports.incidents.general import general_sentences, kind_of
 from quorumquake.reports.incidents.sentences import Narrator, has_times, keys_of, stores_of
 from quorumquake.reports.incidents.sources import calls_at, read_versions
-from quorumquake.reports.incidents.symptoms import Group, find_groups
+from quorumquake.reports.incidents.symptoms import NEAR_NS, Group, find_groups
 from quorumquake.reports.incidents.versions import Versions
 
 MOST_WEIGHT: Final = 120_000  # of the operations that are read: each weighs 4, and 1 more for each of its rows
@@ -67,9 +67,14 @@ class _Diagnosis:
             return min(rank, _RANK_OF_LOSSES) if group.led_to else rank, -sizes[group.kind], -len(group.cases)
 
         narrator = Narrator(versions, self._history.time, self._faults, whole=whole)
-        found = [self._incident(group, narrator) for group in sorted(groups, key=order)[:MOST_INCIDENTS]]
-        explained = {self._anomalies[at].name for group in groups for at in self._proof(group)}
-        return [*found, *self._general(explained)]
+        groups = sorted(groups, key=order)[:MOST_INCIDENTS]
+        proofs = [self._proof(group) for group in groups]
+        for at in sorted(self._places.keys() - {at for proof in proofs for at in proof}):
+            near = [proof for group, proof in zip(groups, proofs, strict=True) if self._is_near(at, group)]
+            if near:
+                near[0].append(at)
+        found = [self._incident(group, proof, narrator) for group, proof in zip(groups, proofs, strict=True)]
+        return [*found, *self._general({name for incident in found for name in incident.anomalies})]
 
     def _invocations(self, anomaly: Anomaly) -> set[int]:
         history = self._history
@@ -100,22 +105,33 @@ class _Diagnosis:
     def _proof(self, group: Group) -> list[int]:
         """Return the anomalies that have an operation of the group, by their positions in the results."""
         ops = _ops(group)
-        return [at for at, places in self._places.items() if not ops.isdisjoint(places)]
+        shown = ops | {other.begin for case in group.cases for other in case.others}
+        found = [at for at, places in self._places.items() if not shown.isdisjoint(places)]
+        found = [at for at in found if self._anomalies[at].name != "G2-item"]  # write skew needs no wrong read
+        return sorted(found, key=lambda at: ops.isdisjoint(self._places[at]))
+
+    def _is_near(self, at: int, group: Group) -> bool:
+        """Whether an anomaly contradicts a model at the time of the group. A wrong total stays after a loss."""
+        anomaly, time = self._anomalies[at], self._history.time
+        if not anomaly.rules_out or anomaly.name == "G2-item" or anomaly.start_ns is None or anomaly.end_ns is None:
+            return False
+        lasts = anomaly.name == "wrong-total" and bool(group.led_to or group.cases[0].lost)
+        is_over = anomaly.start_ns > time[group.cases[-1].txn.end] + NEAR_NS and not lasts
+        return has_times(time) and anomaly.end_ns >= time[group.cases[0].txn.begin] and not is_over
 
     def _proved(self, groups: list[Group]) -> list[Group]:
         """Keep the groups that broke a promise: some models allow stale reads, and users accept known anomalies.
 
         Checkers explain only their first anomalies. So a later group also counts if one of its kind has a proof.
         """
-        counting = {id(self._anomalies[at]) for at in self._places}
-        excused = [each for each in (*self._results.accepted(), *self._anomalies) if id(each) not in counting]
-        if self._results.accepted():
+        others = [verdict for verdict in self._results.verdicts if verdict.valid is not False]
+        if excused := [*self._results.accepted(), *(each for verdict in others for each in verdict.anomalies)]:
             accepted = {place for anomaly in excused for place in self._invocations(anomaly)}
             return [group for group in groups if self._proof(group) and accepted.isdisjoint(_ops(group))]
         kinds = {group.kind for group in groups if self._proof(group)}
         return [group for group in groups if group.kind in kinds]
 
-    def _incident(self, group: Group, narrator: Narrator) -> Incident:
+    def _incident(self, group: Group, proof: list[int], narrator: Narrator) -> Incident:
         history, cases = self._history, [*group.cases, *group.led_to]
         sentence, *details = narrator.sentences(group)
         begin = int(history.time[min(case.txn.begin for case in cases)])
@@ -125,7 +141,6 @@ class _Diagnosis:
         until = max([end, *history.time[noticed].tolist()])
         if not noticed and any(case.lost for case in cases):
             until = int(history.time[-1])
-        proof = self._proof(group)
         return Incident(
             group.kind,
             sentence,

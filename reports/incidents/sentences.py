@@ -10,7 +10,15 @@ from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.incidents.coincidences import cuts_off, seconds
-from quorumquake.reports.incidents.symptoms import FAILED_WRITE, LOST_UPDATE, STALE_READS, TIMESTAMPS, Case, Group, is_whole
+from quorumquake.reports.incidents.symptoms import (
+    FAILED_WRITE,
+    LOST_UPDATE,
+    STALE_READS,
+    TIMESTAMPS,
+    Case,
+    Group,
+    is_whole,
+)
 from quorumquake.reports.incidents.versions import Key, Versions
 from quorumquake.reports.text import count, duration, listed, printable, upper_first
 
@@ -63,19 +71,18 @@ class Narrator:
         tell = {STALE_READS: self._stale, TIMESTAMPS: self._timestamps, FAILED_WRITE: self._failed}.get(group.kind)
         found = (tell or (self._lost if group.cases[0].lost else self._forks))(group.cases)
         if group.kind == LOST_UPDATE and group.cases[0].lost:
-            found[0] += f": concurrent ones overwrote {'it' if len(group.cases) == 1 else 'them'}"
+            found[0] += ": concurrent transactions updated the same version"
         if group.led_to:
-            found += self._lost(group.led_to)
+            lost, *more = self._lost(group.led_to)
+            found = [f"{found[0]}; {lost}", *found[1:], *more]
         return [f"{upper_first(each) if each.startswith('at least') else each}." for each in found if each]
 
     def _lost(self, cases: Sequence[Case]) -> list[str]:
         whole = sum(map(is_whole, cases))
-        if whole == len(cases):
-            how = ""
-        else:
-            how = " in part" if all(map(self._is_partial, cases)) else ", wholly or in part"
+        partly = " in part" if all(map(self._is_partial, cases)) else ", wholly or in part"
+        how = "" if whole == len(cases) else partly
         main = f"{self._count(cases, 'acknowledged')}{self._when(cases)} {'is' if len(cases) == 1 else 'are'} lost{how}"
-        mixed = f", and every write of {whole:,} of them" if 0 < whole < len(cases) else ""
+        mixed = f"; {whole:,} of the {len(cases):,} left no write at all" if 0 < whole < len(cases) else ""
         lack = f"The final reads lack {_their(cases)} writes{self._keys(' to', cases)}{mixed}"
         return [main, lack, *self._money(cases)]
 
@@ -104,20 +111,34 @@ class Narrator:
         old = f"{'up to ' * (len(ages) > 1)}{duration(age)} out of date"
         values = f"values {old}" if age >= MILLISECOND and self._is_whole else "outdated values"
         reads = f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}"
-        stores, keys = stores_of(cases), self._keys("They were values of", cases)
+        stores, keys = stores_of(cases), self._keys("The outdated values were those of", cases)
         if len(stores) <= _STORES and all(map(_answered, cases)):
             who = listed([printable(store, 40) for store in sorted(stores)])
             cut = " while it was cut off" if len(stores) == 1 and self._was_cut_off(*stores, cases=cases) else ""
             return [f"{who} answered {reads} with {values}{cut}", keys]
-        common = set(cases[0].txn.stores).intersection(*(case.txn.stores for case in cases))
-        if len(common) == 1 and stores.keys() <= common:
-            cut = " while it was cut off" if self._was_cut_off(*common, cases=cases) else ""
-            store = printable(min(common), 40)
-            alone = f"It certainly gave the old value in {stores.total():,}; the others asked several stores"
-            return [f"{reads} returned {values}, and {store} took part in each{cut}", alone * bool(stores), keys]
+        named = [case for case in cases if case.txn.stores]
+        suspects = self._suspects(cases, named)
+        if len(suspects) == 1 and stores.keys() <= set(suspects):
+            which = "each" if len(named) == len(cases) else f"all {len(named):,} that name their stores"
+            cut = ", while it was cut off" if self._was_cut_off(*suspects, cases=named) else ""
+            main = f"{reads} returned {values}; {printable(suspects[0], 40)} took part in {which}{cut}"
+            certain = f"It gave the outdated value in at least {stores.total():,}" if stores else ""
+            return [main, certain, "A read of several stores does not record which of them gave a value", keys]
         each = [f"{printable(store, 40)} at least {number:,}" for store, number in stores.most_common(_NAMED)]
         who = f"Of these reads, {listed(each).replace(' at least', ' answered at least', 1)}" if each else ""
+        if not each and suspects and len(named) == len(cases):
+            who = f"{'It' if len(cases) == 1 else 'Each'} asked {listed([printable(one, 40) for one in suspects[:_NAMED]])}"
         return [f"{reads} returned {values}", who, keys]
+
+    def _suspects(self, cases: Sequence[Case], named: Sequence[Case]) -> list[str]:
+        """Return the stores that all ``named`` cases asked; only one if a fault or the correct reads single it out."""
+        common = set.intersection(*(set(case.txn.stores) for case in named)) if named else set()
+        stale = {case.txn for case in cases}
+        newer = {(key, write) for case in cases for key, write in zip(case.keys, case.others, strict=True)}
+        right = [txn for read in newer for txn in self._versions.readers.get(read, ()) if txn not in stale]
+        alone = common.difference(*(txn.stores for txn in right if txn.end <= cases[-1].txn.end))
+        cut_off = {store for store in common if self._was_cut_off(store, cases=named)}
+        return sorted(next((found for found in (cut_off, alone) if len(found) == 1), common))
 
     def _was_cut_off(self, store: str, *, cases: Sequence[Case]) -> bool:
         """Whether each of the operations ran while this store was cut off."""
@@ -134,8 +155,8 @@ class Narrator:
             off.update({key: -case.txn.money[key] for key in case.keys})
         largest = sorted((key for key in off if off[key]), key=lambda key: -abs(off[key]))
         parts = [f"account {key} has {abs(off[key]):,} too {_HOW[off[key] > 0]}" for key in sorted(largest[:_NAMED])]
-        if len(largest) > _NAMED:
-            parts.append(f"{count(len(largest) - _NAMED, 'more account')} {'is' if len(largest) == _NAMED + 1 else 'are'} off")
+        if others := len(largest[_NAMED:]):
+            parts.append(f"{count(others, 'more account is', 'more accounts are')} off")
         moved = _moved(cases)
         total = off.total()
         net = f"In sum, {abs(total):,} {'appeared' if total > 0 else 'vanished'}" if total else ""

@@ -68,9 +68,16 @@ def find_groups(versions: Versions, time: Longs) -> list[Group]:
         if cause is not None:
             cause.led_to += group.cases
             continue
+        if misreads := _misreads(versions, group.cases):
+            groups.append(Group(STALE_READS, misreads, group.cases))
+            continue
         if all(_never_seen(versions, case) and not is_whole(case) for case in group.cases):
             group.kind = PARTIAL_COMMIT
-        groups.append(group)
+        # A commit that is incomplete has lost its locks, so it can also overwrite others.
+        own = {case.txn for case in group.cases}
+        overwritten = [case for case in raced if case.lost and not own.isdisjoint(case.others)]
+        raced = [case for case in raced if not case.lost or own.isdisjoint(case.others)]
+        groups.append(Group(group.kind, sorted([*group.cases, *overwritten], key=lambda case: case.txn.end)))
     return [*groups, *_grouped(LOST_UPDATE, raced, time)]
 
 
@@ -184,13 +191,33 @@ def _overwrote(versions: Versions, key: Key, winner: Txn, loser: Txn) -> bool:
     return loser.commit_ts <= winner.commit_ts and loser.end < winner.end
 
 
+def _misreads(versions: Versions, losses: list[Case]) -> list[Case]:
+    """Return the stale reads that explain all these losses, or none.
+
+    Such a read is the only one that missed the write, and a read that ended after it began still found it.
+    """
+    found: dict[Txn, Case] = {}
+    for key, root in dict.fromkeys((key, versions.lost[key, case.txn]) for case in losses for key in case.keys):
+        parent = root.writes[key]
+        missed = [each for each in versions.readers.get((key, parent or NOTHING), ()) if each.must_see(root)]
+        if parent is None or len(missed) != 1 or missed[0].outcome != OK or key not in missed[0].writes:
+            return []
+        branch = [case.txn for case in losses if versions.lost.get((key, case.txn)) is root]
+        if not any(each.end > missed[0].begin for write in branch for each in versions.readers.get((key, write), ())):
+            return []
+        case = found.setdefault(missed[0], Case(missed[0]))
+        case.keys.append(key)
+        case.others.append(root)
+    return sorted(found.values(), key=lambda case: case.txn.end)
+
+
 def _never_seen(versions: Versions, case: Case) -> bool:
     return not any((key, case.txn) in versions.readers for key in case.keys)
 
 
 def _explains(cause: Group, losses: Group, time: Longs) -> bool:
     """Whether the operations that overwrote the lost writes read during these stale reads or wrong timestamps."""
-    if cause.kind == FAILED_WRITE:
+    if cause.kind not in (STALE_READS, TIMESTAMPS):
         return False
     begin, end = int(time[cause.cases[0].txn.begin]) - NEAR_NS, int(time[cause.cases[-1].txn.end]) + NEAR_NS
     return all(any(begin <= time[rival.begin] <= end for rival in case.others) for case in losses.cases)
