@@ -107,7 +107,7 @@ class Outage(msgspec.Struct, frozen=True):
         begin: the last success before it, or the first invocation after a time without operations.
         end: the next success, or the last completion before a time without operations.
         faults: those in force at any time in it.
-        last: where no fault was in force, the last one that had ended before; None if there was none.
+        last: if no fault was in force when it began, the last one that had ended before; None if there was none.
     """
 
     begin: int
@@ -162,7 +162,8 @@ def _between_successes(history: HistoryLike) -> tuple[Longs, Longs]:
 
 def _outage(begin: int, end: int, faults: Sequence[InjectedFault]) -> Outage:
     active = in_force(faults, begin, end)
-    ended = [fault for fault in faults if fault.error is None and fault.end_ns < begin] if not active else []
+    is_calm = all(fault.start_ns > begin for fault in active)
+    ended = [fault for fault in faults if fault.error is None and fault.end_ns < begin] if is_calm else []
     return Outage(begin, end, tuple(active), max(ended, key=lambda fault: fault.end_ns, default=None))
 
 

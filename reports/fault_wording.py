@@ -35,13 +35,13 @@ def in_force_words(anomaly: Anomaly) -> str:
 
 
 def outage_faults(outage: Outage) -> str:
-    """Name the faults of an outage: first those in force when it began, then those that came later."""
+    """Name the faults of an outage: first those in force when it began, or the last one before; then later ones."""
     first = fault_names([fault for fault in outage.faults if fault.start_ns <= outage.begin])
-    later = [fault for fault in outage.faults if fault.start_ns > outage.begin]
-    if first or not later:
-        return f"it began under {first or 'no fault'}" + (f"; later came {fault_names(later)}" if later else "")
-    then = f", then {fault_names(later[1:])}" if later[1:] else ""
-    return f"{fault_names(later[:1])} came {duration(later[0].start_ns - outage.begin)} after the last success{then}"
+    later = fault_names([fault for fault in outage.faults if fault.start_ns > outage.begin])
+    began = f"under {first}" if first else "without a fault"
+    if outage.last is not None:
+        began = f"{duration(outage.begin - outage.last.end_ns)} after {fault_names([outage.last])} had ended"
+    return f"it began {began}" + (f"; later came {later}" if later else "")
 
 
 def fault_names(faults: Sequence[InjectedFault | FaultSpan]) -> str:

@@ -6,12 +6,14 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from quorumquake.checkers.models import (
+    ALL_MODELS,
     OF_REGISTERS,
     READ_COMMITTED,
     READ_UNCOMMITTED,
     SERIALIZABLE,
     SNAPSHOT_ISOLATION,
     TABLE,
+    is_below,
     stronger,
     strongest_surviving,
     weakest_broken,
@@ -36,7 +38,7 @@ _NAMED: Final = 3  # unknown models
 
 
 class Cell(NamedTuple):
-    """A model and its state: a word of ``STATES``, ``not decided``, ``NOT_PROMISED``, or empty where a level has no model."""
+    """A model and its state: a word of ``STATES``, ``not decided`` or ``NOT_PROMISED``; empty without a model."""
 
     model: str
     state: str
@@ -49,8 +51,8 @@ def promised(results: Results) -> list[str]:
 
 def _beyond(models: Mapping[str, Validity], promises: Sequence[str]) -> list[str]:
     """Return the models that do not hold, although that breaks none of the promises."""
-    broken = [model for model, valid in models.items() if valid is False and promises]
-    owed = [model for model in broken if not set(promises).isdisjoint(stronger(model))]
+    broken = [model for model, valid in models.items() if valid is False and promises and model in ALL_MODELS]
+    owed = [model for model in broken if is_below(model, promises)]
     return [model for model in broken if not any(model in stronger(each) for each in owed)]
 
 
@@ -60,8 +62,8 @@ def transaction_rows(models: Mapping[str, Validity], promises: Sequence[str] = (
         return []
     return [
         (level, [_cell(models, model, promises) if model else Cell("", "") for model in row])
-        for level, row in TABLE.items()
-    ][::-1]
+        for level, row in reversed(TABLE.items())
+    ]
 
 
 def register_cells(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> list[Cell]:

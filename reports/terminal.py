@@ -294,7 +294,7 @@ def _add_availability(page: Page, seen: Overview, leaders: Sequence[LeaderChange
         page.entry("served", served_words(seen.served_share))
     if seen.longest_outage is not None and seen.outages:
         outage = seen.longest_outage
-        cause = f" ({outage_faults(outage)})" if outage.faults else ""
+        cause = f" ({outage_faults(outage)})" if outage.faults or outage.last else ""
         words = f"no operation succeeded for {duration(outage.length)}, from {instant(outage.begin)} on{cause}"
         page.entry("outage", words)
     recoveries = [(fault.recovery.last_ns or 0, fault) for fault in seen.faults if fault.recovery]

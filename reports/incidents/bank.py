@@ -33,7 +33,8 @@ def read_bank(history: History, calls: Sequence[Call]) -> Versions:
     lasting = dict.fromkeys(row[0] for _, value in made for row in value.get("write", ()) if row[0] not in temporary)
     for txn, value in made:
         if txn.f == "read" and "read" in value and not value.get("corrupt"):
-            txn.reads = dict.fromkeys(lasting, NOTHING)
+            txn.absent = frozenset(lasting.keys() - {row[0] for row in value["read"]})
+            txn.reads = dict.fromkeys(sorted(txn.absent), NOTHING)
         txn.reads |= {row[0]: writers[row[3]] for row in value.get("read", ())}
         txn.writes = {row[0]: writers[row[4]] for row in value.get("write", ())}
     return Versions([txn for txn, _ in made], _kept(history, writers, temporary))
@@ -60,15 +61,14 @@ def _kept(history: History, writers: Mapping[int, Txn], temporary: set[int]) -> 
     """Follow the records of each account back from the final reads. A closed account holds what any closing held."""
     flags, rows = history.fields["flags"], history.rows
     is_final = (flags & FINAL > 0) & (history.type == OK_CODE)
-    if (
-        not is_final.any()
-        or max(rows["writer"].max(), rows["previous"].max()) >> _ID_BITS
-        or rows["account"].max() >> 20
-    ):
+    limits = {"writer": _ID_BITS, "previous": _ID_BITS, "account": 63 - _ID_BITS}
+    if not is_final.any() or any(rows[name].max(initial=0) >> bits for name, bits in limits.items()):
         return {}
     sizes = np.diff(history.row_start)
     used = np.repeat(is_final | (history.fields["amount"] >= 0), sizes)
     versions, first = np.unique(rows["account"][used] << _ID_BITS | rows["writer"][used], return_index=True)
+    if not len(versions):
+        return {}
     before = versions >> _ID_BITS << _ID_BITS | np.maximum(rows["previous"][used][first], 0)
     parents = _places(versions, before).tolist()
     in_final = np.repeat(is_final, sizes)

@@ -45,9 +45,10 @@ def _sentence(fault: InjectedFault) -> str:
     happened = {"kill": f"killed at {seconds(fault.start_ns)}", "pause": f"paused {when}", "stop": f"stopped {when}"}
     if _is_cut(fault):
         happened["partition"] = f"cut off {when}"
-    if fault.verified and fault.kind in happened and 0 < len(fault.targets) <= _NAMED:
+    if fault.verified and fault.kind in happened and fault.targets:
         is_one = len(fault.targets) == 1
         role = _ROLES.get(str(fault.plan.get("on")), "") if is_one else ""
         nodes = listed([printable(target, 40) for target in fault.targets])
+        nodes = nodes if len(fault.targets) <= _NAMED else count(len(fault.targets), "node")
         return f"{nodes}{role} {'was' if is_one else 'were'} {happened[fault.kind]}."
     return f"Fault {when}: {fault_names([fault])}."

@@ -138,7 +138,7 @@ class _Diagnosis:
         end = int(history.time[max(case.txn.end for case in cases)])
         # A loss happened between the write and the first operation that did without it.
         noticed = [min(other.end for other in case.others) for case in cases if case.lost and case.others]
-        until = max([end, *history.time[noticed].tolist()])
+        until = max(end, int(history.time[min(noticed, default=0)]))
         if not noticed and any(case.lost for case in cases):
             until = int(history.time[-1])
         return Incident(

@@ -105,13 +105,20 @@ class Narrator:
         many = f"{self._at_least}{count(len(cases), 'operation')}{self._when(cases)}"
         return [f"{many} got a lower timestamp than an operation that had ended before"]
 
-    def _stale(self, cases: Sequence[Case]) -> list[str]:
+    def _outdated(self, cases: Sequence[Case]) -> str:
+        """Say what stale reads returned. A value is out of date since the write that it lacks was acknowledged."""
+        absent = [key in case.txn.absent for case in cases for key in case.keys]
+        if any(absent):
+            return "no record for accounts that exist" if all(absent) else "outdated values or none"
         ages = [self._time[c.txn.begin] - self._time[w.end] for c in cases for w in c.others if c.txn.fresh]
-        age = int(max(ages, default=0)) if has_times(self._time) else 0
-        old = f"{'up to ' * (len(ages) > 1)}{duration(age)} out of date"
-        values = f"values {old}" if age >= MILLISECOND and self._is_whole else "outdated values"
-        reads = f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}"
-        stores, keys = stores_of(cases), self._keys("The outdated values were those of", cases)
+        age = int(max(ages, default=0)) if has_times(self._time) and self._is_whole else 0
+        if len(absent) == 1:
+            return f"a value {duration(age)} out of date" if age >= MILLISECOND else "an outdated value"
+        return f"values up to {duration(age)} out of date" if age >= MILLISECOND else "outdated values"
+
+    def _stale(self, cases: Sequence[Case]) -> list[str]:
+        reads, values = f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}", self._outdated(cases)
+        stores, keys = stores_of(cases), self._keys("This concerns", cases)
         if len(stores) <= _STORES and all(map(_answered, cases)):
             who = listed([printable(store, 40) for store in sorted(stores)])
             cut = " while it was cut off" if len(stores) == 1 and self._was_cut_off(*stores, cases=cases) else ""
@@ -127,7 +134,8 @@ class Narrator:
         each = [f"{printable(store, 40)} at least {number:,}" for store, number in stores.most_common(_NAMED)]
         who = f"Of these reads, {listed(each).replace(' at least', ' answered at least', 1)}" if each else ""
         if not each and suspects and len(named) == len(cases):
-            who = f"{'It' if len(cases) == 1 else 'Each'} asked {listed([printable(one, 40) for one in suspects[:_NAMED]])}"
+            asked = listed([printable(store, 40) for store in suspects[:_NAMED]])
+            who = f"{'It' if len(cases) == 1 else 'Each'} asked {asked}"
         return [f"{reads} returned {values}", who, keys]
 
     def _suspects(self, cases: Sequence[Case], named: Sequence[Case]) -> list[str]:

@@ -24,6 +24,7 @@ class Txn:
         final: whether it is a final read.
         read_ts: the timestamp of all its reads.
         reads: the writer of each version that it read.
+        absent: the accounts that it did not find, although they are never closed.
         writes: for each key that it wrote, the writer of the version that it built on; None if that is unknown.
         lists: the writers of all elements, for each list that it read.
         stores: the stores that answered its reads.
@@ -41,6 +42,7 @@ class Txn:
     read_ts: int | None = None
     commit_ts: int | None = None
     reads: dict[Key, Txn] = field(default_factory=dict)
+    absent: frozenset[Key] = frozenset()
     writes: dict[Key, Txn | None] = field(default_factory=dict)
     lists: dict[Key, list[Txn]] = field(default_factory=dict)
     stores: tuple[str, ...] = ()

@@ -122,7 +122,7 @@ def test_outages_lie_between_successes_and_name_the_faults(
         there = [fault for fault in seen.faults if not (fault.end_ns < outage.begin or fault.start_ns > outage.end)]
         assert list(outage.faults) == there
         over = [fault.end_ns for fault in seen.faults if fault.end_ns < outage.begin]
-        assert (outage.last is None) == (bool(there) or not over)
+        assert (outage.last is None) == (any(fault.start_ns <= outage.begin for fault in there) or not over)
         assert outage.last is None or outage.last.end_ns == max(over)
 
 
