@@ -87,6 +87,7 @@ from quorumquake.harness.core.time import SECOND as SECOND
 from quorumquake.harness.core.time import Clock as Clock
 from quorumquake.harness.core.verdict import Anomaly as Anomaly
 from quorumquake.harness.core.verdict import Edge as Edge
+from quorumquake.harness.core.verdict import Incident as Incident
 from quorumquake.harness.core.verdict import Results as Results
 from quorumquake.harness.core.verdict import Validity as Validity
 from quorumquake.harness.core.verdict import Verdict as Verdict

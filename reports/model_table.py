@@ -62,7 +62,7 @@ def transaction_rows(models: Mapping[str, Validity], promises: Sequence[str] = (
         return []
     return [
         (level, [_cell(models, model, promises) if model else Cell("", "") for model in row])
-        for level, row in reversed(TABLE.items())
+        for level, row in list(TABLE.items())[::-1]
     ]
 
 

@@ -14,6 +14,7 @@ NEEDS_A_CLUSTER = {"bench_client_go", "bench_sql", "bench_throughput"}
 SMALL = {
     "bench_check": ["200"],
     "bench_cycles": ["200"],
+    "bench_incidents": ["1", "1", "conflict-with-itself"],
     "bench_many_runs": ["1", "21", "1"],
     "bench_peers": ["--alone", "200"],
     "bench_reading": ["200"],

@@ -22,7 +22,7 @@ from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
-from quorumquake.harness.judge_run import judge_run
+from quorumquake.harness.judge_run import diagnose_run, judge_run
 from quorumquake.harness.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.plan import Plan, plan_run, spec_of, used_client
 from quorumquake.harness.registry import WORKLOADS, judges_only_timestamps, mistakes, summary
@@ -150,7 +150,10 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     folder = RunFolder.open(path)
     before = read_results(folder)
     if before.stage == "judged":
-        history = load_history(folder, read_spec(folder))
+        spec = read_spec(folder)
+        history = load_history(folder, spec)
+        if before.valid is False and not before.incidents:  # an earlier release has judged it
+            folder.write_json(folder.results, diagnose_run(before, history, spec))
     else:
         results, history = judge_run(folder, interrupted=before.interrupted)
         folder.write_json(folder.results, results)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -10,7 +11,7 @@ import numpy as np
 
 from quorumquake.checkers.bank.columns import CLOSES, FINAL, OPENS
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.op import READBACK
+from quorumquake.harness.core.op import OK, READBACK
 from quorumquake.harness.history.columns import FAIL_CODE, INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.reports.incidents.sources import Call, new_txn
@@ -37,7 +38,33 @@ def read_bank(history: History, calls: Sequence[Call]) -> Versions:
             txn.reads = dict.fromkeys(sorted(txn.absent), NOTHING)
         txn.reads |= {row[0]: writers[row[3]] for row in value.get("read", ())}
         txn.writes = {row[0]: writers[row[4]] for row in value.get("write", ())}
-    return Versions([txn for txn, _ in made], _kept(history, writers, temporary))
+    txns = [txn for txn, _ in made]
+    _add_missed_openings(history, txns, writers)
+    return Versions(txns, _kept(history, writers, temporary))
+
+
+def _closings(history: History) -> Longs:
+    """Return the invocations of the transfers that may have closed an account."""
+    found = np.flatnonzero((history.fields["flags"] & CLOSES > 0) & (history.type == INVOKE_CODE))
+    return found[(history.pair[found] < 0) | (history.type[history.pair[found]] != FAIL_CODE)]
+
+
+def _add_missed_openings(history: History, txns: Sequence[Txn], writers: Mapping[int, Txn]) -> None:
+    """A read that lacks an open account has read its last closing, at best. Add that if it had to see the opening."""
+    closings: dict[int, list[int]] = defaultdict(list)
+    for at in _closings(history).tolist():
+        closings[int(history.fields["from"][at])].append(at)
+    openings: dict[int, dict[Txn | None, Txn]] = defaultdict(dict)
+    for txn in txns:
+        if txn.outcome == OK and history.fields["flags"][txn.end] & OPENS:
+            account = int(history.fields["to"][txn.end])
+            openings[account][txn.writes[account]] = txn
+    for txn in txns:
+        for account in openings.keys() - txn.reads.keys() if txn.f == "read" and txn.outcome == OK else ():
+            place = bisect_left(closings[account], txn.end)
+            last = writers.get(int(history.fields["id"][closings[account][place - 1]])) if place else NOTHING
+            if last and last in openings[account] and txn.must_see(openings[account][last]):
+                txn.reads[account] = last
 
 
 def _new_txn(call: Call) -> Txn:
@@ -76,8 +103,7 @@ def _kept(history: History, writers: Mapping[int, Txn], temporary: set[int]) -> 
     for account, writer in zip(rows["account"][in_final].tolist(), rows["writer"][in_final].tolist(), strict=True):
         last[account].add(writer)
     closed = temporary - last.keys()
-    closings = np.flatnonzero((flags & CLOSES > 0) & (history.type == INVOKE_CODE))
-    closings = closings[(history.pair[closings] < 0) | (history.type[history.pair[closings]] != FAIL_CODE)]
+    closings = _closings(history)
     for account in closed:
         last[account] = {0, *history.fields["id"][closings[history.fields["from"][closings] == account]].tolist()}
     wanted = np.array([number for number in writers if not number >> _ID_BITS], np.int64)

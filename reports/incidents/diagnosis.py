@@ -16,7 +16,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.reports.incidents import symptoms
 from quorumquake.reports.incidents.bank import is_bank, read_bank
 from quorumquake.reports.incidents.coincidences import coincidences
-from quorumquake.reports.incidents.general import general_sentences, kind_of
+from quorumquake.reports.incidents.general import as_sentence, general_sentences, is_about_money, kind_of
 from quorumquake.reports.incidents.sentences import Narrator, has_times, keys_of, stores_of
 from quorumquake.reports.incidents.sources import calls_at, read_versions
 from quorumquake.reports.incidents.symptoms import NEAR_NS, Group, find_groups
@@ -134,6 +134,10 @@ class _Diagnosis:
     def _incident(self, group: Group, proof: list[int], narrator: Narrator) -> Incident:
         history, cases = self._history, [*group.cases, *group.led_to]
         sentence, *details = narrator.sentences(group)
+        if not (is_bank(history) and any(case.lost for case in cases)):  # there the sentences have the amounts
+            details += [as_sentence(self._anomalies[at]) for at in proof if is_about_money(self._anomalies[at].name)][
+                :1
+            ]
         begin = int(history.time[min(case.txn.begin for case in cases)])
         end = int(history.time[max(case.txn.end for case in cases)])
         # A loss happened between the write and the first operation that did without it.

@@ -20,6 +20,7 @@ _KINDS: Final = {
     symptoms.NO_RECOVERY: ("slow-recovery",),
 }
 _KIND_OF: Final = {name: kind for kind, names in _KINDS.items() for name in names}
+_OF_MONEY: Final = frozenset(("money", "totals", "balances", "escrow"))  # checkers
 _EXPLANATION: Final = 400  # characters
 
 
@@ -30,12 +31,20 @@ def kind_of(name: str, history_kind: str) -> str:
 
 def general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[str]:
     """Return a sentence for anomalies of one name, and those that add to it."""
-    name, explanation = anomalies[0].name, anomalies[0].explanation
-    own = upper_first(printable(explanation.removeprefix(f"{name}: ").rstrip("."), _EXPLANATION)) + "."
+    name, own = anomalies[0].name, as_sentence(anomalies[0])
     entry = ANOMALIES.get(name)
     number = results.counts().get(name, 0)
     found = [f"The checkers found {count(number, 'such anomaly', 'such anomalies')} in all."] if number > 1 else []
     if entry is None or name == "slow-recovery":
         return [own, *found]
-    is_money = "money" in entry.checkers or "totals" in entry.checkers or "balances" in entry.checkers
-    return [entry.sentence, *found, *[own] * is_money]
+    return [entry.sentence, *found, *[own] * is_about_money(name)]
+
+
+def is_about_money(name: str) -> bool:
+    """Whether the explanation of such an anomaly has amounts."""
+    return name in ANOMALIES and not _OF_MONEY.isdisjoint(ANOMALIES[name].checkers.split(", "))
+
+
+def as_sentence(anomaly: Anomaly) -> str:
+    """Return the explanation without the name of the anomaly."""
+    return upper_first(printable(anomaly.explanation.removeprefix(f"{anomaly.name}: ").rstrip("."), _EXPLANATION)) + "."

@@ -64,6 +64,7 @@ class Narrator:
         self._versions, self._time, self._faults = versions, time, faults
         self._at_least = "" if whole else "at least "
         self._is_whole = whole
+        self._undecided = list(versions.undecided())
         self._is_bank = any(txn.money for txn in versions.txns)
 
     def sentences(self, group: Group) -> list[str]:
@@ -71,7 +72,8 @@ class Narrator:
         tell = {STALE_READS: self._stale, TIMESTAMPS: self._timestamps, FAILED_WRITE: self._failed}.get(group.kind)
         found = (tell or (self._lost if group.cases[0].lost else self._forks))(group.cases)
         if group.kind == LOST_UPDATE and group.cases[0].lost:
-            found[0] += ": concurrent transactions updated the same version"
+            most = "" if all(case.raced for case in group.cases) else "in most cases, "
+            found[0] += f": {most}concurrent transactions updated the same version"
         if group.led_to:
             lost, *more = self._lost(group.led_to)
             found = [f"{found[0]}; {lost}", *found[1:], *more]
@@ -81,7 +83,9 @@ class Narrator:
         whole = sum(map(is_whole, cases))
         partly = " in part" if all(map(self._is_partial, cases)) else ", wholly or in part"
         how = "" if whole == len(cases) else partly
-        main = f"{self._count(cases, 'acknowledged')}{self._when(cases)} {'is' if len(cases) == 1 else 'are'} lost{how}"
+        is_open = any(cases[0].txn.end <= txn.end <= cases[-1].txn.end for txn in self._undecided)
+        many = "at least " * (is_open and self._is_whole) + self._count(cases, "acknowledged")
+        main = f"{many}{self._when(cases)} {'is' if len(cases) == 1 else 'are'} lost{how}"
         mixed = f"; {whole:,} of the {len(cases):,} left no write at all" if 0 < whole < len(cases) else ""
         lack = f"The final reads lack {_their(cases)} writes{self._keys(' to', cases)}{mixed}"
         return [main, lack, *self._money(cases)]

@@ -13,7 +13,6 @@ import numpy as np
 
 from quorumquake.checkers.kinds import COUNTER, LIST_APPEND, REGISTER, RW_REGISTER, SET, TIMESTAMPS
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, STALE_READ, Op
-from quorumquake.harness.history.columns import INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.interning import NIL
 from quorumquake.reports.incidents.versions import NOTHING, Key, Txn, Versions
@@ -68,10 +67,7 @@ def read_versions(history: History, calls: Sequence[Call], kind: str, *, is_run:
         _add_lists(history, made)
     elif kind in (REGISTER.name, RW_REGISTER.name) and not is_run and whole:
         _add_registers(history, made, kind)
-    txns = [txn for txn, _ in made]
-    if not is_run and not any(txn.final for txn in txns):
-        _mark_final(history, txns)
-    return Versions(txns, {})
+    return Versions([txn for txn, _ in made], {})
 
 
 def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn, Op]]:
@@ -159,13 +155,3 @@ def _register_steps(history: History, txn: Txn, op: Op) -> list[Any]:
         key, value = value
     step = ("r", key, value) if op.f == "read" else ("w", key, value[1] if op.f == "cas" else value)
     return [step] if isinstance(key, Hashable) else []
-
-
-def _mark_final(history: History, txns: Sequence[Txn]) -> None:
-    """Without marks, the reads are final that began after the last write and the last operation of the nemesis."""
-    last = max((txn.end if txn.outcome == OK else txn.begin for txn in txns if txn.writes), default=0)
-    last = max(last, int(np.flatnonzero(history.process == NEMESIS_CODE).max(initial=0)))
-    late = np.flatnonzero((history.type[last:] == INVOKE_CODE) & (history.type[history.pair[last:]] == OK_CODE)) + last
-    if set(late.tolist()) <= {txn.begin for txn in txns}:
-        for txn in txns:
-            txn.final = txn.outcome == OK and txn.begin > last

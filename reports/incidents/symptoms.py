@@ -35,12 +35,14 @@ class Case:
         keys: the keys concerned.
         others: the operations that show it: the write that a read missed, the read that showed a failed write ...
         lost: whether the final reads lack its writes of ``keys``.
+        raced: whether they are lost because a concurrent transaction replaced the same version.
     """
 
     txn: Txn
     keys: list[Key] = field(default_factory=list)
     others: list[Txn] = field(default_factory=list)
     lost: bool = False
+    raced: bool = False
 
 
 @dataclass(slots=True)
@@ -62,23 +64,16 @@ def find_groups(versions: Versions, time: Longs) -> list[Group]:
         *_grouped(FAILED_WRITE, _failed_writes(versions), time),
         *_grouped(STALE_READS, stale, time),
     ]
-    raced, vanished = _losses(versions)
-    for group in _grouped(LOST_WRITES, vanished, time):
+    for group in _grouped(LOST_WRITES, _losses(versions), time):
         cause = next((each for each in groups if _explains(each, group, time)), None)
+        group.kind = _kind_of_losses(versions, group.cases)
         if cause is not None:
             cause.led_to += group.cases
-            continue
-        if misreads := _misreads(versions, group.cases):
+        elif misreads := _misreads(versions, group.cases):
             groups.append(Group(STALE_READS, misreads, group.cases))
-            continue
-        if all(_never_seen(versions, case) and not is_whole(case) for case in group.cases):
-            group.kind = PARTIAL_COMMIT
-        # A commit that is incomplete has lost its locks, so it can also overwrite others.
-        own = {case.txn for case in group.cases}
-        overwritten = [case for case in raced if case.lost and not own.isdisjoint(case.others)]
-        raced = [case for case in raced if not case.lost or own.isdisjoint(case.others)]
-        groups.append(Group(group.kind, sorted([*group.cases, *overwritten], key=lambda case: case.txn.end)))
-    return [*groups, *_grouped(LOST_UPDATE, raced, time)]
+        else:
+            groups.append(group)
+    return [*groups, *_grouped(LOST_UPDATE, _forks(versions) if not versions.lost else (), time)]
 
 
 def is_whole(case: Case) -> bool:
@@ -146,27 +141,34 @@ def _stale_reads(versions: Versions) -> Iterator[Case]:
             yield case
 
 
-def _losses(versions: Versions) -> tuple[list[Case], list[Case]]:
-    """Return the acknowledged writes that a concurrent one overwrote, and those that are lost in another way."""
-    cases: dict[Txn, Case] = {}
-    vanished: set[Txn] = set()
+def _losses(versions: Versions) -> Iterable[Case]:
+    """Find acknowledged writes that the final reads lack, with the writes that took their place."""
+    found: dict[Txn, Case] = {}
     for (key, write), root in versions.lost.items():
-        case = cases.setdefault(write, Case(write, lost=True))
-        parent, kept = root.writes.get(key), versions.kept[key].writers
-        rivals = [each for each in versions.children.get((key, parent or NOTHING), ()) if parent and each in kept]
+        case = found.setdefault(write, Case(write, lost=True, raced=True))
+        parent, kept = root.writes[key], versions.kept[key].writers
+        rivals = [each for each in versions.children.get((key, parent), ()) if each in kept] if parent else []
         case.keys.append(key)
         case.others += rivals
-        if not any(_overwrote(versions, key, rival, root) for rival in rivals):
-            vanished.add(write)
-    raced = [case for write, case in cases.items() if write not in vanished]
-    return raced or list(_forks(versions, vanished)), [case for write, case in cases.items() if write in vanished]
+        case.raced &= any(_overwrote(versions, key, rival, root) for rival in rivals)
+    return found.values()
 
 
-def _forks(versions: Versions, lost: set[Txn]) -> Iterable[Case]:
+def _kind_of_losses(versions: Versions, cases: list[Case]) -> str:
+    """Return what happened to most of them. An incomplete commit has lost its locks, so it can overwrite others."""
+    vanished = [case for case in cases if not case.raced]
+    txns = {case.txn for case in vanished}
+    if sum(case.raced and txns.isdisjoint(case.others) for case in cases) > len(vanished):
+        return LOST_UPDATE
+    unseen = [case for case in vanished if not any((key, case.txn) in versions.readers for key in case.keys)]
+    return PARTIAL_COMMIT if len(unseen) == len(vanished) and not any(map(is_whole, unseen)) else LOST_WRITES
+
+
+def _forks(versions: Versions) -> Iterable[Case]:
     """Find concurrent writes that replaced the same version, where no final read says which of them remained."""
     found: dict[Txn, Case] = {}
     for (key, _), children in versions.children.items():
-        first, *others = [each for each in children if each.outcome == OK and each not in lost] or [NOTHING]
+        first, *others = [each for each in children if each.outcome == OK] or [NOTHING]
         for txn in others:
             if _are_concurrent(first, txn):
                 case = found.setdefault(txn, Case(txn))
@@ -202,6 +204,8 @@ def _misreads(versions: Versions, losses: list[Case]) -> list[Case]:
         missed = [each for each in versions.readers.get((key, parent or NOTHING), ()) if each.must_see(root)]
         if parent is None or len(missed) != 1 or missed[0].outcome != OK or key not in missed[0].writes:
             return []
+        if missed[0].read_ts != missed[0].start_ts:  # it is pessimistic, and may have read before the write
+            return []
         branch = [case.txn for case in losses if versions.lost.get((key, case.txn)) is root]
         if not any(each.end > missed[0].begin for write in branch for each in versions.readers.get((key, write), ())):
             return []
@@ -209,10 +213,6 @@ def _misreads(versions: Versions, losses: list[Case]) -> list[Case]:
         case.keys.append(key)
         case.others.append(root)
     return sorted(found.values(), key=lambda case: case.txn.end)
-
-
-def _never_seen(versions: Versions, case: Case) -> bool:
-    return not any((key, case.txn) in versions.readers for key in case.keys)
 
 
 def _explains(cause: Group, losses: Group, time: Longs) -> bool:

@@ -132,6 +132,13 @@ class Versions:
             if branches_off or all(each.outcome == OK and each.end < write.begin for each in kept.oldest):
                 yield write, root
 
+    def undecided(self) -> Iterator[Txn]:
+        """Yield acknowledged writes that replaced the same version, where no final read says which one remained."""
+        for (key, _), children in self.children.items():
+            rivals = [each for each in children if each.outcome == OK and (key, each) not in self.lost]
+            if len(rivals) > 1:
+                yield from rivals
+
     def successors(self, key: Key, version: Txn) -> list[Txn]:
         """Return acknowledged writes that are certainly newer than this version and not lost, the earliest ones."""
         if (key, version) not in self._next:

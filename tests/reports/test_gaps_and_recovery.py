@@ -10,11 +10,13 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
+from quorumquake.checkers.stats import outages
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
 from quorumquake.harness.history.history import History
+from quorumquake.reports.fault_wording import outage_faults
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text
 from tests.properties import examples
@@ -164,7 +166,8 @@ def test_a_thread_that_never_recovers_is_reported() -> None:
     assert outage.faults == (kill,)
     text = run_text(made.results(), seen)
     assert re.search(
-        r"outage: +no operation succeeded for 3\.7\d s, from 12\.0\d\d s on \(kill of pd1 and kv2\)\n", text
+        r"outage: no operation succeeded for 3\.7\d s, from 12\.0\d\d s on \(it began under kill of pd1 and kv2\)",
+        " ".join(text.split()),
     )
     assert re.search(r"recovery: +every client succeeded again within 4\.\d+ s after a fault \(slowest: kill\)\n", text)
 
@@ -184,6 +187,24 @@ def test_a_failed_fault_causes_no_outage() -> None:
     failed = [op.replace(error="no such node") if op.f == "start-kill" and "evidence" in op.value else op for op in ops]
     (outage,) = overview(History.from_ops(failed)).outages
     assert outage.faults == ()
+
+
+@pytest.mark.parametrize(
+    ("first", "words"),
+    [
+        ((0, 100), "it began under kill of kv1; later came pause of kv2"),
+        ((0, 5), "it began 5 ms after kill of kv1 had ended; later came pause of kv2"),
+        ((600, 700), "it began without a fault; later came pause of kv2 and kill of kv1"),
+    ],
+)
+def test_an_outage_names_first_the_faults_under_which_it_began(first: tuple[int, int], words: str) -> None:
+    history, _ = history_of([[(0, 10, "ok"), (0, 2000, "ok")], [], []], [])
+    faults = [
+        InjectedFault(kind, begin * MS, end * MS, True, True, [node], {}, {}, True)
+        for (begin, end), kind, node in sorted([(first, "kill", "kv1"), ((500, 900), "pause", "kv2")])
+    ]
+    (outage,) = outages(history, faults)
+    assert outage_faults(outage) == words
 
 
 def test_healing_ends_each_fault() -> None:

@@ -7,8 +7,12 @@ import pytest
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.models import EVENTUAL, LINEARIZABLE, OF_REGISTERS, SERIALIZABLE, TRANSACTIONAL, stronger
 from quorumquake.harness.history.history import History
-from quorumquake.reports.model_table import as_text, boundary_words, sql_levels
+from quorumquake.reports.model_table import as_text, boundary_words, sql_levels, transaction_rows
+from quorumquake.reports.statistics import overview
+from quorumquake.reports.terminal import run_text
 from tests.reports import made
+
+SI = "strong-snapshot-isolation"
 
 
 @pytest.fixture(scope="module")
@@ -90,6 +94,20 @@ def test_models_that_cannot_be_compared_do_not_read_like_a_contradiction():
         "holds": "sequential, so also the 5 models that it includes",
         "broken": "eventual, so also linearizable",
     }
+
+
+def test_a_model_that_was_not_promised_is_not_called_broken(history):
+    results = made.results(valid=True, models=broken_from(SERIALIZABLE), claim=SI, asked=[SI], workload="append")
+    text = run_text(results, overview(history))
+    assert "beyond:     serializable was not promised, and does not hold" in text
+    assert "broken" not in text
+    assert {cell.state for cell in transaction_rows(results.models, [SI])[0][1]} == {"not promised"}
+
+
+def test_a_broken_promise_is_still_called_broken():
+    words = boundary_words(broken_from(SERIALIZABLE, SI), [SI])
+    assert words["broken"] == f"{SI}, so also strict-serializable"
+    assert words["beyond"].startswith("serializable was not promised")
 
 
 def test_sql_has_its_own_names(history):

@@ -60,7 +60,7 @@ def test_what_only_github_renders_is_escaped():
 def test_the_summary_of_a_job(summary, text):
     annotate_github(outcomes_with(text))
     cells = cells_of(summary.read_text(encoding="utf-8"))
-    assert cells[4:7] == [escaped(text), "anomaly", escaped(text)]
+    assert cells[4:7] == [escaped(text), "anomaly", escaped(f"{text}. {text}")]
     assert cells[9] == f"{escaped(text)} (lost)"
 
 
