@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -15,6 +16,7 @@ from quorumquake.cluster.api import CUT_CONNECTIONS, KILL_CLIENT, Capability, Cl
 from quorumquake.cluster.proxy import Address, Proxy
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import Clock
+from quorumquake.harness.core.traces import TRACEPARENT, traceparent
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -191,7 +193,7 @@ class RemoteService:
         """Check that something answers at the URL."""
         connection = self.connect("")
         try:
-            await connection.send(Request("GET", "/"))
+            await connection.send(Request("GET", "/", {TRACEPARENT: traceparent(secrets.token_hex(16), 0)}))
         except NoAnswer as error:
             raise EnvironmentFailure(f"the service at {self._url} does not answer: {error.word}") from None
         finally:

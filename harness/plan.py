@@ -22,6 +22,7 @@ from quorumquake.harness.core.interfaces import HasModes, StreamsChecks, Workloa
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.traces import TRACEPARENT
 from quorumquake.harness.database import for_database
 from quorumquake.harness.judge import require_models
 from quorumquake.harness.known_file import read_known
@@ -32,13 +33,17 @@ from quorumquake.nemesis.registry import ALL, Selection, expand, select
 from quorumquake.nemesis.schedule import Schedule, complete_schedule, draw_schedule, shortest_limit_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.upgrade import UpgradePlan
+from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.modes import Modes
 
 MODES: Final = ("locks", "commit", "read-from", "staleness")  # the options about transactions
 
 
 class Plan(msgspec.Struct):
-    """A run that is ready to start. ``run_id`` is a part of the keys that the workload uses."""
+    """A run that is ready to start. ``run_id`` is a part of the keys that the workload uses.
+
+    The ids of its traces follow from ``trace_seed``, which is empty if it sends none.
+    """
 
     spec: RunSpec
     run_id: str
@@ -46,6 +51,7 @@ class Plan(msgspec.Struct):
     workload: Workload
     selection: Selection
     schedule: Schedule
+    trace_seed: str = ""
 
 
 def plan_run(spec: RunSpec) -> Plan:
@@ -82,7 +88,15 @@ def plan_run(spec: RunSpec) -> Plan:
     if spec.upgrade_to and spec.docker:
         upgrade = UpgradePlan.of(spec.docker.version, spec.upgrade_to, topology, spec.time_limit_ns)
         schedule = msgspec.structs.replace(schedule, upgrade=upgrade)
-    return Plan(spec, run_id, cluster, workload, selection, schedule)
+    return Plan(spec, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id))
+
+
+def _start_traces(workload: Workload, spec: RunSpec, run_id: str) -> str:
+    """Give a workload that sends traces their seed, and return it. Only a simulated run repeats its ids."""
+    if not isinstance(workload, Http) or workload.service.has_header(TRACEPARENT):
+        return ""
+    workload.trace_seed = f"{run_id}-{spec.seed}-{spec.timing}" if spec.simulated else run_id
+    return workload.trace_seed
 
 
 def _require_models(spec: RunSpec, workload: Workload) -> None:

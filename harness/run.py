@@ -45,7 +45,7 @@ def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
     spec, watcher = plan.spec, watcher or Watcher()
     folder = RunFolder.create(Path(spec.out), plan.workload.name, f"seed{spec.seed}")
     watcher.say(f"recording to {folder.path}")
-    write_spec(folder, spec, plan.cluster)
+    write_spec(folder, spec, plan.cluster, plan.trace_seed)
     claim = claim_of(spec, plan.workload)
     folder.write_json(folder.results, Results(stage="running", workload=spec.workload, claim=claim))
     recorded = record_run(plan, folder, watcher)
@@ -55,7 +55,7 @@ def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
     failure = recorded.failure or faults_left(spec, folder)
     _note_failure(results, failure)
     try:
-        write_spec(folder, spec, plan.cluster)  # again, since the cluster can describe more of itself now
+        write_spec(folder, spec, plan.cluster, plan.trace_seed)  # again: the cluster can describe more of itself now
         folder.write_json(folder.results, results)
         if spec.faults is not None:
             write_scenario(folder.scenario, scenario_of(spec, plan.schedule, results))

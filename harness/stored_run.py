@@ -12,6 +12,7 @@ import msgspec
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.options import RunSpec
+from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.history import History
@@ -60,7 +61,7 @@ def load_history(folder: RunFolder, spec: RunSpec) -> History:
     return History.load(folder.path, make_workload(spec.workload, spec.workload_options, "check").encoder())
 
 
-def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster) -> None:
+def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:
     """Write ``spec.json``: the spec, and the versions of everything that took part in the run."""
     content = {
         "schema_version": FORMAT,
@@ -73,5 +74,6 @@ def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster) -> None:
         },
         "description": cluster.describe(),
         "workload_folder": source_folder(spec.workload),
+        **({TRACE_SEED: trace_seed} if trace_seed else {}),
     }
     folder.write_json(folder.spec, content)

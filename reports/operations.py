@@ -12,6 +12,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.reports.text import ELLIPSIS, instant, period, printable
+from quorumquake.reports.traces import NO_TRACES, Trace, Traces
 
 _FACTS: Final = 6
 _ARROW: Final = "\N{RIGHTWARDS ARROW}"
@@ -43,6 +44,7 @@ class OpView(msgspec.Struct):
         facts: what it read and wrote, in short lines.
         value: value of the completion, or of the invocation if there is none, as JSON.
         error: error of the completion; empty without one.
+        trace: its trace, if it sent requests to a service.
     """
 
     position: int
@@ -56,6 +58,7 @@ class OpView(msgspec.Struct):
     facts: list[str]
     value: str
     error: str
+    trace: Trace | None = None
 
     @property
     def when(self) -> str:
@@ -65,7 +68,7 @@ class OpView(msgspec.Struct):
         return f"from {instant(self.begin_ns)} on" if self.end_ns is None else period(self.begin_ns, self.end_ns)
 
 
-def views(history: History, indices: Iterable[int]) -> dict[int, OpView]:
+def views(history: History, indices: Iterable[int], traces: Traces = NO_TRACES) -> dict[int, OpView]:
     """Return the operations at ``indices``, by the index of their invocation, in that order.
 
     Indices that are not in the history are left out: the verdict may be about another version of it.
@@ -78,11 +81,13 @@ def views(history: History, indices: Iterable[int]) -> dict[int, OpView]:
             begin, end = (other, position) if 0 <= other < position else (position, other)
             pairs.setdefault(begin, (history.op(begin), history.op(end) if end >= 0 else None))
     written = frozenset(record.account for _, done in pairs.values() if done for record in _records(done, "write"))
-    found = [_view(history, *pair, written) for pair in pairs.values()]
+    found = [_view(history, *pair, written, traces.find(*pair)) for pair in pairs.values()]
     return {op.index: op for op in found}
 
 
-def _view(history: History, invocation: Op, completion: Op | None, written: frozenset[int]) -> OpView:
+def _view(
+    history: History, invocation: Op, completion: Op | None, written: frozenset[int], trace: Trace | None
+) -> OpView:
     last = completion or invocation
     index = history.number(invocation.index)
     identity = invocation.value.get("id") if isinstance(invocation.value, dict) else None
@@ -99,6 +104,7 @@ def _view(history: History, invocation: Op, completion: Op | None, written: froz
         facts=[printable(fact, 120) for fact in _facts(invocation, last, written)],
         value=printable(last.value),
         error="" if last.error is None else printable(last.error, 160),
+        trace=trace,
     )
 
 

@@ -48,6 +48,7 @@ class Http(TxnWorkload):
         if options["mapping"] == NO_MAPPING:
             raise UsageError("the workload http needs --mapping FILE, which says how to use the service")
         self.service = read_mapping(options["mapping"])
+        self.trace_seed = ""  # the harness sets it before a run
         self._limits: deque[int] = deque()  # to be set next
         between = "-" if self.service.status else "/"  # its path may have the key as one segment
         self._prefix = f"quorumquake{between}{run_id}{between}"  # of idempotency keys
@@ -82,7 +83,7 @@ class Http(TxnWorkload):
 
     def client(self, store: Any) -> HttpClient:  # pyright: ignore[reportIncompatibleMethodOverride]
         """Make the client of one process."""
-        return HttpClient(store, self.service, self._pending)
+        return HttpClient(store, self.service, self._pending, self.trace_seed)
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, Any]]:
         """Draw a transfer; seldom one with forged credentials, or a change of the limit."""

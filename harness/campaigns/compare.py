@@ -27,7 +27,9 @@ from quorumquake.reports.text import as_json, listed, show
 from quorumquake.reports.upgrade import costs_of, steps_in
 
 # Options that may differ: they name the release, or do not change what a run does.
-FREE: Final = frozenset({"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "upgrade-to"})
+FREE: Final = frozenset(
+    {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to"}
+)
 Known = Sequence[KnownAnomaly] | None  # what is accepted; None: what each run accepted
 TESTS: Final = frozenset({"nemesis", "workload-opt"})  # options that make another test of a workload
 

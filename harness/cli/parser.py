@@ -26,6 +26,7 @@ from quorumquake.harness.core.options import (
     OUTPUT,
     RUN,
     SERVERS,
+    TRACES,
     Group,
 )
 
@@ -34,6 +35,7 @@ _DRAWN: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "no
 VARIED: Final = ("nemesis", *_DRAWN, "bug", "workload-opt", "seed", "out")
 DEFAULT_NAME: Final = "default"  # of a cluster that stays
 
+_TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
 _CONFIG = path_option("--config", "TOML file with options.")
 _JUNIT = path_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
 
@@ -120,7 +122,7 @@ def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
 
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@takes(KNOWN, OUT, OUTPUT)
+@takes(KNOWN, OUT, TRACES, OUTPUT)
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
@@ -199,7 +201,7 @@ def convert(**options: Any) -> ExitCode:
 
 @cli.command()
 @click.argument("target", metavar="RUN_OR_HISTORY")
-@takes(HISTORY)
+@takes(HISTORY, _TRACES_OF_RUN)
 def report(**options: Any) -> ExitCode:
     """Write the HTML report of a run or history, and print its path."""
     return _load("cli.commands").report(**options)
@@ -208,7 +210,9 @@ def report(**options: Any) -> ExitCode:
 @cli.command()
 @click.argument("target", metavar="RUN")
 @takes(
-    {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")}, OUTPUT
+    {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")},
+    _TRACES_OF_RUN,
+    OUTPUT,
 )
 def replay(**options: Any) -> ExitCode:
     """Repeat a run and compare the histories."""
@@ -227,7 +231,7 @@ def known(**options: Any) -> ExitCode:
 
 @cli.command()
 @click.argument("target", metavar="RUN_OR_SCENARIO", type=click.Path(path_type=Path))
-@takes({"out": RUN["out"].with_default("that of the run; for a scenario runs")}, OUTPUT)
+@takes({"out": RUN["out"].with_default("that of the run; for a scenario runs")}, _TRACES_OF_RUN, OUTPUT)
 @path_option("--save-scenario", "Write the result to a file.")
 def shrink(**given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.

@@ -99,6 +99,8 @@ def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, A
     if idle:
         names = [f"--{each.name}" for each in idle if each.needs == idle[0].needs]
         raise UsageError(f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} {idle[0].needs}")
+    if typed.get("trace-url") and not chosen.get("target"):
+        raise UsageError("--trace-url needs --target: only requests to a service have traces")
     fields = fields_of(RUN, chosen, cluster)
     if fields["mapping"]:
         fields["workload_options"] = {**fields["workload_options"], "mapping": read_text(Path(fields["mapping"]))}

@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeGuard
 
 import msgspec
 
@@ -15,6 +15,7 @@ from quorumquake.harness.core.cluster_choice import CLUSTER_FORMS, checked_clust
 from quorumquake.harness.core.database_url import DATABASE_URLS, take_password
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.traces import PLACEHOLDER
 
 NONE: Final = "none"  # stands for an empty list of names
 MIXED: Final = "mixed"  # each transaction draws its own mode
@@ -104,6 +105,19 @@ def _target(value: str) -> str:
     if value and not re.fullmatch(rf"https?://[^/\s]+/?|{ASGI}[\w.]+:\w+", value):
         raise ValueError
     return value.rstrip("/")
+
+
+def is_trace_url(value: Any) -> TypeGuard[str]:
+    """Whether it is an address on the web with a place for the id of a trace."""
+    if not isinstance(value, str) or PLACEHOLDER not in value or not value.isprintable():
+        return False
+    return re.fullmatch(r"(?i)https?://[^/\s]\S{,2000}", value) is not None
+
+
+def _trace_url(value: Any) -> str:
+    if value != "" and not is_trace_url(value):
+        raise ValueError
+    return value
 
 
 def _scheduler(value: str) -> str:
@@ -203,4 +217,5 @@ DATABASE: Final = OptionType("URL", DATABASE_URLS, take_password, is_secret=True
 READER: Final = OptionType("URL", DATABASE_URLS, lambda url: url and take_password(url), is_secret=True)
 CLUSTER: Final = OptionType("sim|docker[:NAME]|URL", CLUSTER_FORMS, checked_cluster, is_secret=True)
 SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler)
+TRACE_URL: Final = OptionType("TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url)
 TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)

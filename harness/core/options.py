@@ -35,6 +35,7 @@ from quorumquake.harness.core.option_types import (
     SCHEDULER,
     SUBNET,
     TARGET,
+    TRACE_URL,
     VALUE,
     OptionType,
     choice,
@@ -265,6 +266,9 @@ class RunSpec:
     known: str = check_option("", FILE, "TOML file with anomalies that do not fail the run; see docs/known.md.", off="")
     workload_options: dict[str, Any] = load_option({}, PAIRS, "Option of the workload.", name="workload-opt")  # noqa: RUF009
     out: str = output_option("runs", text("DIR"), "Folder for the run folders.")
+    trace_url: str = output_option(
+        "", TRACE_URL, "Link to the traces of a service, such as http://jaeger:16686/trace/{trace_id}.", off=""
+    )
     docker: DockerOptions | None = None
     faults: tuple[PlannedFault, ...] | None = None
     operations: tuple[PlannedOp, ...] | None = None
@@ -411,6 +415,7 @@ CHECK: Final = options_of(CheckOptions)
 HISTORY: Final = options_of(HistoryOptions)
 OF_TABLES: Final = {"columns": HISTORY["columns"]}
 OUT: Final = {"out": RUN["out"]}
+TRACES: Final = {"trace-url": RUN["trace-url"]}
 KNOWN: Final = {"known": RUN["known"]}
 IN_FILE: Final = {**RUN, **SERVERS, **OUTPUT}
 # Options of workloads, and the options of runs that do the same today.

@@ -6,11 +6,14 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any, Final, Literal
 
+from msgspec.structs import replace
+
 from quorumquake.checkers.service.outcomes import DECLINED, DONE, PENDING
 from quorumquake.cluster.service import Connection, NoAnswer, Request, Response
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, OK, Op
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.traces import TRACEPARENT, trace_id, traceparent
 from quorumquake.workloads.parts.http_mapping import PaymentService
 
 Result = tuple[Literal["ok", "fail", "info"], Any, str | list[Any] | None]
@@ -34,18 +37,24 @@ class HttpClient:
         connection: the connection to the service.
         service: how to use it.
         pending: gets the values of accepted transfers whose outcome is not known, by their keys.
+        trace_seed: see ``harness.core.traces``; empty: requests get no ``traceparent``.
     """
 
-    def __init__(self, connection: Connection, service: PaymentService, pending: dict[str, Any]) -> None:
+    def __init__(
+        self, connection: Connection, service: PaymentService, pending: dict[str, Any], trace_seed: str = ""
+    ) -> None:
         self._connection = connection
         self._service = service
         self._pending = pending
         self._notes: dict[str, Any] = {}
         self._began = 0
+        self._trace_seed = trace_seed
+        self._trace = ""
+        self._sent = 0  # requests of this client
 
     async def invoke(self, op: Op) -> Op:
         """Carry out the operation."""
-        self._begin()
+        self._begin(op.index)
         kind, value, error = await getattr(self, f"_{op.f}")(op.value)
         return op.replace(type=kind, value=value, error=error, ext={**(op.ext or {}), **self._notes})
 
@@ -208,7 +217,9 @@ class HttpClient:
             return OK, value, None
         return FAIL if 400 <= answer.status < 500 else INFO, value, f"status-{answer.status}"
 
-    def _begin(self) -> None:
+    def _begin(self, index: int | None = None) -> None:
+        """Begin the operation with this index in the history, or a step of the set-up."""
+        self._trace = trace_id(self._trace_seed, f"setup {self._sent}" if index is None else index)
         self._notes, self._began = {"requests": []}, self._connection.clock.now()
 
     def _left_s(self) -> float:
@@ -217,6 +228,9 @@ class HttpClient:
 
     async def _send(self, request: Request) -> Response:
         """Send a request, and note when that was and how it was answered."""
+        self._sent += 1
+        if self._trace_seed:
+            request = replace(request, headers={**request.headers, TRACEPARENT: traceparent(self._trace, self._sent)})
         sent = self._connection.clock.now()
         try:
             async with asyncio.timeout(min(self._service.timeout_s, self._left_s())):

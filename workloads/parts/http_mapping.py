@@ -214,6 +214,12 @@ class PaymentService(msgspec.Struct, forbid_unknown_fields=True):
         """Whether 202 leaves the outcome open, and the mapping does not say how to ask for it."""
         return self.status is None and self.transfer.outcome(ACCEPTED) == "ok"
 
+    def has_header(self, name: str) -> bool:
+        """Whether any request of the mapping has a header with this name, which is in lower case."""
+        requests = (self.transfer, self.read, self.status, self.setup, self.limit and self.limit.change)
+        tables = (self.headers, *self.forged, *(each.headers for each in requests if each))
+        return any(own.lower() == name for table in tables for own in table)
+
 
 def read_mapping(text: str) -> PaymentService:
     """Read the content of a mapping file.
