@@ -1,13 +1,12 @@
-"""The report of a run or a history: one HTML file that loads nothing and runs no script.
+"""The report of a run or a history: one HTML file that loads nothing. Only its timeline needs a script.
 
 The system under test made the values of operations, so they may be hostile. Every value passes ``printable`` and the
-template's escaping, and the page forbids itself to load or execute anything.
+template's escaping, and the page forbids itself to load anything, and to run any script but its own.
 """
 
 from __future__ import annotations
 
 import functools
-import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -17,34 +16,36 @@ import jinja2
 import msgspec
 from markupsafe import Markup
 
+from quorumquake.checkers.client_blame import CLIENT_ANOMALY
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.stats import Outage, by_kind
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.verdict import Anomaly, Edge, Results, code_of
+from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
 from quorumquake.reports import fault_wording, model_table, wording
-from quorumquake.reports.fault_wording import fault_names, in_force_words
+from quorumquake.reports.explorer.embed import build_explorer
+from quorumquake.reports.fault_wording import fault_names
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import LeaderMove, Term, leader_moves, leader_terms, leaders_words, read_leaders
-from quorumquake.reports.node_logs import LogWindow, LogWindows, NodeLogs
-from quorumquake.reports.operations import OpView, views
+from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.plots import balance_figure, leader_figure, performance_figure
+from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.server_exits import exits_in
+from quorumquake.reports.settings import applied_command, applied_settings
 from quorumquake.reports.statistics import Frame, Overview, balances, completed, overview
 from quorumquake.reports.story import list_steps
 from quorumquake.reports.text import count, duration, either, instant, listed, period, printable
 from quorumquake.reports.timeline import draw_timeline, window_around
-from quorumquake.reports.upgrade import anomaly_words, upgrade_section
+from quorumquake.reports.traces import Traces
+from quorumquake.reports.upgrade import upgrade_section
 
 _TEMPLATES: Final = Path(__file__).parent / "templates"
 _TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}
-_EXPLAINED: Final = 40  # anomalies with all their operations; the others have their explanation only
-_STEPS: Final = 40  # operations of one anomaly
 _FAULTS: Final = 200
 _OUTAGES: Final = 20
 _MOVES: Final = 60  # changes of leaders
@@ -52,49 +53,20 @@ _ERRORS_READ: Final = 20_000
 _ERRORS: Final = 12  # kinds of errors
 _BRIEF: Final = 220  # characters of a value in a table
 _TEXT: Final = 4_000  # characters of any other value
-_DESCRIPTION: Final = re.compile(r" \(index \d+, process [^()]*\)")  # of an operation, in an explanation
 
 
-class ShownAnomaly(msgspec.Struct):
-    """An anomaly with everything that the report shows of it.
-
-    Attributes:
-        title: its heading and the operations concerned.
-        gloss: what such an anomaly is.
-        intro: the explanation up to the steps.
-        steps: the operations, each with the edge of the cycle that leads to the next one.
-        conclusion: the explanation after the steps.
-        faults: when it happened, under which faults, and between which steps of an upgrade.
-        rules_out: the consistency models that it breaks.
-        logs: lines of the nodes' logs from that time.
-    """
-
-    title: str
-    gloss: str
-    intro: str
-    steps: list[tuple[OpView | None, Edge | None]]
-    left_out: int
-    conclusion: str
-    faults: str
-    rules_out: str
-    logs: list[LogWindow]
-
-    @property
-    def ops(self) -> list[OpView]:
-        """The operations concerned."""
-        return [op for op, _ in self.steps if op]
-
-
-def write_report(folder: RunFolder, history: History) -> Path:
+def write_report(folder: RunFolder, history: History, *, trace_url: str = "") -> Path:
     """Write ``report.html`` into a run folder and return its path.
 
     The same folder gives the same bytes. Missing files count as empty: the run may have been killed before its end.
+    ``trace_url`` takes the place of the run's ``--trace-url``.
 
     Raises:
         UsageError: the options or the results of the run are damaged.
         EnvironmentFailure: the report cannot be written.
     """
     spec, results = _read(folder.spec, dict[str, Any]) or {}, _read(folder.results, Results) or Results()
+    spec |= {"trace_url": trace_url} if trace_url else {}
     leaders, logs = read_leaders(folder.leaders), NodeLogs.open(folder)
     page = render_report(results, history, spec, leaders, logs, facts=run_facts(folder))
     write_whole(folder.report, page.encode())
@@ -143,12 +115,13 @@ def render_report(
     """
     spec = spec or {}
     threads = spec.get("concurrency")
-    seen = overview(history, threads if type(threads) is int and threads > 0 else 0)
+    threads = threads if type(threads) is int and threads > 0 else 0
+    seen = overview(history, threads)
     done = completed(history)
     windows = LogWindows(logs)
-    evidence = [
-        _show_anomaly(history, anomaly, windows, number, results) for number, anomaly in enumerate(results.anomalies())
-    ]
+    traces = Traces.of_run(spec)
+    evidence = show_anomalies(history, results, windows, traces)
+    explorer = build_explorer(history, results, threads=threads, leaders=leaders, logs=logs, trace_url=traces.url)
     involved = evidence[0].ops if evidence else []
     window = window_around(history, involved, seen.longest_outage)
     timed = bool(seen.operations and seen.duration_ns)  # some formats record no times
@@ -165,7 +138,10 @@ def render_report(
         results=results,
         seen=seen,
         notes=_notes(spec, results, seen),
+        incidents=show_incidents(history, results, traces),
         evidence=evidence,
+        explorer=explorer,
+        script_hash=explorer.script_hash,
         story=list_steps(history, seen.causes, moves) if spec.get("operations") else [],
         window=window,
         timeline=draw_timeline(history, window, involved, seen.causes) if window else "",
@@ -179,7 +155,8 @@ def render_report(
         kinds=_kinds(history),
         errors=_errors(history, done),
         known=[entry for entry in entries_of([results.known]) if entry.covers],
-        options=_options(spec),
+        options=applied_settings(spec),
+        command=applied_command(spec),
         **_leaders(terms, moves, seen),
         **_balances(spec, history, seen),
     )
@@ -216,28 +193,6 @@ def _environment() -> jinja2.Environment:
     return environment
 
 
-def _show_anomaly(history: History, anomaly: Anomaly, logs: LogWindows, number: int, results: Results) -> ShownAnomaly:
-    heading, gloss = wording.describe_anomaly(anomaly.name)
-    intro, conclusion = wording.split_explanation(anomaly)
-    ops = views(history, [*(edge.source for edge in anomaly.cycle), *anomaly.ops][: _STEPS * 2])
-    steps: list[tuple[OpView | None, Edge | None]] = [(ops.pop(edge.source, None), edge) for edge in anomaly.cycle]
-    names = [op.label for op, _ in steps if op] + [op.label for op in ops.values()]
-    steps += [(op, None) for op in ops.values()]
-    names = names if len(names) <= 4 else [*names[:3], f"{len(names) - 3} more"]
-    steps = steps if number < _EXPLAINED else []
-    return ShownAnomaly(
-        title=f"{heading}: {listed(names)}" if names else heading,
-        gloss=gloss,
-        intro=_DESCRIPTION.sub("", intro) if steps else anomaly.explanation,
-        steps=steps[:_STEPS],
-        left_out=max(len(steps) - _STEPS, 0),
-        conclusion=conclusion,
-        faults=" ".join(filter(None, (in_force_words(anomaly), anomaly_words(anomaly, results)))),
-        rules_out=listed(anomaly.rules_out),
-        logs=logs.of_operations([op for op, _ in steps[:_STEPS] if op]),
-    )
-
-
 def _notes(spec: Mapping[str, Any], results: Results, seen: Overview) -> list[tuple[str, str]]:
     notes: list[tuple[str, str]] = []
     if results.stage != "judged":
@@ -252,6 +207,10 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview) -> list[tu
         missing = f"was not found. Expected: {either(bug.expects)}" if is_bank else "was not found"
         outcome = f"was found: {found[0]}" if found else missing
         notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
+    if results.incidents:  # otherwise the summary has it
+        notes += [
+            ("Client library:", each.note) for each in results.verdicts if each.checker == CLIENT_ANOMALY and each.note
+        ]
     if results.failure:
         notes.append(("The run ended with an error:", results.failure))
     if results.interrupted:
@@ -263,17 +222,9 @@ def _outages(outages: Sequence[Outage]) -> list[tuple[str, str, str]]:
     """Return the longest outages in the order of time: when, how long, and the faults at that time."""
     longest = sorted(outages, key=lambda outage: -outage.length)[:_OUTAGES]
     return [
-        (period(each.begin, each.end), duration(each.length), _faults_in(each))
+        (period(each.begin, each.end), duration(each.length), fault_wording.outage_faults(each))
         for each in sorted(longest, key=lambda outage: outage.begin)
     ]
-
-
-def _faults_in(outage: Outage) -> str:
-    if outage.faults:
-        return fault_names(outage.faults)
-    if outage.last is None:
-        return "none"
-    return f"none; {fault_names([outage.last])} had ended {duration(outage.begin - outage.last.end_ns)} before"
 
 
 def _kinds(history: History) -> list[list[str]]:
@@ -332,21 +283,3 @@ def _balances(spec: Mapping[str, Any], history: History, seen: Overview) -> dict
     if found.left_out:
         note += f" {count(found.left_out, 'account')} not drawn."
     return {"balances": balance_figure(found, total, seen.causes, seen.duration_ns), "balances_note": note}
-
-
-def _options(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
-    """Return the options of the run in groups."""
-    groups = {"Workload": "workload_options", "Cluster": "description", "Versions": "versions"}
-    hidden = {*groups.values(), "command", "schema_version", "faults", "operations", "accepted"}
-    options = {key.replace("_", "-"): value for key, value in spec.items() if key not in hidden}
-    tables = {"Options": options, **{title: spec.get(key) for title, key in groups.items()}}
-    return {title: _plain(table) for title, table in tables.items() if isinstance(table, Mapping) and table}
-
-
-def _plain(table: Mapping[str, Any]) -> dict[str, str]:
-    return {
-        printable(key, 60): ", ".join(printable(item, _BRIEF) for item in value) or "none"
-        if isinstance(value, list | tuple)
-        else printable("none" if value is None else value, _BRIEF)
-        for key, value in table.items()
-    }

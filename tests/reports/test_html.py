@@ -12,7 +12,7 @@ from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
@@ -22,6 +22,7 @@ from quorumquake.reports.html import render_report, write_report
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text
+from quorumquake.reports.wording import leading_anomaly
 from tests.harness.test_foreign_indices import BROKEN, edn, odd
 from tests.reports import made
 
@@ -34,9 +35,13 @@ def bank_history() -> History:
 
 
 def text_of(page: str) -> str:
-    """What a reader sees, roughly: without tags and style."""
-    body = re.sub(r"<style>.*?</style>", "", page, flags=re.DOTALL)
+    """What a reader sees, roughly: without tags, style and scripts."""
+    body = re.sub(r"<(style|script)\b.*?</\1>", "", page, flags=re.DOTALL)
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", body))
+
+
+def proof_of(page: str) -> str:
+    return page.partition('<h2 id="proof">')[2].partition("</section>")[0]
 
 
 @pytest.mark.long
@@ -51,17 +56,31 @@ def test_a_valid_verdict_describes_the_run(bank_history: History) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("size", [2, 3, 9, 30])
-def test_the_cycle_comes_first_and_explains_every_edge(bank_history: History, size: int) -> None:
+def test_the_proof_explains_every_edge_and_links_every_operation(bank_history: History, size: int) -> None:
     anomaly = made.cycle_of(bank_history, size)
     page = made.page(made.results(False, verdicts=made.verdicts(anomaly)), bank_history)
-    verdict = page[page.index("<section") : page.index("</section>")]
-    assert "Anomaly found: stale read (G-single-realtime)" in verdict
-    assert verdict.count('<li class="op">') == size
+    assert "Anomaly found: stale read (G-single-realtime)" in page.partition("</section>")[0]
+    proof = proof_of(page)
+    assert proof.count('<li class="op">') == size
     for edge in anomaly.cycle:
         assert text_of(page).count(edge.why) == 1
-        assert edge.why in text_of(verdict)
-        assert f"index {edge.source} in the history" in verdict
-    assert "would have to come before itself, which no order of the transactions allows." in text_of(verdict)
+        assert edge.why in text_of(proof)
+        assert f'href="#op={edge.source}"' in proof
+    assert "would have to come before itself, which no order of the transactions allows." in text_of(proof)
+
+
+def test_the_first_incident_leads_and_its_anomaly_is_the_proof() -> None:
+    history = History.from_ops(made.bank_run(6).ops(), BANK_ENCODER)
+    cycle = made.cycle_of(history, 2)
+    lost = Incident("lost-writes", "2 <b> are lost.", coincides=["kv1 was killed."], ops=cycle.ops, proof=[1])
+    incidents = [msgspec.structs.replace(lost, details=["7 of account 1."], count=2), Incident("other", "It saw 790.")]
+    verdicts = made.verdicts(Anomaly("wrong-total", [], "Another total."), cycle)
+    page = made.page(made.results(False, verdicts=verdicts, incidents=incidents), history)
+    verdict = page.partition("</section>")[0]
+    assert "Proved 2 &lt;b&gt; are lost. 7 of account 1. Coincides kv1 was killed." in text_of(verdict)
+    assert re.findall(r'href="#op=(\d+)"', verdict) == [str(op) for op in cycle.ops]
+    assert cycle.cycle[0].why in proof_of(page)
+    assert re.search(r"1 more incident .*Proved It saw 790.* 1 more anomaly .*Another total", text_of(page))
 
 
 @pytest.mark.long
@@ -185,9 +204,10 @@ def test_ids_are_unique_and_no_file_is_loaded(bank_history: History) -> None:
     page = made.page(judged, bank_history)
     ids = re.findall(r'\sid="([^"]*)"', page)
     assert len(ids) == len(set(ids))
-    assert not re.findall(r"<(?:script|link|img|iframe|object|embed|base|form)\b", page)
+    page = re.sub(r"(?s)(<script[^>]*>).*?</script>", r"\1", page)
+    assert not re.findall(r"<(?:link|img|iframe|object|embed|base|form)\b", page)
     targets = re.findall(r'\b(?:href|src|xlink:href|action)="([^"]*)"', page)
-    assert all(target.startswith("#") and target[1:] in ids for target in targets)
+    assert all(re.fullmatch(r"#op=\d+", target) or (target[0] == "#" and target[1:] in ids) for target in targets)
     assert not re.search(r"url\((?!#)", page)
 
 
@@ -203,7 +223,7 @@ def test_the_report_of_a_real_cluster_shows_measurements_leaders_and_logs(tmp_pa
     assert "before dead pd1 and dead kv2 (state S (sleeping), pid 4711)" in page
     assert re.search(r"clock-step kv3 25\.000 to 27\.003 s \? not verified exceeds assumptions", page)
     assert "12 threads: the first after 21.7 ms, half of them after 1.8 s, the last (number 11) after 4.35 s" in page
-    assert re.search(r"12\.055 to 15\.805 s 3\.75 s kill of pd1 and kv2", page)
+    assert re.search(r"12\.055 to 15\.805 s 3\.75 s it began under kill of pd1 and kv2", page)
     assert "5 leader changes: 1 of PD, 4 of regions; up to 5 s without a leader." in page
     assert "15.003 s PD pd1 pd2 3 s kill of pd1 and kv2" in page
     assert "info 12 (0.34 %)" in page
@@ -261,7 +281,7 @@ def test_every_kind_of_history_has_a_report(tmp_path: Path, kind: str) -> None:
     file = tmp_path / "history.edn"
     file.write_text("".join(line.replace("@", str(odd(at))) + "\n" for at, line in enumerate(edn(BROKEN[kind]))))
     results, history = judge_file(file, kind)
-    verdict, timeline, *_ = render_report(results, history).split("</section>")
-    anomaly = results.anomalies()[0]
-    assert sorted(int(index) for index in re.findall(r"index (\d+) in the history", verdict)) == sorted(anomaly.ops)
-    assert timeline.count('class="label"') == len(anomaly.ops)
+    page = render_report(results, history)
+    anomaly = leading_anomaly(results)
+    assert sorted(int(index) for index in re.findall(r'href="#op=(\d+)"', proof_of(page))) == sorted(anomaly.ops)
+    assert page.partition('class="timeline"')[2].partition("</svg>")[0].count('class="label"') == len(anomaly.ops)

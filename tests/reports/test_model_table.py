@@ -52,6 +52,12 @@ def test_the_grid_has_the_strongest_models_above_and_to_the_right(history):
     assert order[-1] == "strong-read-uncommitted"
 
 
+def test_a_model_beyond_the_claim_is_not_called_broken(history):
+    text = page(history, models=broken_from(SERIALIZABLE), claim="strong-snapshot-isolation", asked=[])
+    assert cells(text)[SERIALIZABLE] == (["not-promised"], "not promised")
+    assert "broken" not in text.partition('id="promise"')[2].partition("</section>")[0]
+
+
 def test_undecided_models_are_marked(history):
     classes, words = cells(page(history, models={SERIALIZABLE: False}))["snapshot-isolation"]
     assert classes == ["not-decided"]
@@ -60,7 +66,7 @@ def test_undecided_models_are_marked(history):
 
 def test_models_of_registers_are_a_list(history):
     models = dict.fromkeys(OF_REGISTERS, True) | {LINEARIZABLE: False, "sequential": "unknown"}
-    text = page(history, models=models)
+    text = page(history, models=models, claim=LINEARIZABLE)
     found = cells(text)
     assert list(found) == list(OF_REGISTERS)[::-1]
     assert found[LINEARIZABLE][0] == ["broken"]

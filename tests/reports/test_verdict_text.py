@@ -77,7 +77,7 @@ def test_the_verdict_names_the_faults_in_force(short_history: History, seen: Ove
         assert [fault["kind"] for fault in found["faults"]] == kinds
         sentence = f"Faults in force at that time ({period(found['start_ns'], found['end_ns'])}): {words}"
         assert sentence in " ".join(run_text(judged, seen).split())
-        assert sentence in made.page(judged, short_history).split("</section>")[0]
+        assert sentence in made.page(judged, short_history).partition('id="proof"')[2].partition("</section>")[0]
 
 
 def test_an_unknown_verdict_gives_the_reason(seen: Overview) -> None:
