@@ -13,7 +13,7 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.seeds import run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
-from quorumquake.harness.check import is_bare_history, judge_history, run_output
+from quorumquake.harness.check import in_run_folder, is_bare_history, judge_history, run_output
 from quorumquake.harness.cli.history_commands import history_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.given_options import read_file
@@ -32,6 +32,7 @@ from quorumquake.harness.scenario import Recorded, Scenario, read_scenario, scen
 from quorumquake.harness.stored_run import load_history, read_results, read_spec
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.reports.html import write_file_report, write_report
+from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.progress import LiveLine
 from quorumquake.reports.text import as_json, say, show
@@ -139,14 +140,21 @@ def _carry_out(plan: Plan, form: str | None) -> Finished:
 
 
 def report(target: str, typed: dict[str, Any]) -> ExitCode:
-    """Write the report of a run or of a history file, and print its path."""
+    """Write the report of a run or of a history file, or the index of a folder with runs, and print its path."""
     path = Path(target)
-    if is_bare_history(path):
+    is_bare = is_bare_history(path)
+    runs = list(find_runs(path)) if path.is_dir() and not is_bare and not in_run_folder(path) else []
+    if (is_bare or runs) and "trace-url" in typed:
+        raise UsageError(f"--trace-url is for the folder of one run, which {path} is not")
+    if is_bare:
         results, history = judge_history(path, history_options(HistoryOptions, typed))
         show(str(write_file_report(path, results, history)))
         return ExitCode.VALID
-    if typed:
-        raise UsageError(f"--{next(iter(typed))} is for a history without a run folder; use `quorumquake check` first")
+    if others := [name for name in typed if name != "trace-url"]:
+        raise UsageError(f"--{others[0]} is for a history without a run folder; use `quorumquake check` first")
+    if runs:
+        show(str(write_index(path, runs)))
+        return ExitCode.VALID
     folder = RunFolder.open(path)
     before = read_results(folder)
     if before.stage == "judged":
@@ -157,7 +165,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     else:
         results, history = judge_run(folder, interrupted=before.interrupted)
         folder.write_json(folder.results, results)
-    show(str(write_report(folder, history)))
+    show(str(write_report(folder, history, trace_url=typed.get("trace-url", ""))))
     return ExitCode.VALID
 
 
@@ -165,6 +173,7 @@ def replay(target: str, typed: dict[str, Any]) -> ExitCode:
     """Repeat a run and compare the histories. If those of a simulated cluster differ, the result is unknown."""
     before = RunFolder.open(Path(target))
     spec = dataclasses.replace(read_spec(before), out=typed.get("out", str(before.path.parent.parent)))
+    spec = dataclasses.replace(spec, trace_url=typed.get("trace-url", spec.trace_url))
     if file := typed.get("known"):
         spec = dataclasses.replace(spec, known=file, accepted=read_known(Path(file)))
     else:
@@ -191,6 +200,7 @@ def known(target: str) -> ExitCode:
 def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> ExitCode:
     """Shrink a run with an anomaly, then carry out and report what is left of it."""
     spec = read_scenario(target, typed).spec if target.suffix == ".toml" else read_spec(RunFolder.open(target))
+    spec = dataclasses.replace(spec, trace_url=typed.get("trace-url", spec.trace_url))
     spec = dataclasses.replace(spec, known="", accepted=())  # the anomaly to look for may be a known one
     found = shrink_run(spec, say=say)
     plan = plan_run(dataclasses.replace(found.spec, out=typed.get("out", found.spec.out)))

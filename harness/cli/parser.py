@@ -203,7 +203,10 @@ def convert(**options: Any) -> ExitCode:
 @click.argument("target", metavar="RUN_OR_HISTORY")
 @takes(HISTORY, _TRACES_OF_RUN)
 def report(**options: Any) -> ExitCode:
-    """Write the HTML report of a run or history, and print its path."""
+    """Write the HTML report of a run or history, and print its path.
+
+    A folder that contains run folders gets an index of them.
+    """
     return _load("cli.commands").report(**options)
 
 

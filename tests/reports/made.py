@@ -15,7 +15,7 @@ from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Anomaly, Edge, Results, Verdict
+from quorumquake.harness.core.verdict import Anomaly, Edge, Incident, Results, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
@@ -263,3 +263,24 @@ def real_folder(base: Path, bank: Bank | None = None, **changes: Any) -> RunFold
     folder.write_json(folder.results, results(**changes))
     write_beside(folder)
     return folder
+
+
+def many_runs(base: Path) -> None:
+    """Write six run folders: two with incidents, one with only an anomaly, a valid, an unfinished and a damaged one."""
+    lost, stale = Incident("lost-writes", "3 writes are lost: <img src=x>."), Incident("stale-reads", "kv1 was late.")
+    found = verdicts(Anomaly("wrong-total", [], "It saw 790."))
+    outcomes = [
+        ("bank", results(False, verdicts=found, incidents=[lost])),
+        ("odd #?: <b>", results(False, verdicts=found, incidents=[stale, lost, lost])),
+        ("bank", results(False, verdicts=found)),
+        ("set", results()),
+        ("set", Results()),
+        ("set", "no results"),
+    ]
+    for seed, (workload, judged) in enumerate(outcomes):
+        run = RunFolder.create(base, workload, f"seed{seed}")
+        run.write_json(run.spec, spec(workload=workload, seed=seed))
+        run.write_json(run.results, judged)
+        run.make_latest()
+        if seed < 4:
+            run.report.touch()

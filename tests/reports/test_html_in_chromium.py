@@ -22,6 +22,7 @@ from quorumquake.harness.core.verdict import Anomaly, Edge, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.html import render_report, write_report
+from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.node_logs import NodeLogs
 from tests.needs import need_program
 from tests.reports import made
@@ -189,7 +190,7 @@ top.document.title = 'measured ' + innerWidth + ' ' + JSON.stringify(found);
 </script>"""
 
 
-@pytest.mark.parametrize(("size", "width"), [(2, 390), (3, 1200), (5, 390), (8, 1200)])
+@pytest.mark.parametrize(("size", "width"), [(2, 360), (3, 1200), (5, 360), (8, 1200)])
 def test_no_element_is_cut_off_or_overlaps(browse: Callable[..., str], tmp_path: Path, size: int, width: int) -> None:
     """Measured by the browser, on a phone too: all text is inside the window; only drawings scroll."""
     folder = made.real_folder(tmp_path / "runs")
@@ -203,6 +204,25 @@ def test_no_element_is_cut_off_or_overlaps(browse: Callable[..., str], tmp_path:
     title = re.search(r"<title>measured (.*?)</title>", browse(frame))
     assert title
     assert html.unescape(title[1]) == f"{width} []"
+
+
+def test_the_index_filters_by_the_address_and_by_its_fields(browse: Callable[..., str], tmp_path: Path) -> None:
+    """Its script runs under the policy. The frame is as narrow as a phone."""
+    made.many_runs(tmp_path / "runs")
+    page = write_index(tmp_path / "runs", list(find_runs(tmp_path / "runs")))
+    probe = """<title></title><iframe width=360 src="runs/index.html#incident=Lost+writes"></iframe><script>
+      onload = () => {
+        const { document: page, location } = frames[0];
+        const rows = (tag) => [...page.querySelectorAll(`${tag}[data-run]:not([hidden])`)].length;
+        const seen = [rows('tr'), rows('li')];
+        const field = page.querySelector('input');
+        field.value = 'SEED1 wrong-total';
+        field.dispatchEvent(new Event('input', { bubbles: true }));
+        document.title = [...seen, rows('tr'), rows('li'), page.documentElement.scrollWidth, location.hash].join(' ');
+      };</script>"""
+    assert page.parent.parent == tmp_path
+    dom = html.unescape(browse(probe, "--allow-file-access-from-files"))
+    assert "<title>2 3 1 2 360 #text=SEED1+wrong-total&incident=Lost+writes</title>" in dom
 
 
 def test_both_colour_schemes_work(browse: Callable[..., str]) -> None:
