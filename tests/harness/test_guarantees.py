@@ -14,6 +14,7 @@ from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.campaigns import guarantees as command
 from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.options import DockerOptions
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.reports.many_runs import RunOutcome
@@ -112,7 +113,8 @@ def test_a_cluster_in_docker_has_as_many_stores_as_the_promise_needs(planned, gi
 
 def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkeypatch):
     nodes = [("pd1", "pd", "10.9.0.2"), *((f"kv{k}", "tikv", f"10.9.0.{2 + k}") for k in (1, 2, 3))]
-    found = FoundCluster("small", '{"pd": 1, "kv": 3}', tuple(nodes))
+    options = DockerOptions(pd=1, kv=3, pd_image="", kv_image="", version="", subnet="10.9.0.0/24")
+    found = FoundCluster("small", json.dumps(vars(options)), tuple(nodes))
     monkeypatch.setattr(docker_cluster, "find_cluster", lambda *_: found)
     rows, specs, messages = planned(only=("placement",), cluster="docker:small")
     reason = "Placement needs more than 3 stores; use `quorumquake cluster up` with --kv 4."
