@@ -9,15 +9,26 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorumquake.checkers.anomalies import rank
-from quorumquake.checkers.models import TRANSACTIONAL, closed, strongest_surviving, weakest_broken
+from quorumquake.checkers.models import (
+    SERIALIZABLE,
+    SNAPSHOT_ISOLATION,
+    TRANSACTIONAL,
+    closed,
+    strongest_surviving,
+    weakest_broken,
+)
 from quorumquake.checkers.txn.freshness import MISSED_COMMIT
 from quorumquake.cluster.sql.claims import LevelClaim
+from quorumquake.cluster.sql.predicates import G2, HERMITAGE, PMP, PMP_WRITE, Trial
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.verdict import Anomaly, Results, Validity, worst
-from quorumquake.reports.text import upper_first
+from quorumquake.reports.isolation_predicates import FOUND, PredicateRow, predicate_rows
+from quorumquake.reports.text import listed, upper_first
 from quorumquake.reports.wording import describe_anomaly
 
 HELD, BROKEN, UNKNOWN = "held", "broken", "unknown"
+CODES: Final = {HELD: ExitCode.VALID, BROKEN: ExitCode.ANOMALY, UNKNOWN: ExitCode.UNKNOWN}
+_RULES_OUT: Final = {PMP: SNAPSHOT_ISOLATION, PMP_WRITE: SNAPSHOT_ISOLATION, G2: SERIALIZABLE}  # and stronger models
 _VARIANTS: Final = ("-process", "-realtime", "no-version-order")  # mostly other views of a simpler anomaly
 
 
@@ -62,10 +73,12 @@ class LevelRow(msgspec.Struct):
         verdict: ``held``, ``broken`` or ``unknown``.
         reason: why the claim did not hold.
         transactions: how many committed.
-        held: the strongest models that held in all runs.
+        held: the strongest models that held in all runs and trials.
         models: the verdict on each model.
         anomalies: an example of each.
         runs: the run folders, relative to that of the page.
+        assumed: no source has the claim for this product, so its breach is unknown.
+        predicates: what became of each anomaly on predicates.
     """
 
     level: str
@@ -79,6 +92,8 @@ class LevelRow(msgspec.Struct):
     models: dict[str, Validity]
     anomalies: list[Example]
     runs: list[str]
+    assumed: bool
+    predicates: list[PredicateRow]
 
 
 class Survey(msgspec.Struct):
@@ -93,30 +108,45 @@ class Survey(msgspec.Struct):
     levels: list[LevelRow]
 
 
-def level_row(claim: LevelClaim, runs: Sequence[LevelRun], *, is_complete: bool) -> LevelRow:
-    """Merge the runs of a level. A model has held only if it held in each, and each has shown enough."""
+def level_row(claim: LevelClaim, runs: Sequence[LevelRun], trials: Sequence[Trial], *, is_complete: bool) -> LevelRow:
+    """Merge the runs and trials of a level. A model has held only if it held in each, and each run showed enough."""
     code = worst_code([ExitCode.VALID if is_complete else ExitCode.UNKNOWN, *(run.code for run in runs)])
-    enough = is_complete and all(run.code in (ExitCode.VALID, ExitCode.ANOMALY) for run in runs)
+    enough = is_complete and all(_has_shown_enough(run, claim) for run in runs)
     models = closed(
         {
             model: worst([enough or UNKNOWN, *(run.results.models.get(model, UNKNOWN) for run in runs)])
             for model in TRANSACTIONAL
         }
     )
-    reasons = (run.reason for run in runs if run.code == code != ExitCode.INTERRUPTED)
+    anomalies = _examples(runs, claim.model, weakest_broken(models))
+    reasons = [run.reason for run in runs if run.code == code != ExitCode.INTERRUPTED]
+    predicates = predicate_rows(claim, trials)
+    models = closed(models | {_RULES_OUT[row.name]: False for row in predicates if row.result == FOUND})
+    if (breaches := [row.heading.lower() for row in predicates if row.is_breach]) and code != ExitCode.ANOMALY:
+        code = ExitCode.UNKNOWN if claim.assumed else ExitCode.ANOMALY
+        doubt = " No source says that this product does." * claim.assumed
+        reasons = [f"Found {listed(breaches)}, which {claim.product} must prevent at this level.{doubt}"]
     return LevelRow(
         level=claim.level,
         promise=claim.promise,
         claim=claim.model,
-        sources=claim.sources,
+        sources=(*claim.sources, HERMITAGE),
         verdict={ExitCode.VALID: HELD, ExitCode.ANOMALY: BROKEN}.get(code, UNKNOWN),
-        reason=next(reasons, "The test ended before it had finished this level."),
+        reason=next(iter(reasons), "The test ended before it had finished this level."),
         transactions=sum(run.transactions for run in runs),
         held=strongest_surviving(models),
         models=models,
-        anomalies=_examples(runs, claim.model, weakest_broken(models)),
+        anomalies=anomalies,
         runs=[run.folder for run in runs],
+        assumed=claim.assumed,
+        predicates=predicates,
     )
+
+
+def _has_shown_enough(run: LevelRun, claim: LevelClaim) -> bool:
+    """Return whether a run is valid or has an anomaly. It is unknown if the anomaly breaks only an assumed claim."""
+    is_doubted = claim.assumed and run.code == ExitCode.UNKNOWN and run.results.models.get(claim.model) is False
+    return is_doubted or run.code in (ExitCode.VALID, ExitCode.ANOMALY)
 
 
 def _examples(runs: Sequence[LevelRun], claim: str, boundary: Sequence[str]) -> list[Example]:

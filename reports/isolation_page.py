@@ -8,6 +8,7 @@ from typing import Final
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.reports.html import render_page
 from quorumquake.reports.isolation import BROKEN, UNKNOWN, LevelRow, Survey
+from quorumquake.reports.isolation_predicates import FOUND, NOT_FOUND, NOT_TESTED, PredicateRow
 from quorumquake.reports.terminal import Page
 from quorumquake.reports.text import count, listed
 
@@ -16,22 +17,41 @@ _CAVEAT: Final = "A longer test may find rarer anomalies."
 
 def _headline(survey: Survey) -> tuple[str, ExitCode]:
     """Return a line about the worst verdict, and the exit code of this verdict."""
+    untested = [each.result == NOT_TESTED for row in survey.levels for each in row.predicates]
+    gap = f"; predicates were not {'' if all(untested) else 'fully '}tested" * any(untested)
     if broken := [row.level for row in survey.levels if row.verdict == BROKEN]:
-        return f"{survey.server} broke its promise at {listed(broken)}", ExitCode.ANOMALY
+        return f"{survey.server} broke its promise at {listed(broken)}{gap}", ExitCode.ANOMALY
     if unknown := [row.level for row in survey.levels if row.verdict == UNKNOWN]:
-        return f"{survey.server} has no verdict at {listed(unknown)}", ExitCode.UNKNOWN
-    return f"{survey.server} kept its promise at each tested level", ExitCode.VALID
+        return f"{survey.server} has no verdict at {listed(unknown)}{gap}", ExitCode.UNKNOWN
+    promise = "its assumed promise" if survey.levels[0].assumed else "its promise"
+    return f"{survey.server} kept {promise} at each tested level{gap}", ExitCode.VALID
 
 
 def held_words(row: LevelRow) -> str:
     """``serializable held in 20,000 transactions``."""
-    if row.verdict == UNKNOWN:
+    if row.verdict == UNKNOWN and not row.held:
         return "unknown"
     return f"{listed(row.held) or 'no model'} held in {count(row.transactions, 'transaction')}"
 
 
+def standing(level: LevelRow, *, permitted: bool) -> str:
+    """Return what an anomaly is at a level. Only a source can forbid it."""
+    return "permitted" if permitted else "unexpected" if level.assumed else "FORBIDDEN"
+
+
+def predicate_words(level: LevelRow, row: PredicateRow) -> str:
+    """``found, permitted``, ``not found in 4 tries`` or ``not tested``."""
+    if row.result == FOUND:
+        return f"found, {standing(level, permitted=row.permitted)}"
+    return f"not found in {count(row.tries, 'try', 'tries')}" if row.result == NOT_FOUND else NOT_TESTED
+
+
+def _why_untested(survey: Survey) -> list[str]:
+    return list(dict.fromkeys(each.reason for row in survey.levels for each in row.predicates if each.reason))
+
+
 def survey_text(survey: Survey) -> str:
-    """Return a section for each level, and then the table."""
+    """Return a section for each level, and then the tables."""
     page = Page()
     for row in survey.levels:
         page.blank()
@@ -40,8 +60,8 @@ def survey_text(survey: Survey) -> str:
         page.entry("result", held_words(row))
         if row.reason:
             page.entry(row.verdict, row.reason)
-        for each in row.anomalies:
-            page.entry("permitted" if each.permitted else "FORBIDDEN", f"{each.heading}: {each.example}")
+        for each in (*row.anomalies, *(each for each in row.predicates if each.result == FOUND)):
+            page.entry(standing(row, permitted=each.permitted), f"{each.heading}: {each.example}")
     page.blank()
     page.add(f"{'level':<18}{'promise':<9}{'transactions':>12}  strongest models that held", style="dim")
     for row in survey.levels:
@@ -50,6 +70,8 @@ def survey_text(survey: Survey) -> str:
         for model in row.held[1:]:
             page.add(model, indent=len(start))
     page.blank()
+    _add_predicates(page, survey)
+    page.blank()
     headline, code = _headline(survey)
     page.verdict(f"{headline} (exit code {survey.exit_code})", code)
     page.add(_CAVEAT)
@@ -57,7 +79,18 @@ def survey_text(survey: Survey) -> str:
     return page.text()
 
 
+def _add_predicates(page: Page, survey: Survey) -> None:
+    page.add(f"{'level':<18}{'anomaly on predicates':<28}result", style="dim")
+    for row in survey.levels:
+        for number, each in enumerate(row.predicates):
+            text = f"{each.heading.lower() + f' ({each.name})':<28}{predicate_words(row, each)}"
+            page.add(f"{'' if number else row.level:<18}{text}")
+    for reason in _why_untested(survey):
+        page.entry(NOT_TESTED, reason)
+
+
 def render_survey(survey: Survey, facts: Mapping[str, str]) -> str:
     """Return the HTML page; ``facts`` are for its header, see ``reports.run_facts``."""
     title, code = _headline(survey)
-    return render_page("isolation", title, code, survey=survey, facts=facts, caveat=_CAVEAT, held_words=held_words)
+    words = {"caveat": _CAVEAT, "held_words": held_words, "predicate_words": predicate_words, "standing": standing}
+    return render_page("isolation", title, code, survey=survey, facts=facts, untested=_why_untested(survey), **words)

@@ -1,4 +1,4 @@
-"""Tests each isolation level of an SQL database with plain reads, and shows what it gives."""
+"""Tests each isolation level of an SQL database with plain reads and with predicates, and shows what it gives."""
 
 from __future__ import annotations
 
@@ -14,6 +14,9 @@ from quorumquake.checkers.models import STRICT_SERIALIZABLE, together
 from quorumquake.checkers.stats import outcomes
 from quorumquake.cluster.sql.claims import claims_of
 from quorumquake.cluster.sql.cluster import identify
+from quorumquake.cluster.sql.predicate_table import try_predicates
+from quorumquake.cluster.sql.predicates import Trial
+from quorumquake.cluster.sql.store import Session
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
     ExitCode,
@@ -27,8 +30,9 @@ from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whol
 from quorumquake.harness.judge_run import judge
 from quorumquake.harness.plan import plan_run, spec_of
 from quorumquake.harness.run import run
-from quorumquake.reports.isolation import LevelRun, Survey, level_row
+from quorumquake.reports.isolation import CODES, LevelRun, Survey, level_row
 from quorumquake.reports.isolation_page import render_survey, survey_text
+from quorumquake.reports.isolation_predicates import EVIDENCE
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.text import as_json, count, say, show
@@ -36,11 +40,12 @@ from quorumquake.reports.wording import summary
 
 WORKLOADS: Final = ("append", "rw-register")
 RATE: Final = 2_500.0  # transactions per second at most, which limits the time of the checks
+CONNECTIONS: Final = 12  # for the trials on predicates, unless --concurrency is given
 SEARCH_S: Final = 5.0  # of CPU time, for the models above the promised one
 
 
 def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
-    """Test the levels, print the table, and write it as a page and as JSON. Return the exit code of the worst run.
+    """Test the levels, print the table, and write it as a page and as JSON. Return the worst exit code.
 
     After an interruption or a failure, the table has the runs so far.
 
@@ -59,16 +64,25 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     common |= {"cluster": url, "seed": seed, "time-limit": options.time_limit_s, "locks": "optimistic", "rate": RATE}
     say(f"testing {count(len(runs), 'isolation level')} of {server}, seed {seed}")
     codes: list[ExitCode] = []
+    trials: dict[str, list[Trial]] = {level: [] for level in runs}
     try:
-        _run_all(runs, common, folder.path)
+        for level, done in runs.items():
+            _run_workloads(level, done, common, folder.path)
+            say(f"  {level}: predicates")
+            trials[level] = try_predicates(Session(url, server, level), typed.get("concurrency", CONNECTIONS))
+            write_whole(folder.path / level / EVIDENCE, msgspec.json.encode(trials[level]))
     except (KeyboardInterrupt, EnvironmentFailure) as error:
         if not any(runs.values()):
             raise
         sentence, code = describe(error)
         say(sentence)
         codes.append(code)
-    code = worst_code([*codes, *(each.code for done in runs.values() for each in done)])
-    rows = [level_row(claims[level], done, is_complete=len(done) == len(WORKLOADS)) for level, done in runs.items()]
+    rows = [
+        level_row(claims[level], done, trials[level], is_complete=len(done) == len(WORKLOADS))
+        for level, done in runs.items()
+    ]
+    codes += [each.code for done in runs.values() for each in done]
+    code = worst_code([*codes, *(CODES[row.verdict] for row in rows)])
     survey = Survey(url, server, default_level, seed, int(code), str(folder.report), rows)
     write_whole(folder.path / "isolation.json", msgspec.json.encode(survey))
     write_whole(folder.path / REPORT, render_survey(survey, run_facts(folder)).encode())
@@ -76,20 +90,19 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     return code
 
 
-def _run_all(runs: Mapping[str, list[LevelRun]], common: Mapping[str, Any], folder: Path) -> None:
-    """Add the runs of each level, one at a time."""
-    for level, done in runs.items():
-        for workload in WORKLOADS:
-            say(f"  {level}: {workload}")
-            plan = plan_run(spec_of(workload, {**common, "isolation": level, "out": str(folder / level)}, {}))
-            finished = run(plan)
-            results, history = finished.results, finished.history
-            reason = finished.failure or (summary(results, overview(history)) if finished.code else "")
-            if results.claim != STRICT_SERIALIZABLE:  # the verdict of a run omits the anomalies that its level permits
-                deadline = time.process_time() + SEARCH_S
-                results = judge(history, plan.spec, models=[STRICT_SERIALIZABLE], deadline=deadline)
-                results.models = together([finished.results.models, results.models])
-            path = str(finished.folder.path.relative_to(folder))
-            done.append(LevelRun(path, finished.code, reason, outcomes(history)["ok"], results))
-            if finished.results.interrupted:
-                raise KeyboardInterrupt
+def _run_workloads(level: str, done: list[LevelRun], common: Mapping[str, Any], folder: Path) -> None:
+    """Add the runs of a level to ``done``, one at a time."""
+    for workload in WORKLOADS:
+        say(f"  {level}: {workload}")
+        plan = plan_run(spec_of(workload, {**common, "isolation": level, "out": str(folder / level)}, {}))
+        finished = run(plan)
+        results, history = finished.results, finished.history
+        reason = finished.failure or (summary(results, overview(history)) if finished.code else "")
+        if results.claim != STRICT_SERIALIZABLE:  # the verdict of a run omits the anomalies that its level permits
+            deadline = time.process_time() + SEARCH_S
+            results = judge(history, plan.spec, models=[STRICT_SERIALIZABLE], deadline=deadline)
+            results.models = together([finished.results.models, results.models])
+        path = str(finished.folder.path.relative_to(folder))
+        done.append(LevelRun(path, finished.code, reason, outcomes(history)["ok"], results))
+        if finished.results.interrupted:
+            raise KeyboardInterrupt

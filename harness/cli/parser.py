@@ -169,8 +169,9 @@ def guarantees(typed: dict[str, Any]) -> ExitCode:
 def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
     """Show what each isolation level of an SQL database gives.
 
-    URL is postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE. The test writes only to the table
-    quorumquake_kv, which it creates. The exit code is 1 if a level gives less than it promises.
+    URL is postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE. The test writes only to the tables
+    quorumquake_kv and quorumquake_predicates, which it creates. The exit code is 1 if a level gives less than it
+    promises.
     """
     return _load("campaigns.isolation").survey_levels(url, typed)
 

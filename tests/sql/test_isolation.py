@@ -70,6 +70,15 @@ def test_a_level_that_gives_less_than_it_promises_fails(postgresql, command_line
     assert any(each["name"].startswith("G-single") and not each["permitted"] for each in row["anomalies"])
 
 
+def test_what_held_is_shown_although_an_assumed_claim_broke(postgresql, command_line, monkeypatch):
+    assumed = [row._replace(model="strong-snapshot-isolation", assumed=True) for row in claims.CLAIMS]
+    monkeypatch.setattr(claims, "CLAIMS", assumed)
+    code, out, _ = command_line("isolation", postgresql.url, "--time-limit", 1, "--only", "read-committed")
+    assert code == 3
+    assert "strong-read-committed held in" in out
+    assert "FORBIDDEN" not in out
+
+
 def test_nothing_has_held_in_a_run_that_showed_too_little(postgresql, command_line):
     code, out, _ = command_line("isolation", postgresql.url, "--time-limit", "1ms", "--only", "serializable")
     assert code == 3
