@@ -121,7 +121,7 @@ def render_report(
     windows = LogWindows(logs)
     traces = Traces.of_run(spec)
     evidence = show_anomalies(history, results, windows, traces)
-    explorer = build_explorer(history, results, threads=threads, leaders=leaders, logs=logs, trace_url=traces.url)
+    explorer = build_explorer(history, results, threads=threads, leaders=leaders, logs=logs, traces=traces)
     involved = evidence[0].ops if evidence else []
     window = window_around(history, involved, seen.longest_outage)
     timed = bool(seen.operations and seen.duration_ns)  # some formats record no times

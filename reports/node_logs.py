@@ -27,7 +27,7 @@ _TEXT: Final = 320  # characters of a line
 _NODES: Final = 40
 _SIDE: Final = 256 << 10  # bytes that are read before and after a moment
 _JUNK: Final = 256 << 10  # bytes without any time, after which a file does not count as a log
-_CHARACTERS: Final = 3_000_000  # of all lines in a report
+_CHARACTERS: Final = 1_000_000  # of all lines in the text of a report; the timeline has its own
 _WINDOWS: Final = 4  # around the operations of one anomaly
 _LONGEST_NS: Final = 10 * SECOND  # of an operation, as far as lines around it are shown
 

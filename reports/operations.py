@@ -90,14 +90,12 @@ def _view(
 ) -> OpView:
     last = completion or invocation
     index = history.number(invocation.index)
-    identity = invocation.value.get("id") if isinstance(invocation.value, dict) else None
-    name = f"T{identity}" if type(identity) is int else f"T{index}" if _is_txn(invocation) else f"#{index}"
     return OpView(
         position=invocation.index,
         index=index,
-        label=name,
+        label=label_of(invocation, index),
         process=invocation.process,
-        title=_title(invocation),
+        title=title_of(invocation),
         begin_ns=invocation.time,
         end_ns=None if completion is None else completion.time,
         outcome="pending" if completion is None else completion.type,
@@ -113,7 +111,14 @@ def _is_txn(op: Op) -> bool:
     return isinstance(op.value, list) and all(isinstance(each, list) and len(each) == 3 for each in op.value)
 
 
-def _title(op: Op) -> str:
+def label_of(invocation: Op, index: int) -> str:
+    """Return the name that explanations use for the operation with this index in its file."""
+    identity = invocation.value.get("id") if isinstance(invocation.value, dict) else None
+    return f"T{identity}" if type(identity) is int else f"T{index}" if _is_txn(invocation) else f"#{index}"
+
+
+def title_of(op: Op) -> str:
+    """Say what an invocation was to do."""
     value = op.value if isinstance(op.value, dict) else {}
     if type(value.get("amount")) is int and all(isinstance(value.get(key), int | str) for key in ("from", "to")):
         return printable(f"{op.f} {value['amount']}: {value['from']} {_ARROW} {value['to']}", 60)

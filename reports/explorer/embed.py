@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import base64
+import functools
+import graphlib
+import hashlib
+import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -12,13 +17,17 @@ from markupsafe import Markup
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History
+from quorumquake.reports.explorer.payload import Extras, build_payload
 from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.traces import NO_TRACES, Traces
 
 _FOLDER: Final = Path(__file__).parent
+_IMPORT: Final = re.compile(r'^import [^;]* from "\./(.*)";\n', re.MULTILINE)
+_EXPORT: Final = re.compile("^export ", re.MULTILINE)
 
 
 class Explorer(msgspec.Struct, frozen=True):
-    """The parts that a page places. All are empty if the history has nothing to show.
+    """The parts that a page places.
 
     The element ``#explorer`` is hidden until the script has started. Then the script gives ``<html>`` the class
     ``exploring``, and the style hides elements of the class ``without-explorer``, except in print. A link to
@@ -31,10 +40,10 @@ class Explorer(msgspec.Struct, frozen=True):
         script_hash: its source in the content security policy, with the quotes: ``'sha256-...'``.
     """
 
-    markup: Markup = Markup()
-    style: Markup = Markup()
-    script: Markup = Markup()
-    script_hash: str = ""
+    markup: Markup
+    style: Markup
+    script: Markup
+    script_hash: str
 
 
 def build_explorer(
@@ -44,7 +53,7 @@ def build_explorer(
     threads: int = 0,
     leaders: Sequence[LeaderChange] = (),
     logs: NodeLogs | None = None,
-    trace_url: str = "",
+    traces: Traces = NO_TRACES,
 ) -> Explorer:
     """Return the timeline of a history.
 
@@ -54,6 +63,29 @@ def build_explorer(
         threads: the number of client threads of a run; 0 if it is not known.
         leaders: the changes of leaders, if they were recorded.
         logs: the logs of the nodes, if there are any.
-        trace_url: the value of ``--trace-url``.
+        traces: the traces of the run.
     """
-    return Explorer()
+    payload = build_payload(history, results, Extras(threads, leaders, logs, traces))
+    script = _join_modules()
+    digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
+    return Explorer(
+        markup=_read("explorer.html")
+        + Markup('<script type="text/plain" id="explorer-data">{}</script>').format(payload),
+        style=_read("explorer.css"),
+        script=Markup('<script type="module">{}</script>').format(script),
+        script_hash=f"'sha256-{digest}'",
+    )
+
+
+@functools.cache
+def _join_modules() -> Markup:
+    """Return all modules as one, because those inside a page cannot import each other. Their names must differ."""
+    sources = {path.name: path.read_text(encoding="utf-8") for path in sorted(_FOLDER.glob("scripts/*.js"))}
+    order = graphlib.TopologicalSorter({name: _IMPORT.findall(text) for name, text in sources.items()}).static_order()
+    joined = "\n".join(sources[name] for name in order)
+    return Markup(_EXPORT.sub("", _IMPORT.sub("", joined)))  # noqa: S704 (our own files)
+
+
+@functools.cache
+def _read(name: str) -> Markup:
+    return Markup((_FOLDER / name).read_text(encoding="utf-8"))  # noqa: S704 (our own files)

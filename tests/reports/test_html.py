@@ -188,7 +188,8 @@ def test_a_folder_without_spec_and_results_has_a_report(tmp_path: Path, bank_his
 
 
 @pytest.mark.long
-def test_the_page_stays_small_for_a_long_history() -> None:
+def test_the_page_stays_small_for_a_long_history(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorumquake.reports.explorer.payload.OPERATIONS", 2_000)  # the timeline has its own limit
     bank = made.bank_run(seconds=604, step=6 * MS)
     history = History.from_ops(bank.ops(), BANK_ENCODER)
     assert history.n >= 200_000

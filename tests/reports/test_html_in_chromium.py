@@ -73,6 +73,15 @@ def browse(tmp_path: Path) -> Callable[..., str]:
     return dump
 
 
+def without_timeline(page: str) -> str:
+    """Remove the two script elements that the page has by right: the data of the timeline, and its program."""
+    page, found = re.subn(
+        r'<script type="(text/plain" id="explorer-data|module)">.*?</script>', "", page, flags=re.DOTALL
+    )
+    assert found == 2
+    return page
+
+
 def hostile(server: str) -> list[str]:
     canary = "document.title='OWNED'"
     return [
@@ -137,7 +146,7 @@ def test_hostile_values_are_shown_as_text(
     page = hostile_page(server, RunFolder(tmp_path))
     assert "Leaders</h2>" in page
     assert "Logs of the nodes" in page
-    dom = browse(page)
+    dom = without_timeline(browse(page))
     title = re.search(r"<title>(.*?)</title>", dom, re.DOTALL)
     assert title
     assert "OWNED" not in html.unescape(title[1]).split("document.title=")[0]
@@ -198,7 +207,7 @@ def test_no_element_is_cut_off_or_overlaps(browse: Callable[..., str], tmp_path:
     models = dict.fromkeys(ALL_MODELS, False) | {SERIALIZABLE: True, CAUSAL: "unknown"}
     judged = made.results(False, verdicts=made.verdicts(made.cycle_of(history, size)), models=models)
     folder.write_json(folder.results, judged)
-    page = write_report(folder, history).read_text().replace("<details", "<details open")
+    page = without_timeline(write_report(folder, history).read_text()).replace("<details", "<details open")
     page = re.sub(r"<meta http-equiv=[^>]*>", "", page).replace("</body>", MEASURE + "</body>")
     frame = f'<!doctype html><title></title><iframe width="{width}" height="900" srcdoc="{html.escape(page)}"></iframe>'
     title = re.search(r"<title>measured (.*?)</title>", browse(frame))

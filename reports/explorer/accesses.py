@@ -1,0 +1,246 @@
+"""Finds the keys that an operation read and wrote, in each form that histories have."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any, Final
+
+from quorumquake.checkers.txn.columns import micro_op_name
+from quorumquake.harness.core.op import INFO, OK, READBACK, Op
+from quorumquake.reports.explorer.lives import Life, Lives, Order, Write, describe, identity
+from quorumquake.reports.text import ELLIPSIS, count, printable
+
+Call = tuple[Op, Op | None]  # an invocation, and its completion if there is one
+
+_FIRST: Final = -(1 << 70)  # the rank of an initial version
+_SETUP: Final = "setup"  # the writer of the versions that exist before the first operation
+_ABSENT: Final = ("absent",)  # the version of a key that does not exist
+_ONLY_REGISTER: Final = "register"  # the name of the key in a history without keys
+_RETURNING: Final = frozenset({"read", "get", "dequeue", "drain"})
+
+
+class Accesses:
+    """Adds operations to the lives of their keys."""
+
+    def __init__(self, sample: Sequence[Call]) -> None:
+        """Detect the form of the history from a sample of its operations."""
+        self.lives = Lives()
+        regular = [call for call in sample if call[0].f != READBACK]
+        given = [op for op, _ in regular if op.value is not None]
+        self._keyed = bool(given) and all(_has_key(op) for op in given)
+        self._add = self._detect(regular)
+        self._op, self._outcome = 0, INFO
+        self._used: dict[int, None] = {}
+        self._deleted: set[int] = set()
+        self._records: dict[tuple[int, ...], tuple[int, list[int]]] = {}  # of the bank: the key, and the readers
+
+    def add(self, op: int, invocation: Op, completion: Op | None) -> list[int]:
+        """Add the operation with the number ``op``; return the numbers of its keys."""
+        self._op, self._outcome, self._used = op, completion.type if completion else INFO, {}
+        if invocation.f == READBACK and isinstance(invocation.value, dict) and "keys" in invocation.value:
+            self._name(_items(invocation.value["keys"]))
+        else:
+            self._add(invocation, completion or invocation)
+        return list(self._used)
+
+    def _detect(self, calls: Sequence[Call]) -> Callable[[Op, Op], None]:
+        begun, ended = [op for op, _ in calls], [op for _, op in calls if op]
+        names = {op.f for op in begun}
+        if any(_is_record(record) for op in ended for record in _field(op, "read")):
+            return self._bank
+        if any(op.value for op in begun) and all(is_transaction(op.value) for op in begun):
+            return self._transaction
+        noted = any("reads" in notes or "written" in notes for op in ended for notes in transactions_of(op))
+        writes = names & {"write", "cas"}
+        if writes and all(f.endswith("read") for f in names - writes) and (self._keyed or not noted):
+            return self._register
+        if noted:
+            return self._noted
+        return self._balances if "transfer" in names else self._collection
+
+    def _life(self, key: Any) -> Life:
+        life = self.lives[key if type(key) is int else identity(key)]
+        self._used[life.number] = None
+        return life
+
+    def _name(self, keys: Sequence[Any]) -> None:
+        """Record that the operation named these keys, unless it has read or written them."""
+        known = set(self._used)
+        for life in map(self._life, keys):
+            if life.number not in known:
+                life.others.append(self._op)
+
+    def _read(self, life: Life, version: Hashable, text: str = "") -> None:
+        if version not in life.texts:
+            life.texts[version] = text or describe(version)
+            if version is None:
+                life.ranks[None] = _FIRST
+        life.readers[version].append(self._op)
+
+    def _write(self, life: Life, version: Hashable, rank: Any = None, text: str = "", outcome: str = "") -> None:
+        life.texts[version] = text or describe(version)
+        life.writes.append(Write(self._op, version, outcome or self._outcome, rank if type(rank) is int else None))
+
+    def _bank(self, invocation: Op, last: Op) -> None:
+        op, used = self._op, self._used
+        for record in _field(last, "read"):
+            try:  # most records of a wide read were seen before
+                key, readers = self._records[tuple(record)]
+            except (KeyError, TypeError):
+                if not _is_record(record):
+                    continue
+                life, version = self._account(record)
+                life.ranks[version] = version[0]
+                key, readers = self._records[tuple(record)] = life.number, life.readers[version]
+            used[key] = None
+            readers.append(op)
+        for record in filter(_is_record, _field(last, "write")):
+            life, version = self._account(record)
+            self._write(life, version, version[0], life.texts[version])
+        self._name(_accounts(invocation))
+
+    def _account(self, record: list[int]) -> tuple[Life, tuple[int, int, int]]:
+        account, balance, number, writer, _ = record
+        life, version = self._life(account), (number, writer, balance)
+        life.order = Order.NUMBERS
+        life.texts[version] = f"version {number}, balance {balance:,}"
+        return life, version
+
+    def _transaction(self, invocation: Op, last: Op) -> None:
+        succeeded = last.type == OK and is_transaction(last.value)
+        steps = last.value if succeeded else invocation.value
+        for step in steps if succeeded or is_transaction(steps) else ():
+            name, life, value = micro_op_name(step), self._life(step[1]), step[2]
+            if life.order is Order.COMMITS and (name == "append" or (name == "r" and isinstance(value, list))):
+                life.order = Order.LISTS
+            if name == "append":
+                self._write(life, identity(value), text=_ending_in(value))
+            elif name != "r":
+                self._write(life, identity(value), (last.ext or {}).get("commit_ts"))
+            elif not succeeded:
+                life.others.append(self._op)
+            elif isinstance(value, list):
+                life.read_list(value)
+                self._read(life, identity(value[-1]) if value else None, _ending_in(value[-1]) if value else "empty")
+            else:
+                self._read(life, identity(value), "empty" if value is None else "")
+
+    def _register(self, invocation: Op, last: Op) -> None:
+        op = last if last.type == OK and invocation.f.endswith("read") else invocation
+        if self._keyed and not _is_pair(op.value):
+            return
+        key, value = op.value if self._keyed else (_ONLY_REGISTER, op.value)
+        life, rank = self._life(key), (last.ext or {}).get("commit_ts")
+        if op.f == "write":
+            self._write(life, identity(value), rank)
+        elif op.f == "cas" and _is_pair(value):
+            if last.type == OK:
+                self._read(life, identity(value[0]))
+            self._write(life, identity(value[1]), rank)
+        elif op.type == OK:
+            self._read(life, identity(value), "empty" if value is None else "")
+        else:
+            life.others.append(self._op)
+
+    def _noted(self, _: Op, last: Op) -> None:
+        """Use what the client noted: each version has the unique name of its writer."""
+        for notes in transactions_of(last):
+            for key, writer in filter(_is_pair, _items(notes.get("reads"))):
+                life = self._life(key)
+                version = _ABSENT if writer is None else identity(writer)
+                if version not in life.texts:
+                    life.texts[version] = "absent" if writer is None else f"version {describe(version)}"
+                if writer == _SETUP or (writer is None and life.number not in self._deleted):
+                    life.ranks[version] = _FIRST
+                life.readers[version].append(self._op)
+            version, rank = identity(notes.get("writer")), notes.get("commit_ts")
+            outcome = OK if rank is not None else self._outcome if notes is last.ext else INFO
+            deleted = set(map(identity, _items(notes.get("deleted"))))
+            for key in dict.fromkeys(map(identity, _items(notes.get("written")))):
+                life = self.lives[key]
+                self._used[life.number] = None
+                if key in deleted:  # now a read of nothing may have come before or after
+                    self._deleted.add(life.number)
+                    life.ranks.pop(_ABSENT, None)
+                text = f"version {describe(version)}{', deleted' * (key in deleted)}"
+                self._write(life, version, rank, text, outcome)
+
+    def _balances(self, invocation: Op, last: Op) -> None:
+        """A bank without versions. JSON has only texts as keys, so 1 and "1" are one account."""
+        if invocation.f == "transfer" and isinstance(invocation.value, dict):
+            amount = printable(invocation.value.get("amount"), 30)
+            for account, verb in zip(_accounts(invocation), ("pays", "gets"), strict=False):
+                self._write(self._events(str(account)), f"{verb} {amount}")
+        elif last.type == OK and isinstance(last.value, dict | list):
+            for account, balance in last.value.items() if isinstance(last.value, dict) else enumerate(last.value):
+                self._read(self._events(str(account)), f"balance {printable(balance, 30)}")
+
+    def _collection(self, invocation: Op, last: Op) -> None:
+        """Sets, counters, queues, locks and strings by key: a value does not name one write."""
+        returns = invocation.f in _RETURNING
+        op = last if returns and last.type == OK else invocation
+        if not self._keyed or not _is_pair(op.value):
+            return
+        life, value = self._events(op.value[0]), op.value[1]
+        text = count(len(value), "element") if isinstance(value, list) and len(value) > 8 else printable(value, 60)
+        if not returns:
+            self._write(life, printable(op.f, 30) + f" {text}" * (value is not None))
+        elif op.type == OK:
+            self._read(life, (op.f, hash(repr(value))), text if op.f in ("read", "get") else f"{op.f} {text}")
+        else:
+            life.others.append(self._op)
+
+    def _events(self, key: Any) -> Life:
+        life = self._life(key)
+        life.order = Order.EVENTS
+        return life
+
+
+def transactions_of(op: Op) -> list[dict[str, Any]]:
+    """Return what the client noted about each transaction of an operation."""
+    if not op.ext:
+        return []
+    return [*(notes for notes in _items(op.ext.get("earlier")) if isinstance(notes, dict)), op.ext]
+
+
+def stores_of(invocation: Op, last: Op) -> tuple[str, ...]:
+    """Return the nodes that got the operation or answered its reads, as far as the history records them."""
+    sources = (each for notes in transactions_of(last) for each in _items(notes.get("read_sources")))
+    nodes = [invocation.node, last.node, *(each[0] for each in sources if _is_pair(each))]
+    return tuple(sorted({node for node in nodes if node and isinstance(node, str)}))
+
+
+def _ending_in(element: Any) -> str:
+    return f"[{ELLIPSIS} {describe(identity(element))}]"
+
+
+def _items(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else []
+
+
+def _is_pair(value: Any) -> bool:
+    return isinstance(value, list) and len(value) == 2
+
+
+def _has_key(op: Op) -> bool:
+    return _is_pair(op.value) and (op.f != "cas" or isinstance(op.value[1], list))
+
+
+def is_transaction(value: Any) -> bool:
+    """Return whether the value is a list of micro-operations."""
+    return isinstance(value, list) and all(micro_op_name(step) in ("r", "w", "append") for step in value)
+
+
+def _field(op: Op, name: str) -> list[Any]:
+    return _items(op.value.get(name)) if isinstance(op.value, dict) else []
+
+
+def _is_record(value: Any) -> bool:
+    """Whether it is an account as an operation of the bank read or wrote it."""
+    return type(value) is list and len(value) == 5 and {*map(type, value)} == {int}
+
+
+def _accounts(op: Op) -> list[Any]:
+    """Return the source and the target of a transfer."""
+    value = op.value if isinstance(op.value, dict) else {}
+    return [value["from"], value["to"]] if "from" in value and "to" in value else []

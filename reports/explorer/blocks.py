@@ -1,0 +1,217 @@
+"""The parts of a timeline that the browser unpacks only when the reader asks: operations, keys and logs."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import operator
+import zlib
+from collections import defaultdict
+from collections.abc import Container, Iterable, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.checkers.txn.columns import micro_op_name
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.time import SECOND
+from quorumquake.reports.explorer.accesses import is_transaction
+from quorumquake.reports.explorer.lives import NOBODY, Life
+from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.operations import label_of, title_of
+from quorumquake.reports.text import ELLIPSIS, printable
+
+BLOCK_OPS: Final = 512
+EXACT: Final = 1 << 53  # larger integers lose digits in a browser
+_LENGTHS: Final = (4_000, 600, 160, 60, 24)  # characters of a value that is no integer
+_FIELDS: Final = 30  # of one value
+_KEYS: Final = 8  # that are listed for one operation
+_LIFE_BYTES: Final = 200_000  # of JSON in one block
+_LOG_SECONDS: Final = 900
+_LOG_LINES: Final = 40  # of one node in one second
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """An operation, with what the timeline has found out about it.
+
+    Attributes:
+        index: the number of its invocation in the file.
+        keys: the numbers of its keys.
+        trace: its trace id, or empty.
+        exact: its times as text, if the timeline's own differ from them or cannot hold them.
+    """
+
+    invocation: Op
+    last: Op
+    index: int
+    keys: list[int]
+    trace: str
+    exact: dict[str, str]
+
+
+def pack(content: Any) -> str:
+    """Return JSON, compressed and in base 64. No character of it means anything in HTML."""
+    return base64.b64encode(zlib.compress(msgspec.json.encode(content))).decode()
+
+
+class OperationBlocks:
+    """Packs the details of operations, and shortens their values as far as the room demands.
+
+    Attributes:
+        blocks: each with ``BLOCK_OPS`` operations.
+    """
+
+    def __init__(self, operations: int, room: int, whole: Container[int]) -> None:
+        """Share ``room`` bytes among the operations. Those that begin at a position in ``whole`` are spared."""
+        self.blocks: list[str] = []
+        self._share = room * 0.95 / max(operations, 1)
+        self._left = room * 0.05
+        self._whole = whole
+        self._level = 0
+
+    @property
+    def shortened_to(self) -> int | None:
+        """The characters to which the room has limited values; None if it has not."""
+        return _LENGTHS[self._level] if self._level else None
+
+    def add(self, entries: Sequence[Entry]) -> None:
+        """Add a block."""
+        self._left += self._share * len(entries)
+        while True:
+            block = pack(self._describe(entries))
+            if len(block) <= self._left or self._level == len(_LENGTHS) - 1:
+                break
+            self._level += 1
+        self._left -= len(block)
+        self.blocks.append(block)
+
+    def _describe(self, entries: Sequence[Entry]) -> dict[str, Any]:
+        """Return an ``OperationBlock`` of types.d.ts. Columns compress to half the size of rows."""
+        shapes: dict[tuple[str, ...], int] = {}
+        shape_of: list[int] = []
+        columns: defaultdict[str, list[int | str]] = defaultdict(list)
+        errors: list[str] = []
+        for entry in entries:
+            limit = _LENGTHS[0 if entry.invocation.index in self._whole else self._level]
+            fields = _fields(entry, limit)
+            shape_of.append(shapes.setdefault(tuple(fields), len(shapes)))
+            for name, value in fields.items():
+                columns[name].append(value)
+            errors.append("" if entry.last.error is None else printable(entry.last.error, max(limit, 200)))
+        return {
+            "labels": [label_of(entry.invocation, entry.index) for entry in entries],
+            "titles": [_text(_title(entry.invocation), 80) for entry in entries],
+            "errors": errors,
+            "traces": [entry.trace for entry in entries],
+            "keyCounts": [len(entry.keys) for entry in entries],
+            "keys": [entry.keys[:_KEYS] for entry in entries],
+            "shapes": list(shapes),
+            "shapeOf": shape_of,
+            "columns": [(name, *_as_steps(values)) for name, values in columns.items()],
+        }
+
+
+def _title(op: Op) -> str:
+    """Say what an invocation was to do: ``append 4 to 7, read 2``."""
+    if not op.value or not is_transaction(op.value):
+        return title_of(op)
+    steps = ((micro_op_name(step), _text(step[1], 20), _text(step[2], 20)) for step in op.value[:12])
+    return ", ".join(
+        f"read {key}" if f == "r" else f"{'write' if f == 'w' else f} {value} to {key}" for f, key, value in steps
+    )
+
+
+def _fields(entry: Entry, limit: int) -> dict[str, int | str]:
+    """Return what the history records of an operation: the parts of its value and of ``ext``."""
+    invocation, last = entry.invocation, entry.last
+    value = invocation.value if last.value is None else last.value
+    if isinstance(value, dict):
+        parts = invocation.value | value if isinstance(invocation.value, dict) else value
+    else:
+        parts = {} if value is None else {"value": value}
+    fields: dict[str, int | str] = {**entry.exact}
+    for source, more in (("value", parts), ("ext", (invocation.ext or {}) | (last.ext or {}))):
+        for key, part in more.items() if len(more) <= _FIELDS else [(source, more)]:
+            name, shown = _name(key), part if type(part) is int and part.bit_length() <= 64 else _text(part, limit)
+            if fields.setdefault(name, shown) != shown:
+                fields[f"{name} ({source})"] = shown
+    return fields
+
+
+@functools.lru_cache(maxsize=256)
+def _name(key: Any) -> str:
+    return printable(key, 40)
+
+
+def _text(value: Any, limit: int) -> str:
+    """Do what ``printable`` does, but faster for the usual values."""
+    try:
+        text = value if type(value) is str else msgspec.json.encode(value).decode()
+    except (msgspec.MsgspecError, TypeError, UnicodeEncodeError, RecursionError):
+        return printable(value, limit)
+    text = text if len(text) <= limit else text[: limit - 1] + ELLIPSIS
+    return text if text.isprintable() else printable(text, limit)
+
+
+def _as_steps(values: Sequence[int | str]) -> tuple[str, list[int | str]]:
+    """Return the first integer as text, and the values with each integer as its difference to the one before.
+
+    A browser adds these up exactly, whereas it would round a timestamp. A huge difference leaves the integer as text.
+    """
+    first = before = next((value for value in values if isinstance(value, int)), 0)
+    steps: list[int | str] = []
+    for value in values:
+        if isinstance(value, int) and abs(value - before) < EXACT:
+            steps.append(value - before)
+            before = value
+        else:
+            steps.append(str(value))
+    return str(first), steps
+
+
+def pack_lives(lives: Iterable[Life]) -> tuple[list[str], list[int]]:
+    """Return blocks of lives, and the number of the first key in each."""
+    groups: list[list[msgspec.Raw]] = []
+    firsts: list[int] = []
+    size = _LIFE_BYTES
+    for life in lives:
+        if size >= _LIFE_BYTES:
+            groups.append([])
+            firsts.append(life.number)
+            size = 0
+        told = msgspec.json.encode(_describe_life(life))
+        groups[-1].append(msgspec.Raw(told))
+        size += len(told)
+    return [pack(group) for group in groups], firsts
+
+
+def _describe_life(life: Life) -> list[Any]:
+    """Return a ``PackedLife`` of types.d.ts. Differences between operations compress better than their numbers."""
+    order, rows = life.tell()
+    writers: list[int | None] = []
+    readers: list[list[int]] = []
+    base = 0
+    for row in rows:
+        writers.append(None if row.writer == NOBODY else row.writer - base)
+        base = base if row.writer == NOBODY else row.writer
+        ops = sorted(set(row.readers))
+        readers.append(list(map(operator.sub, ops, [base, *ops])))
+    return [order, [row.text for row in rows], [row.place for row in rows], writers, readers]
+
+
+def pack_logs(logs: NodeLogs | None, moments: Iterable[int], end: int, room: int) -> dict[int, str]:
+    """Return a block for each second of the logs. If the room is short, the seconds around ``moments`` (ns) win."""
+    if logs is None:
+        return {}
+    near = [moment // SECOND + step for moment in moments for step in (0, -1, 1)]
+    seconds = dict.fromkeys([*near, *range(min(end // SECOND + 1, _LOG_SECONDS))])
+    blocks: dict[int, str] = {}
+    for second in list(seconds)[:_LOG_SECONDS]:
+        begin = second * SECOND
+        nodes = logs.around(begin, begin + SECOND // 2, begin + SECOND - 1, _LOG_LINES)
+        lines = [(line.time, printable(node.node, 40), line.text) for node in nodes for line in node.lines]
+        block = pack({"lines": sorted(lines, key=lambda line: line[0]), "more": any(node.more for node in nodes)})
+        if (room := room - len(block)) < 0:
+            break
+        blocks[second] = block
+    return blocks

@@ -1,0 +1,179 @@
+"""The life of a key: its versions, who wrote and who read each, and the order that the history proves."""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter, defaultdict
+from collections.abc import Collection, Hashable, Sequence
+from itertools import pairwise
+from typing import Any, Final, NamedTuple
+
+from quorumquake.harness.core.op import FAIL, OK
+from quorumquake.reports.text import printable
+
+NOBODY: Final = -1  # instead of an operation
+_NAME: Final = 80  # characters of a key
+
+
+class Order(enum.StrEnum):
+    """Where the order of the rows comes from. The values are shown to the reader."""
+
+    NUMBERS = "In the order of the version numbers: each transfer wrote the number that it had read, plus one."
+    LISTS = (
+        "In the order of the longest list that was read; every other read is a prefix of it. "
+        "A read stands beside its last element."
+    )
+    COMMITS = "In the order of the commit timestamps that the database reported."
+    DISAGREE = (
+        "The reads disagree about the order of the elements, so no order is proved. "
+        "The rows are in the order in which the writes began. A read stands beside its last element."
+    )
+    UNPROVED = (
+        "The rows are in the order in which the writes began. "
+        "Writes that overlap may have taken effect in another order."
+    )
+    EVENTS = (
+        "The history does not say which write a read saw. The rows are in the order in which the operations began; "
+        "those that overlap may have taken effect in another order."
+    )
+
+
+class Place(enum.IntEnum):
+    """How a row stands in the order."""
+
+    ORDERED = 0
+    TIED = 1  # another row has the same version number or timestamp
+    UNKNOWN = 2
+    NO_VERSION = 3  # the row of the operations that failed, or whose result is unknown
+
+
+class Write(NamedTuple):
+    """A write; ``rank`` is its version number or commit timestamp, if it has one."""
+
+    op: int
+    version: Hashable
+    outcome: str
+    rank: int | None
+
+
+class Row(NamedTuple):
+    """A version, or a single event."""
+
+    text: str
+    writer: int
+    place: Place
+    readers: Collection[int]
+
+
+class Life:
+    """Collects what the operations did with one key. Operations are numbered from 0, and are added in this order.
+
+    Attributes:
+        number: of the key, in the order of first use.
+        order: the order that the ranks give.
+        texts: each version in words.
+        ranks: of the versions that have one without their write, such as the initial one.
+        readers: of each version.
+        others: operations that name the key without a known effect or result.
+    """
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+        self.order = Order.COMMITS
+        self.texts: dict[Hashable, str] = {}
+        self.ranks: dict[Hashable, int] = {}
+        self.writes: list[Write] = []
+        self.readers: defaultdict[Hashable, list[int]] = defaultdict(list)
+        self.others: list[int] = []
+        self._longest: list[Any] = []
+
+    def read_list(self, elements: list[Any]) -> None:
+        """Compare a list that was read with the longest one so far."""
+        short, self._longest = sorted((elements, self._longest), key=len)
+        if self._longest[: len(short)] != short:
+            self.order = Order.DISAGREE
+
+    def tell(self) -> tuple[Order, list[Row]]:
+        """Return the rows, and the order that they are in."""
+        possible = Counter(write.version for write in self.writes if write.outcome != FAIL)
+        repeats = any(times > 1 for times in possible.values()) or None in possible  # None is also the initial version
+        if self.order is Order.EVENTS or repeats:
+            order, writes = Order.EVENTS, [write for write in self.writes if write.outcome != FAIL]
+            rows = self._events(writes)
+        else:
+            seen = self.readers.keys() - possible.keys() - {None}  # a failed write counts if only it explains a read
+            writes = [write for write in self.writes if write.outcome != FAIL or write.version in seen]
+            order, rows = self._versions(writes)
+        if others := {*self.others, *(write.op for write in self.writes)} - {write.op for write in writes}:
+            rows.append(Row("", NOBODY, Place.NO_VERSION, others))
+        return order, rows
+
+    def _events(self, writes: Sequence[Write]) -> list[Row]:
+        """Return a row for each write, and one for each series of reads that saw the same."""
+        events = [(op, False, version) for version, ops in self.readers.items() for op in ops]
+        events += [(write.op, True, write.version) for write in writes]
+        series: list[tuple[Hashable, int, list[int]]] = []
+        for op, wrote, version in sorted(events, key=lambda event: event[:2]):
+            if wrote:
+                series.append((version, op, []))
+            elif series and series[-1][:2] == (version, NOBODY):
+                series[-1][2].append(op)
+            else:
+                series.append((version, NOBODY, [op]))
+        return [Row(self.texts[version], writer, Place.ORDERED, ops) for version, writer, ops in series]
+
+    def _versions(self, writes: Sequence[Write]) -> tuple[Order, list[Row]]:
+        """Return a row for each version: first those with a rank, then the others by the time of their writes."""
+        written = {write.version for write in writes}
+        unwritten = [Write(NOBODY, version, OK, None) for version in self.readers if version not in written]
+        every = sorted(
+            [*writes, *unwritten], key=lambda each: each.op if each.op != NOBODY else self.readers[each.version][0]
+        )
+        order, ranks = self.order, dict(self.ranks)
+        if order is Order.LISTS:
+            places = {identity(element): place for place, element in enumerate(self._longest)}
+            order = order if len(places) == len(self._longest) else Order.DISAGREE
+            ranks |= places
+        else:
+            took_effect = (each for each in writes if each.outcome == OK or each.version in self.readers)
+            ranks |= {each.version: each.rank for each in took_effect if each.rank is not None}
+            if order is Order.COMMITS and not any(each.rank is not None for each in writes):
+                order = Order.UNPROVED
+        if order in (Order.DISAGREE, Order.UNPROVED):
+            every.sort(key=lambda each: each.version not in self.ranks)
+            return order, [self._row(each, Place.ORDERED) for each in every]
+        ranked = sorted((each for each in every if each.version in ranks), key=lambda each: ranks[each.version])
+        tied = {ranks[a.version] for a, b in pairwise(ranked) if ranks[a.version] == ranks[b.version] and a.op != b.op}
+        rows = [self._row(each, Place.TIED if ranks[each.version] in tied else Place.ORDERED) for each in ranked]
+        return order, rows + [self._row(each, Place.UNKNOWN) for each in every if each.version not in ranks]
+
+    def _row(self, write: Write, place: Place) -> Row:
+        return Row(self.texts[write.version], write.op, place, self.readers.get(write.version, ()))
+
+
+class Lives(dict[Hashable, Life]):
+    """The life of each key, by its ``identity``. A new key gets a new life."""
+
+    def __missing__(self, key: Hashable) -> Life:
+        life = self[key] = Life(len(self))
+        return life
+
+    def names(self) -> list[str]:
+        """Return a name for each key. No two are equal, not even those of 1 and "1"."""
+        times: Counter[str] = Counter()
+        names = []
+        for key in self:
+            name = describe(key, _NAME).strip() or '""'
+            times[name] += 1
+            names.append(name if times[name] == 1 else f"{name} ({times[name]})")
+        return names
+
+
+def identity(value: Any) -> Hashable:
+    """Return what is equal for equal JSON values. Unlike in Python, ``true`` differs from 1."""
+    return value if value is None or type(value) in (int, str) else (repr(value), printable(value, _NAME))
+
+
+def describe(token: Hashable, limit: int = 60) -> str:
+    """Return the value with this ``identity`` as short text."""
+    return printable(token[1] if isinstance(token, tuple) else token, limit)

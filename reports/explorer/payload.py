@@ -1,0 +1,153 @@
+"""The data of a timeline, within a limit of bytes. ``scripts/types.d.ts`` describes its format.
+
+Each line is one compressed block of JSON. The browser unpacks the first one, the index, when the page opens.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+import msgspec
+import numpy as np
+
+from quorumquake.cluster.leader_watch import LeaderChange
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.traces import PLACEHOLDER
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.columns import INFO_CODE
+from quorumquake.harness.history.garbage import no_garbage_collection
+from quorumquake.harness.history.history import History
+from quorumquake.reports.explorer.accesses import Accesses, Call, stores_of
+from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, OperationBlocks, pack, pack_lives, pack_logs
+from quorumquake.reports.explorer.scene import Scene
+from quorumquake.reports.explorer.selection import Selection, find_invocations, select_operations
+from quorumquake.reports.node_logs import NodeLogs
+from quorumquake.reports.text import printable
+from quorumquake.reports.traces import Traces
+
+ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures
+OPERATIONS: Final = 110_000  # that are kept at most
+_IN_WINDOWS: Final = 40_000  # that are kept of a longer history
+_READ_BYTES: Final = 250_000_000  # of the history, which bounds the time and the memory for wide operations
+_OF_LOGS: Final = 0.06  # their share of the room
+_OF_QUOTED_LOGS: Final = 0.15  # the share that is left to the text of the page, if that quotes logs
+_PER_OPERATION, _PER_KEY = 30, 0.55  # bytes that an operation usually takes in the index and in the lives of its keys
+_SAMPLE: Final = 300  # operations
+
+
+class Extras(msgspec.Struct, frozen=True):
+    """What a run folder has beside the history; see ``build_explorer``."""
+
+    threads: int
+    leaders: Sequence[LeaderChange]
+    logs: NodeLogs | None
+    traces: Traces
+
+
+def build_payload(history: History, results: Results, extras: Extras) -> str:
+    """Return the data of a timeline."""
+    scene = Scene(history, results)
+    every = find_invocations(history)
+    sample = list(_read(history, every[:: max(len(every) // _SAMPLE, 1)]))
+    width = sum(len(printable(op.value, _READ_BYTES // 100)) + 100 for _, op in sample if op) // max(len(sample), 1)
+    limit = min(OPERATIONS, _READ_BYTES // max(width, 1))
+    moments, around = scene.moments()
+    times = [int(history.time[at]) for at in moments] + [fault.start_ns for fault in scene.faults]
+    has_logs = scene.timed and not scene.origin
+    logs = pack_logs(extras.logs if has_logs else None, times, scene.end, int(ROOM * _OF_LOGS))
+    shared = {
+        "timed": scene.timed,
+        "origin": str(scene.origin),
+        "end": scene.end,
+        "total": len(every),
+        "overview": scene.overview(),
+        "faults": scene.describe_faults(),
+        "leaders": scene.describe_leaders(extras.leaders),
+        "logSeconds": list(logs),
+        "traceUrl": extras.traces.url.split(PLACEHOLDER) if extras.traces.url else [],
+    }
+    room = int(ROOM * (1 - _OF_QUOTED_LOGS)) if extras.logs else ROOM
+    trial = Accesses(sample)
+    keys = sum(len(trial.add(number, *call)) for number, call in enumerate(sample)) / max(len(sample), 1)
+    while True:
+        limit = limit if len(every) <= limit else min(limit, _IN_WINDOWS)
+        kept = select_operations(history, moments, scene.named_positions(), limit)
+        left = room - sum(map(len, logs.values())) - len(kept.begins) * (_PER_OPERATION + keys * _PER_KEY)
+        details = OperationBlocks(len(kept.begins), int(min(left, room * 0.7)), set(scene.named_positions()))
+        with no_garbage_collection():
+            index, blocks = _describe(history, scene, kept, Accesses(sample), details, extras=extras)
+        if kept.windows is not None:
+            index["notes"].insert(0, _explain_windows(len(kept.begins), len(every), around))
+        text = "\n".join([pack(shared | index), *blocks, *logs.values()])
+        if len(text) <= room or len(kept.begins) <= 1:
+            return text
+        limit = max(int(len(kept.begins) * 0.8 * room / len(text)), 1)
+
+
+def _explain_windows(kept: int, total: int, around: str) -> str:
+    return (
+        f"The history is too long for one page. The timeline has {kept:,} of its {total:,} operations: those {around}. "
+        "Hatched times lack operations, and so do the lives of keys. The overview counts all."
+    )
+
+
+def _read(history: History, begins: Longs) -> Iterable[Call]:
+    for begin, end in zip(begins.tolist(), history.pair[begins].tolist(), strict=True):
+        yield history.op(begin), history.op(end) if end >= 0 else None
+
+
+def _describe(
+    history: History, scene: Scene, kept: Selection, accesses: Accesses, details: OperationBlocks, *, extras: Extras
+) -> tuple[dict[str, Any], list[str]]:
+    """Return the part of the index that depends on the operations that are kept, and their blocks."""
+    begins, ends = kept.begins, history.pair[kept.begins]
+    named = set(scene.named_positions())
+    indices: list[int] = []
+    stores: dict[tuple[str, ...], int] = {}
+    store_of: list[int] = []
+    for first in range(0, len(begins), BLOCK_OPS):
+        entries = []
+        for invocation, completion in _read(history, begins[first : first + BLOCK_OPS]):
+            last, trace = completion or invocation, extras.traces.find(invocation, completion)
+            keys = accesses.add(len(indices), invocation, completion)
+            indices.append(history.number(invocation.index))
+            store_of.append(stores.setdefault(stores_of(invocation, last), len(stores)))
+            exact = _exact_times(scene, invocation, completion) if scene.timed else {}
+            entries.append(Entry(invocation, last, indices[-1], keys, trace.id if trace else "", exact))
+        details.add(entries)
+    lives, first_keys = pack_lives(accesses.lives.values())
+    numbers = {at: number for number, at in enumerate(begins.tolist()) if at in named}
+    notes = list(scene.notes)
+    if details.shortened_to:
+        notes.append(f"Outside the proofs, values may be cut to {details.shortened_to} characters.")
+    used, f = np.unique(history.f[begins], return_inverse=True)
+    index = {
+        "windows": None if kept.windows is None else [scene.clock[list(span)].tolist() for span in kept.windows],
+        "notes": notes,
+        "indexSteps": [after - before for before, after in zip([0, *indices], indices, strict=False)],
+        "beginSteps": np.diff(scene.clock[begins], prepend=0).tolist(),
+        "length": np.where(ends < 0, -1, scene.clock[ends] - scene.clock[begins]).tolist(),
+        "outcome": (np.where(ends < 0, INFO_CODE, history.type[ends]) - 1).tolist(),
+        "f": f.tolist(),
+        "names": [printable(history.f_names[code], 40) for code in used.tolist()],
+        "store": store_of,
+        "stores": [[printable(node, 40) for node in nodes] for nodes in stores],
+        **scene.describe_processes(begins, extras.threads),
+        "incidents": scene.describe_incidents(numbers),
+        "proofs": scene.describe_proofs(numbers),
+        "keys": accesses.lives.names(),
+        "firstKeys": first_keys,
+        "blockOps": BLOCK_OPS,
+    }
+    return index, [*details.blocks, *lives]
+
+
+def _exact_times(scene: Scene, invocation: Op, completion: Op | None) -> dict[str, str]:
+    """Return the recorded times where the clock of the timeline cannot show them, as in a file whose times decrease."""
+    return {
+        name: str(op.time)
+        for name, op in (("recorded start", invocation), ("recorded end", completion))
+        if op and op.time > 0 and (scene.end >= EXACT or op.time - scene.origin != scene.clock[op.index])
+    }

@@ -1,0 +1,205 @@
+"""What a timeline shows beside the operations: its clock, the overview, faults, leaders, incidents and proofs."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+import numpy as np
+
+from quorumquake.checkers.upgrade_steps import UPGRADE
+from quorumquake.cluster.leader_watch import LeaderChange
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
+from quorumquake.harness.history.faults import InjectedFault, read_faults
+from quorumquake.harness.history.history import History
+from quorumquake.reports import wording
+from quorumquake.reports.explorer.lives import describe, identity
+from quorumquake.reports.explorer.selection import find_invocations
+from quorumquake.reports.fault_wording import plan_words
+from quorumquake.reports.leaders import leader_terms
+from quorumquake.reports.text import count, printable
+
+_DAY: Final = 86_400 * SECOND
+_BUCKETS: Final = 400  # of the overview
+_FAULTS: Final = 5_000
+_TARGETS: Final = 40  # of one fault
+_GROUPS, _TERMS = 6, 2_000  # whose leaders are shown, and terms of each
+_INCIDENTS, _PROOFS = 20, 400
+_OPS: Final = 100  # of one incident or proof
+_OWN_LANES, _LANES = 32, 100  # processes that get a lane each, and lanes at most
+_NAME: Final = 40  # characters
+
+
+class Scene:
+    """A history and its results on the clock of the timeline.
+
+    The clock counts ns since ``origin``, because numbers in a browser are exact only up to 2**53. In a history without
+    times it counts entries.
+
+    Attributes:
+        timed: whether the history has times.
+        origin: whole seconds, in ns; 0 unless the history begins later than a day after time 0.
+        clock: the time of each entry.
+        end: the time of the last entry, at least 1.
+        faults: in the order of their start, on the clock of the history.
+        notes: sentences on what the timeline leaves out.
+    """
+
+    def __init__(self, history: History, results: Results) -> None:
+        self._history = history
+        self.timed = bool(history.time[-1] > history.time[0])
+        first = int(history.time[0])
+        self.origin = first - first % SECOND if self.timed and first > _DAY else 0
+        self.clock: Longs = history.time - self.origin if self.timed else np.arange(history.n)
+        self.end = max(int(self.clock[-1]), 1)
+        nemesis = [op if self.timed else op.replace(time=op.index) for op in history.nemesis_ops()]
+        self.faults = read_faults(nemesis, self.end + self.origin)
+        self.notes: list[str] = []
+        self._incidents = [(each, self._find(each.ops[:_OPS])) for each in results.incidents[:_INCIDENTS]]
+        anomalies = results.anomalies()
+        leading = [number for each in results.incidents for number in each.proof[:1] if 0 <= number < len(anomalies)]
+        chosen = [anomalies[number] for number in dict.fromkeys([*leading, *range(len(anomalies))])][:_PROOFS]
+        self._proofs = [(each, self._find([*(e.source for e in each.cycle), *each.ops][:_OPS])) for each in chosen]
+
+    def _find(self, indices: Iterable[int]) -> dict[int, int]:
+        """Return the position of the invocation of each operation that the history has."""
+        found = {index: self._history.position(index) for index in indices}
+        pairs = {index: (at, int(self._history.pair[at])) for index, at in found.items() if at is not None}
+        return {index: other if 0 <= other < at else at for index, (at, other) in pairs.items()}
+
+    def named_positions(self) -> list[int]:
+        """Return the invocations that proofs and incidents name, the most important first."""
+        return list(dict.fromkeys(at for _, ops in [*self._proofs, *self._incidents] for at in ops.values()))
+
+    def moments(self) -> tuple[list[int], str]:
+        """Return the positions that matter most, and what they are."""
+        times = [time for each, _ in self._incidents for time in (each.start_ns, each.end_ns) if time is not None]
+        if found := self._positions_at(times) + self.named_positions():
+            return found, "around the incidents" if self._incidents else "around the anomalies"
+        ends = [0, self._history.n - 1]
+        if self.faults:
+            starts = [fault.start_ns for fault in self.faults[:20]]
+            return ends + self._positions_at(starts), "at the start, at the end and around the first faults"
+        return ends, "at the start and at the end"
+
+    def _positions_at(self, times: Sequence[int]) -> list[int]:
+        inside = [min(max(time - self.origin, 0), self.end) for time in times]
+        return np.minimum(np.searchsorted(self.clock, inside), self._history.n - 1).tolist()
+
+    def overview(self) -> list[list[int]]:
+        """Return for ok, fail and info how many operations of the whole history ended in each part of the time."""
+        begins = find_invocations(self._history)
+        ends = self._history.pair[begins]
+        outcomes = np.where(ends < 0, INFO_CODE, self._history.type[ends])
+        times = self.clock[np.where(ends < 0, begins, ends)]
+        buckets = int(np.clip(len(begins) // 4, 20, _BUCKETS))
+        return [
+            np.histogram(times[outcomes == code], buckets, (0, self.end))[0].tolist()
+            for code in (OK_CODE, FAIL_CODE, INFO_CODE)
+        ]
+
+    def describe_faults(self) -> list[dict[str, Any]]:
+        """Return the ``Fault`` objects of types.d.ts."""
+        if len(self.faults) > _FAULTS:
+            self.notes.append(f"The timeline has the first {_FAULTS:,} of {len(self.faults):,} faults.")
+        return [
+            {
+                "kind": printable(fault.kind, _NAME),
+                "begin": fault.start_ns - self.origin,
+                "end": fault.end_ns - self.origin,
+                "lasting": fault.lasting or fault.kind == UPGRADE,
+                "failed": fault.error is not None,
+                "nodes": [printable(node, _NAME) for node in fault.targets[:_TARGETS]],
+                "remark": printable(self._remark(fault), 160),
+            }
+            for fault in self.faults[:_FAULTS]
+        ]
+
+    def _remark(self, fault: InjectedFault) -> str:
+        if fault.error is not None:
+            return f"failed: {printable(fault.error)}"
+        has_evidence = fault.verified or not fault.measured  # other tools record none
+        return "; ".join(filter(None, (plan_words(fault), "" if has_evidence else "not verified")))
+
+    def describe_leaders(self, changes: Sequence[LeaderChange]) -> list[dict[str, Any]]:
+        """Return the terms of PD and of the regions that changed most."""
+        terms = leader_terms(changes) if self.timed else {}
+        groups = sorted(terms, key=lambda group: (group != "pd", -len(terms[group]), group))[:_GROUPS]
+        if left_out := len(terms) - len(groups):
+            self.notes.append(f"The leaders of {count(left_out, 'other region')} are not drawn.")
+        if any(len(terms[group]) > _TERMS for group in groups):
+            self.notes.append(f"Only the first {_TERMS:,} leaders of a region are drawn.")
+        return [
+            {
+                "group": "PD" if group == "pd" else printable(group, _NAME),
+                "terms": [
+                    (
+                        term.begin - self.origin,
+                        self.end if term.end is None else term.end - self.origin,
+                        printable(term.node, _NAME),
+                    )
+                    for term in terms[group][:_TERMS]
+                ],
+            }
+            for group in sorted(groups, key=lambda group: (group != "pd", len(group), group))
+        ]
+
+    def describe_incidents(self, numbers: dict[int, int]) -> list[dict[str, Any]]:
+        """Return the ``Incident`` objects; ``numbers`` has the number in the timeline of each kept position."""
+        return [
+            {
+                "kind": printable(incident.kind.replace("-", " "), _NAME),
+                "sentence": printable(incident.sentence),
+                "span": None
+                if incident.start_ns is None or incident.end_ns is None or not self.timed
+                else (incident.start_ns - self.origin, incident.end_ns - self.origin),
+                "ops": [numbers[at] for at in ops.values() if at in numbers],
+                "keys": [describe(identity(key), 80) for key in incident.keys[:8]],
+            }
+            for incident, ops in self._incidents
+        ]
+
+    def describe_proofs(self, numbers: dict[int, int]) -> list[dict[str, Any]]:
+        """Return the ``Proof`` objects."""
+        proofs = []
+        for anomaly, positions in self._proofs:
+            ops = {index: numbers[at] for index, at in positions.items() if at in numbers}
+            edges = [edge for edge in anomaly.cycle if edge.source in ops and edge.target in ops]
+            arrows = [(ops[edge.source], ops[edge.target], printable(edge.label, 12)) for edge in edges]
+            title = printable(wording.describe_anomaly(anomaly.name)[0], 100)
+            proofs += [{"title": title, "ops": list(dict.fromkeys(ops.values())), "edges": arrows}] if ops else []
+        return proofs
+
+    def describe_processes(self, begins: Longs, threads: int) -> dict[str, Any]:
+        """Return the process of each operation, the name and the lane of each process, and the names of the lanes."""
+        history = self._history
+        processes, firsts, of_op = np.unique(history.process[begins], return_index=True, return_inverse=True)
+        given = {number: name for name, number in history.dialect.clients.items()} if history.dialect else {}
+        names = [printable(given.get(number, number), _NAME) for number in processes.tolist()]
+        if 0 < threads <= _LANES:  # after an unknown outcome, a client goes on as another process
+            lanes = (processes % threads).tolist()
+            titles = [f"client {number}" for number in range(max(lanes, default=-1) + 1)]
+        elif len(processes) <= _OWN_LANES:
+            lanes = list(range(len(processes)))
+            titles = [name if given else f"process {name}" for name in names]
+        else:
+            lasts = np.zeros(len(processes), np.int64)
+            np.maximum.at(lasts, of_op, np.maximum(history.pair[begins], begins))
+            lanes = _share_lanes(begins[firsts].tolist(), lasts.tolist())
+            titles = [""] * (max(lanes) + 1)
+        return {"process": of_op.tolist(), "processes": names, "laneOf": lanes, "lanes": titles}
+
+
+def _share_lanes(firsts: Sequence[int], lasts: Sequence[int]) -> list[int]:
+    """Give each process the lane that has been free for the longest time, or else a new one."""
+    lanes = [0] * len(firsts)
+    busy: list[tuple[int, int]] = []  # until when, and which lane
+    for process in sorted(range(len(firsts)), key=firsts.__getitem__):
+        reuse = busy and (busy[0][0] < firsts[process] or len(busy) == _LANES)
+        lanes[process] = heapq.heappop(busy)[1] if reuse else len(busy)
+        heapq.heappush(busy, (lasts[process], lanes[process]))
+    return lanes

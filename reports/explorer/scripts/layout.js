@@ -1,0 +1,143 @@
+// Arranges the rows of the chart from top to bottom: incidents, clients, faults of each node, leaders, latency.
+
+import { spanOfIncident } from "./address.js";
+import { byName, clamp } from "./text.js";
+
+/** @import { Data } from "./data.js" */
+
+export const AXIS_HEIGHT = 22;
+const HEADING_HEIGHT = 19;
+const ROW_HEIGHT = 15;
+const FAULT_ROWS = 24;
+const LEVELS = 3; // of bands that overlap in one row
+const HUES = [210, 150, 275, 45, 185, 325, 95, 240];
+const NO_NODE = "cluster";
+
+/** @param {Data} data @param {View} view @param {number} width @returns {Layout} */
+export function arrange(data, view, width) {
+  /** @type {Layout} */
+  const layout = {
+    width,
+    height: AXIS_HEIGHT,
+    left: width < 480 ? 58 : 72,
+    headings: [],
+    rows: [],
+    bands: [],
+    laneTop: [],
+    laneHeight: 0,
+    latency: null,
+  };
+  addIncidents(layout, data);
+  addClients(layout, data, view);
+  addFaults(layout, data, view);
+  addLeaders(layout, data, view);
+  if (data.index.timed && data.size) {
+    addHeading(layout, "Latency");
+    layout.latency = { y: layout.height, height: 64 };
+    layout.height += 64;
+  }
+  layout.height += 4;
+  return layout;
+}
+
+/** @param {Layout} layout @param {string} text */
+function addHeading(layout, text) {
+  layout.headings.push({ text, y: layout.height + 3 });
+  layout.height += HEADING_HEIGHT;
+}
+
+/**
+ * Add a row of bands. Those that overlap go below each other.
+ * @param {Layout} layout
+ * @param {string} text
+ * @param {Omit<Band, "y" | "height">[]} bands in the order of their start
+ */
+function addRow(layout, text, bands) {
+  const busyUntil = [Number.NEGATIVE_INFINITY];
+  for (const band of bands) {
+    let level = band.form === "point" ? 0 : busyUntil.findIndex((until) => until <= band.begin);
+    if (level < 0) level = busyUntil.length < LEVELS ? busyUntil.length : busyUntil.indexOf(Math.min(...busyUntil));
+    if (band.form !== "point") busyUntil[level] = band.end;
+    layout.bands.push({ ...band, y: layout.height + level * (ROW_HEIGHT - 1) + 1, height: ROW_HEIGHT - 2 });
+  }
+  const height = busyUntil.length * (ROW_HEIGHT - 1) + 1;
+  layout.rows.push({ text, y: layout.height, height });
+  layout.height += height;
+}
+
+/** @param {Layout} layout @param {Data} data */
+function addIncidents(layout, data) {
+  const bands = data.index.incidents.flatMap((incident) => {
+    const span = spanOfIncident(data, incident);
+    if (!span) return [];
+    const [begin, end] = span;
+    const form = /** @type {const} */ ("solid");
+    return { begin, end, text: incident.kind, tip: incident.sentence, colour: "bad", form, faded: false };
+  });
+  bands.sort((a, b) => a.begin - b.begin);
+  if (bands.length) addRow(layout, "incidents", bands);
+}
+
+/** @param {Layout} layout @param {Data} data @param {View} view */
+function addClients(layout, data, view) {
+  const { lanes, laneOf, processes } = data.index;
+  const only = view.process ? laneOf[processes.indexOf(view.process)] : undefined;
+  const shown = only === undefined ? [...lanes.keys()] : [only];
+  if (!shown.length) return;
+  addHeading(layout, "Clients");
+  layout.laneHeight = clamp(Math.floor(190 / shown.length), shown.length > 32 ? 4 : 12, 28);
+  for (const lane of shown) {
+    layout.laneTop[lane] = layout.height;
+    if (layout.laneHeight >= 12) layout.rows.push({ text: lanes[lane], y: layout.height, height: layout.laneHeight });
+    layout.height += layout.laneHeight;
+  }
+}
+
+/** @param {Data} data @param {Fault} fault */
+export function describeFault(data, fault) {
+  const when = fault.lasting ? data.period(fault.begin, fault.end) : data.instant(fault.begin);
+  return `${fault.kind}${fault.nodes.length ? ` of ${fault.nodes.join(", ")}` : ""}, ${when}`;
+}
+
+/** @param {Layout} layout @param {Data} data @param {View} view */
+function addFaults(layout, data, view) {
+  /** @type {Map<string, Omit<Band, "y" | "height">[]>} */
+  const ofNode = new Map();
+  const named = [...new Set(data.index.faults.flatMap((fault) => fault.nodes))].sort(byName);
+  const own = new Set(view.node ? [view.node] : named.slice(0, FAULT_ROWS));
+  for (const fault of data.index.faults) {
+    const nodes = fault.nodes.filter((node) => !view.node || own.has(node));
+    const rows = fault.nodes.length ? nodes.map((node) => (own.has(node) ? node : "others")) : [NO_NODE];
+    for (const row of new Set(rows)) {
+      if (!ofNode.has(row)) ofNode.set(row, []);
+      ofNode.get(row)?.push({
+        begin: fault.begin,
+        end: fault.lasting ? fault.end : fault.begin,
+        text: fault.failed ? `${fault.kind} (failed)` : fault.kind,
+        tip: `${describeFault(data, fault)}\n${fault.remark}`.trim(),
+        colour: "fault",
+        form: !fault.lasting ? "point" : fault.failed ? "hollow" : "solid",
+        faded: fault.failed,
+      });
+    }
+  }
+  if (ofNode.size) addHeading(layout, "Faults");
+  for (const [node, bands] of [...ofNode].sort(([a], [b]) => byName(a, b))) addRow(layout, node, bands);
+}
+
+/** @param {Layout} layout @param {Data} data @param {View} view */
+function addLeaders(layout, data, view) {
+  if (data.index.leaders.length) addHeading(layout, "Leaders");
+  for (const { group, terms } of data.index.leaders) {
+    const bands = terms.map(([begin, end, node]) => ({
+      begin,
+      end,
+      text: node,
+      tip: `${node} led ${group}, ${data.period(begin, end)}\nLeaders are recorded once a second.`,
+      colour: `hsl(${HUES[data.nodes.indexOf(node) % HUES.length]} 55% 52%)`,
+      form: /** @type {const} */ ("solid"),
+      faded: Boolean(view.node) && node !== view.node,
+    }));
+    addRow(layout, group, bands);
+  }
+}

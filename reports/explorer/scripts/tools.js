@@ -1,0 +1,105 @@
+// Connects the filters, the buttons and the gestures to the view.
+
+import { FILTERS, limitSpan } from "./address.js";
+import { listen } from "./gestures.js";
+import { byName, clamp, duration, OUTCOMES, part } from "./text.js";
+
+/** @import { Explorer } from "./main.js" */
+
+const SUGGESTIONS = 300; // for a filter
+
+/** @param {(typeof FILTERS)[number]} name */
+function field(name) {
+  return /** @type {HTMLInputElement | HTMLSelectElement} */ (part(name));
+}
+
+/** @param {View} view */
+export function showFilters(view) {
+  for (const name of FILTERS) {
+    if (field(name).value.trim() !== view[name]) field(name).value = view[name];
+    field(name).classList.toggle("x-set", view[name] !== "");
+  }
+  part("clear").hidden = FILTERS.every((name) => !view[name]);
+}
+
+/** @param {Explorer} explorer */
+export function setUpTools(explorer) {
+  const { index, nodes, proved } = explorer.data;
+  const options = (/** @type {string[]} */ names) =>
+    names
+      .slice(0, SUGGESTIONS)
+      .sort(byName)
+      .map((name) => new Option(name, name));
+  part("keys").append(...options(index.keys));
+  part("processes").append(...options(index.processes));
+  part("node").append(...options(nodes));
+  for (const [name, values] of /** @type {const} */ ([
+    ["key", index.keys],
+    ["node", nodes],
+  ])) {
+    field(name).disabled = !values.length;
+    if (!values.length) field(name).title = `The history names no ${name}s`;
+  }
+  for (const name of FILTERS)
+    field(name).addEventListener("input", () => explorer.change({ [name]: field(name).value.trim() }));
+  part("clear").addEventListener("click", () => {
+    explorer.change({ key: "", process: "", node: "", outcome: "" });
+    part("chart").focus({ preventScroll: true });
+  });
+  part("copy").addEventListener("click", async () => {
+    explorer.saveAddress();
+    const copied = await navigator.clipboard?.writeText(location.href).then(
+      () => true,
+      () => false,
+    );
+    part("status").textContent = copied ? "The link to this view is copied." : "Copy the link from the address bar.";
+  });
+  part("proved").hidden = !proved.size;
+  const origin = index.origin === "0" ? [] : [`The axis counts from ${explorer.data.instant(0)}.`];
+  const untimed = index.timed ? [] : ["The history has no times, so the axis counts its entries."];
+  part("notes").textContent = [...index.notes, ...origin, ...untimed].join(" ");
+}
+
+/** Say what is at a point of the chart. @param {Explorer} explorer @param {number} x @param {number} y */
+function showTip({ chart, data }, x, y) {
+  const band = chart?.bandAt(x, y);
+  const op = band ? -1 : (chart?.operationAt(x, y, 4) ?? -1);
+  const tip = part("tip");
+  part("chart").style.cursor = op < 0 ? "grab" : "pointer";
+  tip.hidden = op < 0 && !band;
+  if (band) tip.textContent = band.tip;
+  else if (op >= 0) {
+    const { index } = data;
+    const took = index.timed && index.length[op] >= 0 ? ` after ${duration(index.length[op])}` : "";
+    const name = data.peek(op)?.slice(0, 2).join(" ") ?? index.names[index.f[op]];
+    tip.textContent = `${name}\nprocess ${index.processes[index.process[op]]}, ${OUTCOMES[index.outcome[op]]}${took}`;
+    data.details(op); // the next tip has its name
+  }
+  tip.style.left = `${clamp(x + 12, 0, part("chart").clientWidth - tip.offsetWidth)}px`;
+  tip.style.top = `${part("chart").offsetTop + y + 16}px`;
+}
+
+/** @param {Explorer} explorer */
+export function setUpGestures(explorer) {
+  const { data } = explorer;
+  listen({
+    zoom: (factor, x) => explorer.zoom(factor, x),
+    pan: (pixels) => explorer.pan(pixels),
+    step: (direction) => explorer.step(direction),
+    showAll: () => explorer.change({ from: 0, to: data.index.end }),
+    close: () => explorer.change({ op: -1 }),
+    hover: (x, y) => showTip(explorer, x, y),
+    leave() {
+      part("tip").hidden = true;
+    },
+    pick(x, y, touch) {
+      const op = explorer.chart?.bandAt(x, y) ? -1 : (explorer.chart?.operationAt(x, y, touch ? 16 : 4) ?? -1);
+      showTip(explorer, x, y);
+      if (op >= 0) explorer.change({ op });
+    },
+    choose(first, last) {
+      const [from, to] = [first, last].map((x) => clamp(explorer.shareAt(x), 0, 1) * data.index.end);
+      explorer.change(first === last ? explorer.centredOn(from) : limitSpan(data, [from, to]));
+    },
+  });
+}

@@ -1,0 +1,169 @@
+// The data that payload.py writes, and what the modules pass to each other.
+// An "op" is the number of an operation in the timeline, from 0 in the order of the invocations.
+// Times are ns since `origin`, or numbers of entries if the history is not `timed`.
+
+type Span = [begin: number, end: number];
+
+interface Fault {
+  kind: string;
+  begin: number;
+  end: number;
+  lasting: boolean;
+  failed: boolean;
+  nodes: string[];
+  remark: string;
+}
+
+interface Incident {
+  kind: string;
+  sentence: string;
+  span: Span | null;
+  ops: number[];
+  keys: string[];
+}
+
+interface Proof {
+  title: string;
+  ops: number[];
+  edges: [source: number, target: number, label: string][];
+}
+
+/** The first block. Then follow the blocks of operations, of keys, and of logs. */
+interface Index {
+  timed: boolean;
+  origin: string;
+  end: number;
+  /** The operations in the history; the timeline may have fewer. */
+  total: number;
+  /** The times of which it has all operations; null if it has the whole history. */
+  windows: Span[] | null;
+  notes: string[];
+  /** For each outcome, the operations that ended in each part of the time. */
+  overview: number[][];
+
+  // One element for each operation. Steps are differences to the operation before.
+  indexSteps: number[];
+  beginSteps: number[];
+  /** -1 if it never completed. */
+  length: number[];
+  /** 0 ok, 1 fail, 2 info. */
+  outcome: number[];
+  /** Positions in `names`, `stores` and `processes`. */
+  f: number[];
+  store: number[];
+  process: number[];
+
+  names: string[];
+  stores: string[][];
+  processes: string[];
+  laneOf: number[];
+  lanes: string[];
+  faults: Fault[];
+  leaders: { group: string; terms: [begin: number, end: number, node: string][] }[];
+  incidents: Incident[];
+  proofs: Proof[];
+  keys: string[];
+  /** The number of the first key in each block of keys. */
+  firstKeys: number[];
+  blockOps: number;
+  /** The second that each block of logs covers. */
+  logSeconds: number[];
+  /** The parts of the address of a trace, between which its id belongs. */
+  traceUrl: string[];
+}
+
+type Details = [
+  label: string,
+  title: string,
+  error: string,
+  trace: string,
+  keyCount: number,
+  firstKeys: number[],
+  fields: [name: string, text: string][],
+];
+
+/** The details of `blockOps` operations, in columns. */
+interface OperationBlock {
+  labels: string[];
+  titles: string[];
+  errors: string[];
+  traces: string[];
+  keyCounts: number[];
+  keys: number[][];
+  /** The names of the fields of each operation, as a position in `shapes`. */
+  shapeOf: number[];
+  shapes: string[][];
+  /** The values of the operations that have this field. A number is the difference to the integer before. */
+  columns: [name: string, firstInteger: string, values: (number | string)[]][];
+}
+
+/**
+ * The rows of lives.py in columns. A writer is the difference to the writer before, and null is nobody. The first
+ * reader of a row is the difference to the latest writer, and the others to the reader before.
+ */
+type PackedLife = [order: string, texts: string[], places: number[], writers: (number | null)[], readers: number[][]];
+
+interface Life {
+  order: string;
+  versions: { text: string; writer: number; place: number; readers: number[] }[];
+}
+
+interface LogBlock {
+  lines: [time: number, node: string, text: string][];
+  more: boolean;
+}
+
+/** All that the address keeps. Empty filters let everything pass. */
+interface View {
+  from: number;
+  to: number;
+  /** -1 if no operation is open. */
+  op: number;
+  key: string;
+  process: string;
+  node: string;
+  outcome: string;
+}
+
+interface Box {
+  x: number;
+  y: number;
+  width: number;
+  height: number;
+}
+
+/** A bar that is no operation: an incident, a fault or the term of a leader. */
+interface Band {
+  begin: number;
+  end: number;
+  y: number;
+  height: number;
+  text: string;
+  tip: string;
+  colour: string;
+  form: "solid" | "hollow" | "point";
+  faded: boolean;
+}
+
+/** Where everything is in the chart, in CSS pixels. */
+interface Layout {
+  width: number;
+  height: number;
+  left: number;
+  headings: { text: string; y: number }[];
+  rows: { text: string; y: number; height: number }[];
+  bands: Band[];
+  /** The top of each lane of clients; undefined if the filter hides it. */
+  laneTop: (number | undefined)[];
+  laneHeight: number;
+  latency: { y: number; height: number } | null;
+}
+
+/** What the panel and the table of a key can ask for. */
+interface Actions {
+  open(op: number): void;
+  step(direction: number): void;
+  change(changes: Partial<View>): void;
+  showLife(key: string): void;
+  showIncident(incident: Incident): void;
+}

@@ -1,0 +1,46 @@
+"""Opens reports in Chromium. A test fails on any error in the console, broken policy or request of the page."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from playwright.sync_api import Browser, Page, sync_playwright
+
+PATIENCE_MS = 120_000  # for each condition, on a busy machine
+_WATCH_POLICY = "addEventListener('securitypolicyviolation', event => console.error(event.violatedDirective))"
+
+
+@contextlib.contextmanager
+def launch(chromium: str) -> Iterator[Browser]:
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=chromium, args=["--disable-gpu"], timeout=PATIENCE_MS)
+        yield browser
+        browser.close()
+
+
+@contextlib.contextmanager
+def visit(browser: Browser, address: Path | str, **device: Any) -> Iterator[Page]:
+    """Open a file in a window of its own; ``device`` has options of Playwright, such as ``viewport``."""
+    address = address.as_uri() if isinstance(address, Path) else address
+    problems: list[str] = []
+    with browser.new_context(**{"viewport": {"width": 1200, "height": 900}, "offline": True, **device}) as context:
+        context.set_default_timeout(PATIENCE_MS)
+        context.add_init_script(_WATCH_POLICY)
+        page = context.new_page()
+        page.on("console", lambda message: message.type == "error" and problems.append(message.text))
+        page.on("pageerror", lambda error: problems.append(str(error)))
+        page.on("dialog", lambda dialog: (problems.append(dialog.message), dialog.dismiss()))
+        page.on("request", lambda sent: sent.url.split("#")[0] == address.split("#")[0] or problems.append(sent.url))
+        try:
+            page.goto(address)
+            yield page
+        finally:
+            assert not problems, problems
+
+
+def settle(page: Page) -> None:
+    """Wait until the timeline and the address show the last change."""
+    page.wait_for_selector("#explorer[aria-busy=false]", state="attached")
