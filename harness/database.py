@@ -105,7 +105,7 @@ def judge_replicas(history: History) -> Verdict:
         if op.ext and op.ext.get("read_from") == "follower" and any(value for _, _, value in op.value):
             return Verdict("replicas", valid=True)
     return Verdict(
-        "replicas", "unknown", note="no read from --reader saw a write: it is too far behind for this --rate"
+        "replicas", "unknown", note="no read from --reader saw a write: it is too far behind for this --time-limit"
     )
 
 

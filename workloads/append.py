@@ -73,7 +73,14 @@ class Append(TxnWorkload):
     def next_read(self, draw: Stream) -> tuple[str, list[MicroOp]]:
         """Read some lists."""
         count = draw.between(1, self.options["length"])
-        return "read", [["r", draw.choice(self._in_use), None] for _ in range(count)]
+        keys = self._older_keys(draw) if self.modes.has_reader and draw.chance(1, 3) else self._in_use
+        return "read", [["r", draw.choice(keys), None] for _ in range(count)]
+
+    def _older_keys(self, draw: Stream) -> list[int]:
+        """Return keys that were in use together, a moment or long ago. A replica that is far behind has no others."""
+        newest = len(self._writes) - len(self._in_use)
+        first = max(newest - draw.below(2 ** draw.below(newest.bit_length() + 1)), 0)
+        return list(range(first, first + len(self._in_use)))
 
     def next_write(self, draw: Stream) -> tuple[str, list[MicroOp]]:
         """Append to a list at least, and append to or read others."""

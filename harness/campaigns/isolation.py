@@ -12,8 +12,9 @@ import msgspec
 
 from quorumquake.checkers.models import STRICT_SERIALIZABLE, together
 from quorumquake.checkers.stats import outcomes
-from quorumquake.cluster.sql.claims import claims_of
+from quorumquake.cluster.sql.claims import claims_of, with_lag
 from quorumquake.cluster.sql.cluster import identify
+from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.cluster.sql.predicate_table import try_predicates
 from quorumquake.cluster.sql.predicates import Trial
 from quorumquake.cluster.sql.store import Session
@@ -56,6 +57,10 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     options = IsolationOptions(**fields_of(ISOLATION, typed))
     server, default_level = identify(url)
     claims = claims_of(server)
+    if typed.get("reader"):
+        claims = {level: claim._replace(model=with_lag(claim.model, server)) for level, claim in claims.items()}
+    for warning in ignored_parameters(url, typed.get("reader", "")):
+        say(warning)
     require_names(f"level of {server}", options.only, claims)
     runs: dict[str, list[LevelRun]] = {level: [] for level in claims if level in (options.only or claims)}
     seed = typed.get("seed", secrets.randbits(32))

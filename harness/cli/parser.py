@@ -165,7 +165,7 @@ def guarantees(typed: dict[str, Any]) -> ExitCode:
 
 @cli.command()
 @click.argument("url", callback=lambda _context, _parameter, value: DATABASE.read(value, "URL"))
-@takes(ISOLATION, {name: RUN[name] for name in ("concurrency", "seed", "out")})
+@takes(ISOLATION, {name: RUN[name] for name in ("reader", "concurrency", "seed", "out")})
 def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
     """Show what each isolation level of an SQL database gives.
 

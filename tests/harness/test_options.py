@@ -107,7 +107,7 @@ def test_the_help_of_run_has_examples_and_each_option_in_one_group(capsys, monke
     assert max(map(len, text.splitlines())) <= 80
     top, *parts = re.split(r"^(\w+):$", text, flags=re.MULTILINE)
     assert len(re.findall(r"^    quorumquake run ", top, re.MULTILINE)) == 3
-    listed = [re.findall(r"^  --([a-z-]+) ", part, re.MULTILINE) for part in parts[1::2]]
+    listed = [re.findall(r"^  --(?!help)([a-z-]+) ", part, re.MULTILINE) for part in parts[1::2]]
     assert parts[::2] == ["Options", "Cluster", "Faults", "Load", "Checks", "Output"]
     assert listed[0] == ["seed", "config", "seeds", "repeat", "scenario"], "a new option needs a group"
     assert sorted(name for names in listed for name in names) == sorted(

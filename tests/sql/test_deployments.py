@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import os
 import signal
 from pathlib import Path
@@ -72,6 +73,19 @@ def test_a_run_behind_a_pooler_leaves_the_session_of_others_alone(postgresql, ju
         _, history = judged(workload="append", cluster=f"{pooler.url}?schema=ours", **options)
         assert query(pooler.url, SESSION) == before
     assert {op.type for op in history.ops()} == {"invoke", "ok"}
+
+
+def test_the_table_behind_a_pooler_is_that_of_the_server(postgresql, command_line):
+    with running(Pgbouncer(postgresql, size=5)) as pooler:
+        query(pooler.url, "SET default_transaction_isolation = 'read committed'")  # by another application
+        for seconds in (3, 10, 30):  # on a busy machine, a short run may show too little
+            words = ["--only", "serializable", "--time-limit", seconds, "--format", "json"]
+            code, out, err = command_line("isolation", pooler.url, *words)
+            if code != 3:
+                break
+    (row,) = json.loads(out)["levels"]
+    assert (code, row["held"], row["anomalies"]) == (0, ["strict-serializable"], []), err
+    assert [each["result"] for each in row["predicates"]] == ["not found"] * 3
 
 
 @pytest.fixture(scope="module")

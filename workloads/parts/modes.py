@@ -24,7 +24,7 @@ class Modes(msgspec.Struct, frozen=True):
         read_from: which replicas answer them.
         staleness_ms: the age of the snapshots that stale reads use.
         reads_replicas: whether clients can read from a replica of their choice.
-        writers_stay: a transaction that writes reads from the leader in any case, as in SQL.
+        has_reader: only transactions that do not write use replicas, which may be far behind: ``--reader``.
         varies: whether ``workloads.parts.variation`` applies.
     """
 
@@ -33,7 +33,7 @@ class Modes(msgspec.Struct, frozen=True):
     read_from: tuple[ReadFrom, ...] = ("leader",)
     staleness_ms: int = 5000
     reads_replicas: bool = False
-    writers_stay: bool = False
+    has_reader: bool = False
     varies: bool = False
 
     @staticmethod
@@ -60,7 +60,7 @@ class Modes(msgspec.Struct, frozen=True):
             locks=stream.choice(self.locks),
             commit=stream.choice(self.commit),
             read_from=stream.choice(
-                [each for each in self.read_from if each != "stale" and not self.writers_stay] or ["leader"]
+                [each for each in self.read_from if each != "stale" and not self.has_reader] or ["leader"]
             ),
         )
 
