@@ -225,7 +225,7 @@ def _add_anomalies(page: Page, results: Results, elsewhere: str) -> None:
     page.blank()
     first = leading_anomaly(results)
     if incident_words(results):
-        title = "An anomaly of this incident" if results.incidents[0].proof else "The first anomaly, at another time"
+        title = "An anomaly of this incident" if results.incidents[0].proof else "The first anomaly"
         page.add(f"{title}: {lower_first(describe_anomaly(first.name)[0])}")
     _add_explanation(page, first)
     page.add(anomaly_words(first, results), indent=2)

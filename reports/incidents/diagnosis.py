@@ -152,7 +152,7 @@ class _Diagnosis:
             coincidences(self._faults, begin, until, list(stores_of(cases)) if not cases[0].lost else ()),
             *((begin, end) if has_times(history.time) else (None, None)),
             keys=keys_of(cases)[:_LISTED],
-            ops=[history.number(case.txn.begin) for case in cases[:_LISTED]],
+            ops=list(dict.fromkeys(history.number(case.txn.begin) for case in cases[:_LISTED])),
             anomalies=list(dict.fromkeys(self._anomalies[at].name for at in proof)),
             proof=proof,
             count=len(group.cases),

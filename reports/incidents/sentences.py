@@ -130,7 +130,9 @@ class Narrator:
         named = [case for case in cases if case.txn.stores]
         suspects = self._suspects(cases, named)
         if len(suspects) == 1 and stores.keys() <= set(suspects):
-            which = "each" if len(named) == len(cases) else f"all {len(named):,} that name their stores"
+            which = f"all {len(named):,} that name their stores" if len(named) > 1 else "the one that names its stores"
+            if len(named) == len(cases):
+                which = "each" if len(cases) > 1 else "it"
             cut = ", while it was cut off" if self._was_cut_off(*suspects, cases=named) else ""
             main = f"{reads} returned {values}; {printable(suspects[0], 40)} took part in {which}{cut}"
             certain = f"It gave the outdated value in at least {stores.total():,}" if stores else ""

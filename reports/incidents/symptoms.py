@@ -73,7 +73,7 @@ def find_groups(versions: Versions, time: Longs) -> list[Group]:
             groups.append(Group(STALE_READS, misreads, group.cases))
         else:
             groups.append(group)
-    return [*groups, *_grouped(LOST_UPDATE, _forks(versions) if not versions.lost else (), time)]
+    return [*groups, *_grouped(LOST_UPDATE, _forks(versions), time)]
 
 
 def is_whole(case: Case) -> bool:
@@ -168,12 +168,14 @@ def _forks(versions: Versions) -> Iterable[Case]:
     """Find concurrent writes that replaced the same version, where no final read says which of them remained."""
     found: dict[Txn, Case] = {}
     for (key, _), children in versions.children.items():
-        first, *others = [each for each in children if each.outcome == OK] or [NOTHING]
-        for txn in others:
-            if _are_concurrent(first, txn):
+        if versions.lost and key in versions.kept and not versions.kept[key].certain:
+            continue  # the losses are counted with "at least"
+        rivals = [each for each in children if each.outcome == OK and (key, each) not in versions.lost]
+        for txn in rivals[1:]:
+            if _are_concurrent(rivals[0], txn):
                 case = found.setdefault(txn, Case(txn))
                 case.keys.append(key)
-                case.others.append(first)
+                case.others.append(rivals[0])
     return found.values()
 
 
