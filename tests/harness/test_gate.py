@@ -236,7 +236,7 @@ def test_the_summary_explains_what_is_not_valid(tmp_path):
     assert done.returncode == ExitCode.ANOMALY
     first, *rest = done.stdout.splitlines()
     assert first == "2 runs: 2 anomaly (exit code 1)"
-    assert "lost update" in "".join(rest)
+    assert "concurrent transactions updated the same version" in " ".join(" ".join(rest).split())
     assert "bank, seed 2: Anomaly found" in done.stdout
 
 
