@@ -16,6 +16,7 @@ from quorumquake.reports.known import KnownEntry, entries_of
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text
 from quorumquake.reports.text import as_json, printable
+from quorumquake.reports.wording import leading_anomaly
 
 SHOWN: Final = 8  # operations of an anomaly
 LENGTH: Final = 300  # characters of an operation
@@ -39,8 +40,8 @@ def failure_text(finished: Finished) -> str:
         return ""
     folder = finished.folder
     text = run_text(finished.results, overview(finished.history), report=folder.report, run=folder.path)
-    found = finished.results.anomalies()
-    lines = [_describe(finished.history, index) for index in found[0].ops[:SHOWN]] if found else []
+    ops = leading_anomaly(finished.results).ops if finished.results.anomalies() else []
+    lines = [_describe(finished.history, index) for index in ops[:SHOWN]]
     operations = "".join(f"  {line}\n" for line in lines)
     failure = f"{finished.failure}\n" if finished.failure else ""
     return f"{failure}{text}" + (f"\nthe operations of the first anomaly:\n{operations}" if lines else "")
