@@ -234,6 +234,19 @@ def test_the_index_filters_by_the_address_and_by_its_fields(browse: Callable[...
     assert "<title>2 3 1 2 360 #text=SEED1+wrong-total&incident=Lost+writes</title>" in dom
 
 
+def test_folded_parts_are_printed(browse: Callable[..., str]) -> None:
+    history = History.from_ops(made.bank_run(6).ops(), BANK_ENCODER)
+    page = made.page(made.results(False, verdicts=made.verdicts(made.cycle_of(history, 2))), history)
+    probe = """<script>onload = () => {
+      const seen = () => ['.op', '.fold pre', '.timeline'].map((it) => document.querySelector(it).checkVisibility());
+      const onScreen = seen();
+      for (const rule of document.styleSheets[0].cssRules) if (rule.media?.mediaText === 'print') rule.media = 'all';
+      document.title = `${onScreen} ${seen()}`;
+    };</script>"""
+    page = re.sub(r"<meta http-equiv=[^>]*>", "", page).replace("</body>", probe + "</body>")
+    assert re.search(r"<title>true,false,\w+ true,true,true</title>", browse(page))
+
+
 def test_both_colour_schemes_work(browse: Callable[..., str]) -> None:
     """The page follows the reader's preference, and so do its pictures."""
     history = History.from_ops(made.bank_run(6).ops(), BANK_ENCODER)
