@@ -18,6 +18,7 @@ from quorumquake.reports.text import count, duration, listed, period, printable
 _LIMIT: Final = 200  # characters of a plan
 _ITEMS: Final = 8  # values of a list
 _NAMES: Final = 3  # faults or nodes that are named
+_AT_ONCE_NS: Final = 200 * MILLISECOND  # an outage is dated from the last success, which precedes its fault
 _DEPTH: Final = 12  # levels of nested measurements
 _HUGE: Final = 1e15  # numbers from here on are not durations
 _PARTS_PER_PERCENT: Final = 10_000  # ppm
@@ -37,11 +38,13 @@ def in_force_words(anomaly: Anomaly) -> str:
 def outage_faults(outage: Outage) -> str:
     """Name the faults of an outage: first those in force when it began, or the last one before; then later ones."""
     first = fault_names([fault for fault in outage.faults if fault.start_ns <= outage.begin])
-    later = fault_names([fault for fault in outage.faults if fault.start_ns > outage.begin])
+    coming = [fault for fault in outage.faults if fault.start_ns > outage.begin]
     began = f"under {first}" if first else "without a fault"
-    if outage.last is not None:
+    if not first and coming and (gap_ns := coming[0].start_ns - outage.begin) <= _AT_ONCE_NS:
+        began, coming = f"with {fault_names(coming[:1])}, {duration(gap_ns)} after the last success", coming[1:]
+    elif outage.last is not None:
         began = f"{duration(outage.begin - outage.last.end_ns)} after {fault_names([outage.last])} had ended"
-    return f"it began {began}" + (f"; later came {later}" if later else "")
+    return f"it began {began}" + (f"; later came {fault_names(coming)}" if coming else "")
 
 
 def fault_names(faults: Sequence[InjectedFault | FaultSpan]) -> str:

@@ -194,6 +194,7 @@ def test_a_failed_fault_causes_no_outage() -> None:
     [
         ((0, 100), "it began under kill of kv1; later came pause of kv2"),
         ((0, 5), "it began 5 ms after kill of kv1 had ended; later came pause of kv2"),
+        ((60, 700), "it began with kill of kv1, 50 ms after the last success; later came pause of kv2"),
         ((600, 700), "it began without a fault; later came pause of kv2 and kill of kv1"),
     ],
 )
