@@ -20,6 +20,7 @@ SMALL = {
     "bench_reading": ["200"],
     "bench_recorder": ["200"],
     "bench_registers": ["200:5:4"],
+    "bench_report": ["200", "bank-16"],
     "bench_simulation": ["--run", "all faults, 75 op/s", "--time-limit", "2", "1"],
     "bench_streaming": ["500"],
     "bench_transactions": ["200"],
