@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import hashlib
 import os
 import shlex
 from collections import Counter
@@ -13,7 +11,6 @@ from typing import Any, Final
 from urllib.parse import quote
 
 import msgspec
-from markupsafe import Markup
 
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.verdict import Results
@@ -28,6 +25,7 @@ from quorumquake.harness.history.run_folder import (
     write_whole,
 )
 from quorumquake.reports import wording
+from quorumquake.reports.explorer.embed import inline_script
 from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.run_facts import DATE, merged_facts, run_facts
@@ -173,7 +171,7 @@ def _render(name: str, found: Sequence[IndexedRun]) -> str:
             groups.setdefault(heading, {})[number] = sentence
     groups = dict(sorted(groups.items(), key=lambda group: -len(group[1])))
     workloads = sorted({run.workload for run in runs} - {""})
-    script = _SCRIPT.read_text(encoding="utf-8")
+    script, script_hash = inline_script(_SCRIPT.read_text(encoding="utf-8"))
     return render_page(
         "index",
         *_headline(verdicts),
@@ -183,8 +181,8 @@ def _render(name: str, found: Sequence[IndexedRun]) -> str:
         verdicts=verdicts,
         groups=groups,
         choices={"verdict": list(verdicts), "workload": workloads, **({"incident": list(groups)} if groups else {})},
-        script=Markup(f'<script type="module">{script}</script>'),  # noqa: S704 (our own file)
-        script_hash=f"'sha256-{base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()}'",
+        script=script,
+        script_hash=script_hash,
     )
 
 

@@ -177,7 +177,7 @@ class Regions(Protocol):
     async def incomplete_regions(self) -> int:
         """Return how many regions have too few replicas, or one that is down or far behind.
 
-        The result is -1 if nobody knows.
+        Return -1 if the cluster does not answer.
         """
         ...
 

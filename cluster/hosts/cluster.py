@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
@@ -24,6 +23,7 @@ from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.linux.network import NodeNetworks, TryCommands
+from quorumquake.harness.core.aio import run_in_real_time
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.history.server_exits import ServerExit
@@ -72,8 +72,7 @@ class HostCluster:
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine on the event loop of the standard library."""
-        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
-            return runner.run(main)
+        return run_in_real_time(main)
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Which faults work depends on the kernel, on the installed programs and on the rights of this process."""

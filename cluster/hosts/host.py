@@ -10,7 +10,6 @@ from quorumquake.cluster.linux.machine import Machine
 
 # From SIGTERM to SIGKILL. A database may first hand its work to its peers: one needed 22 s for that.
 STOP_S: Final = 40
-KILLED: Final = 137  # the exit code after SIGKILL
 
 Status = Literal["running", "paused", "dead", "gone"]
 Order = Literal["start", "stop", "kill", "pause", "resume"]

@@ -14,11 +14,11 @@ from typing import Final
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.exits import Events, ExitWatch, OrderedStops
 from quorumquake.cluster.hosts.habits import Habits
-from quorumquake.cluster.hosts.host import KILLED, Host, Order, ServerState, Status
+from quorumquake.cluster.hosts.host import Host, Order, ServerState, Status
 from quorumquake.cluster.hosts.server import Server
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.server_exits import START_S, ServerExit
+from quorumquake.harness.history.server_exits import KILLED, START_S, ServerExit
 
 ANSWER_S: Final = 10.0  # for a started server to accept connections
 RESTARTS_S: Final = 40.0  # the same if it gives up meanwhile; an operation of the nemesis may take 60 s

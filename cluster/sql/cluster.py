@@ -23,6 +23,7 @@ from quorumquake.cluster.sql.drivers import connect, tcp_addresses
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, SqlStore, dialect_of
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.harness.core.aio import run_in_real_time
 from quorumquake.harness.core.database_url import MYSQL, DatabaseUrl
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
@@ -68,8 +69,7 @@ def identify(url: str) -> tuple[str, str]:
             level = (await connection.fetch(dialect_of(server).default_level))[0][-1]
         return server, level.lower().replace(" ", "-")
 
-    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
-        return runner.run(ask())
+    return run_in_real_time(ask())
 
 
 @contextlib.asynccontextmanager

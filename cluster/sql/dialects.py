@@ -35,7 +35,7 @@ def _in_sql(level: str) -> str:
 
 
 class Dialect(ABC):
-    """The SQL of a database, for sessions at one isolation ``level``.
+    """The SQL of a database.
 
     A key is absent if it has no row, or if its value is NULL. Rows are never deleted: PostgreSQL sees no conflict
     between an insert and a concurrent transaction that deleted the row.
@@ -67,9 +67,6 @@ class Dialect(ABC):
     safe_level: ClassVar[str] = SERIALIZABLE
     has_timestamps: ClassVar[bool] = False
     _now_ms: ClassVar[str]
-
-    def __init__(self, level: str) -> None:
-        self.level = level
 
     @staticmethod
     def batch_get(keys: int) -> str:

@@ -17,6 +17,7 @@ from quorumquake.cluster.sql.connection import Rows
 from quorumquake.cluster.sql.predicates import ANOMALIES, Action, Step, Trial
 from quorumquake.cluster.sql.store import Session, SqlStore, dialect_of
 from quorumquake.cluster.sql.transactions import SqlTxn
+from quorumquake.harness.core.aio import run_in_real_time
 
 TABLE: Final = "quorumquake_predicates"
 INDEX: Final = f"{TABLE}_v"
@@ -55,8 +56,7 @@ class _Store(SqlStore):
 def try_predicates(session: Session, connections: int) -> list[Trial]:
     """Try each anomaly in four ways at the level of the session. A failure is recorded in the trials, not raised."""
     trials = [Trial(name, each, inserts) for each in PREDICATES for inserts in (True, False) for name in ANOMALIES]
-    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
-        runner.run(_Table(session, connections).run(trials))
+    run_in_real_time(_Table(session, connections).run(trials))
     return trials
 
 

@@ -63,7 +63,7 @@ class SqlStore:
 
     def __init__(self, session: Session, before_commit: Callable[[], None] = lambda: None) -> None:
         self._session = session
-        self._dialect = dialect_of(session.server)(session.level)
+        self._dialect = dialect_of(session.server)()
         self._before_commit = before_commit
         self._idle: dict[bool, list[Connection]] = {False: [], True: []}  # True: those to a replica
         self._busy: set[Connection] = set()

@@ -25,6 +25,7 @@ from quorumquake.cluster.api import (
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
+from quorumquake.harness.core.aio import run_in_real_time
 from quorumquake.harness.core.time import RealClock
 
 T = TypeVar("T")
@@ -62,8 +63,7 @@ class ExternalCluster:
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
         """Run the coroutine on a new event loop of the standard library. An interrupt cancels it."""
-        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
-            return runner.run(main)
+        return run_in_real_time(main)
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Return that only the harness's own clients can be killed or cut off."""

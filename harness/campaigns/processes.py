@@ -137,7 +137,7 @@ class _Workers(ThreadPoolExecutor):
         return result
 
     def _ask(self, worker: Child, task: bytes) -> bytearray | None:
-        """Return the answer to a task; None if the process has ended, or takes too long after it was told to stop."""
+        """Send a task and return the answer. Return None if the worker ends, or misses its deadline to stop."""
         kill_at = None
         with contextlib.suppress(EOFError, OSError):
             worker.connection.settimeout(_LIMIT_S)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterable
-from typing import TypeVar
+from collections.abc import Awaitable, Coroutine, Iterable
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -47,3 +47,9 @@ def shield(inner: asyncio.Future[T]) -> asyncio.Future[T]:
     inner.add_done_callback(pass_on)
     outer.add_done_callback(abandon)
     return outer
+
+
+def run_in_real_time(main: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine on a new event loop of the standard library, whatever policy is set. An interrupt cancels it."""
+    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+        return runner.run(main)

@@ -16,7 +16,7 @@ from quorumquake.harness.history.run_folder import read_regular
 Cause = Literal["crash", "other", "unwatched"]
 
 START_S: Final = 60  # after this time without success, a server counts as unable to start
-_KILLED: Final = 137
+KILLED: Final = 137  # the exit code after SIGKILL
 
 
 class ServerExit(msgspec.Struct):
@@ -63,7 +63,7 @@ class ServerExit(msgspec.Struct):
             return (
                 f"the harness could not watch the servers after {self.time / SECOND:.1f} s: it may have missed a crash"
             )
-        code = f"exit code {self.exit_code}" + (", killed by SIGKILL" if self.exit_code == _KILLED else "")
+        code = f"exit code {self.exit_code}" + (", killed by SIGKILL" if self.exit_code == KILLED else "")
         if self.failed_starts:
             times = f" {self.failed_starts} times" if self.failed_starts > 1 else ""
             return f"{self.node} gave up{times} while it started{', first' if times else ''} {when} ({code})"

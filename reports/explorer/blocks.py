@@ -16,7 +16,7 @@ from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.reports.explorer.accesses import is_transaction
-from quorumquake.reports.explorer.lives import NOBODY, Life
+from quorumquake.reports.explorer.lives import NO_WRITER, Life
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.operations import label_of, title_of
 from quorumquake.reports.text import ELLIPSIS, printable
@@ -192,8 +192,8 @@ def _describe_life(life: Life) -> list[Any]:
     readers: list[list[int]] = []
     base = 0
     for row in rows:
-        writers.append(None if row.writer == NOBODY else row.writer - base)
-        base = base if row.writer == NOBODY else row.writer
+        writers.append(None if row.writer == NO_WRITER else row.writer - base)
+        base = base if row.writer == NO_WRITER else row.writer
         ops = sorted(set(row.readers))
         readers.append(list(map(operator.sub, ops, [base, *ops])))
     return [order, [row.text for row in rows], [row.place for row in rows], writers, readers]

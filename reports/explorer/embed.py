@@ -66,24 +66,29 @@ def build_explorer(
         traces: the traces of the run.
     """
     payload = build_payload(history, results, Extras(threads, leaders, logs, traces))
-    script = _join_modules()
-    digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
+    script, script_hash = inline_script(_join_modules())
     return Explorer(
         markup=_read("explorer.html")
         + Markup('<script type="text/plain" id="explorer-data">{}</script>').format(payload),
         style=_read("explorer.css"),
-        script=Markup('<script type="module">{}</script>').format(script),
-        script_hash=f"'sha256-{digest}'",
+        script=script,
+        script_hash=script_hash,
     )
 
 
+def inline_script(source: str) -> tuple[Markup, str]:
+    """Return the element for a script of our own, and its source for the content security policy."""
+    digest = base64.b64encode(hashlib.sha256(source.encode()).digest()).decode()
+    return Markup(f'<script type="module">{source}</script>'), f"'sha256-{digest}'"  # noqa: S704 (our own files)
+
+
 @functools.cache
-def _join_modules() -> Markup:
+def _join_modules() -> str:
     """Return all modules as one, because those inside a page cannot import each other. Their names must differ."""
     sources = {path.name: path.read_text(encoding="utf-8") for path in sorted(_FOLDER.glob("scripts/*.js"))}
     order = graphlib.TopologicalSorter({name: _IMPORT.findall(text) for name, text in sources.items()}).static_order()
     joined = "\n".join(sources[name] for name in order)
-    return Markup(_EXPORT.sub("", _IMPORT.sub("", joined)))  # noqa: S704 (our own files)
+    return _EXPORT.sub("", _IMPORT.sub("", joined))
 
 
 @functools.cache

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.reports.text import printable
 
-NOBODY: Final = -1  # instead of an operation
+NO_WRITER: Final = -1  # no operation of the history wrote this version
 _NAME: Final = 80  # characters of a key
 
 
@@ -105,7 +105,7 @@ class Life:
             writes = [write for write in self.writes if write.outcome != FAIL or write.version in seen]
             order, rows = self._versions(writes)
         if others := {*self.others, *(write.op for write in self.writes)} - {write.op for write in writes}:
-            rows.append(Row("", NOBODY, Place.NO_VERSION, others))
+            rows.append(Row("", NO_WRITER, Place.NO_VERSION, others))
         return order, rows
 
     def _events(self, writes: Sequence[Write]) -> list[Row]:
@@ -116,18 +116,18 @@ class Life:
         for op, wrote, version in sorted(events, key=lambda event: event[:2]):
             if wrote:
                 series.append((version, op, []))
-            elif series and series[-1][:2] == (version, NOBODY):
+            elif series and series[-1][:2] == (version, NO_WRITER):
                 series[-1][2].append(op)
             else:
-                series.append((version, NOBODY, [op]))
+                series.append((version, NO_WRITER, [op]))
         return [Row(self.texts[version], writer, Place.ORDERED, ops) for version, writer, ops in series]
 
     def _versions(self, writes: Sequence[Write]) -> tuple[Order, list[Row]]:
         """Return a row for each version: first those with a rank, then the others by the time of their writes."""
         written = {write.version for write in writes}
-        unwritten = [Write(NOBODY, version, OK, None) for version in self.readers if version not in written]
+        unwritten = [Write(NO_WRITER, version, OK, None) for version in self.readers if version not in written]
         every = sorted(
-            [*writes, *unwritten], key=lambda each: each.op if each.op != NOBODY else self.readers[each.version][0]
+            [*writes, *unwritten], key=lambda each: each.op if each.op != NO_WRITER else self.readers[each.version][0]
         )
         order, ranks = self.order, dict(self.ranks)
         if order is Order.LISTS:

@@ -18,7 +18,7 @@ from quorumquake.reports.explorer.lives import Order, Place
 from tests.reports import made
 
 ORDERED, TIED, UNKNOWN, NO_VERSION = Place
-NOBODY = -1
+NO_WRITER = -1
 
 
 class Data:
@@ -40,7 +40,7 @@ class Data:
         order, texts, places, writers, readers = self.lives[key]
         bases = accumulate(step or 0 for step in writers)
         return Order(order), [
-            (text, NOBODY if step is None else base, list(accumulate(steps, initial=base))[1:], place)
+            (text, NO_WRITER if step is None else base, list(accumulate(steps, initial=base))[1:], place)
             for text, place, step, steps, base in zip(texts, places, writers, readers, bases, strict=True)
         ]
 
@@ -81,12 +81,12 @@ def test_lists_have_the_order_of_their_reads_and_unread_elements_have_none():
     assert Data(history).life("k") == (
         Order.LISTS,
         [
-            ("empty", NOBODY, [0], ORDERED),
+            ("empty", NO_WRITER, [0], ORDERED),
             ("[… 2]", 2, [6], ORDERED),
             ("[… 1]", 1, [], ORDERED),
             ("[… 5]", 5, [7], ORDERED),  # it failed, but it shows
             ("[… 3]", 3, [], UNKNOWN),
-            ("", NOBODY, [4], NO_VERSION),
+            ("", NO_WRITER, [4], NO_VERSION),
         ],
     )
 
@@ -112,10 +112,10 @@ def test_a_read_of_a_value_that_was_written_twice_belongs_to_no_write():
     assert order is Order.EVENTS
     assert [row[:3] for row in rows] == [
         ("1", 0, []),
-        ("1", NOBODY, [1]),
+        ("1", NO_WRITER, [1]),
         ("2", 1, []),
         ("1", 2, []),
-        ("1", NOBODY, [3, 4]),
+        ("1", NO_WRITER, [3, 4]),
     ]
 
 
@@ -125,18 +125,23 @@ def test_two_transfers_that_wrote_one_version_are_tied():
 
     order, rows = Data(serial(transfer(1, "ok"), transfer(2, "ok"), transfer(3, "info"))).life("3")
     assert order is Order.NUMBERS
-    assert [row[1:] for row in rows] == [(NOBODY, [0, 1, 2], ORDERED), (0, [], TIED), (1, [], TIED), (2, [], UNKNOWN)]
+    assert [row[1:] for row in rows] == [
+        (NO_WRITER, [0, 1, 2], ORDERED),
+        (0, [], TIED),
+        (1, [], TIED),
+        (2, [], UNKNOWN),
+    ]
 
 
 def test_other_workloads_have_the_versions_that_their_clients_noted():
     first = {"reads": [[1, None], ["1", None]], "writer": "0.1", "written": [1, "1"], "commit_ts": 5}
     second = {"reads": [[1, "0.1"]], "writer": "1.1", "written": [1], "deleted": [1], "commit_ts": 6}
     data = Data(serial(("pay", None, "fail", {"earlier": [first]}), ("pay", None, "ok", second)))
-    assert data.life("1 (2)") == (Order.COMMITS, [("absent", NOBODY, [0], ORDERED), ("version 0.1", 0, [], ORDERED)])
+    assert data.life("1 (2)") == (Order.COMMITS, [("absent", NO_WRITER, [0], ORDERED), ("version 0.1", 0, [], ORDERED)])
     assert data.life("1")[1] == [
         ("version 0.1", 0, [1], ORDERED),
         ("version 1.1, deleted", 1, [], ORDERED),
-        ("absent", NOBODY, [0], UNKNOWN),
+        ("absent", NO_WRITER, [0], UNKNOWN),
     ]
 
 
