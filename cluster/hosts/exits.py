@@ -183,7 +183,8 @@ class ExitWatch:
         for tail in _READ:
             text = event.read_log(self._last_exit.get(event.node, self._begin), event.at, tail)
             log = text.decode(errors="replace").splitlines()
-            if len(log) < tail or any(map(self._habits.panic.search, log)):
+            # Fewer lines than asked for may not be all: Docker counts those that a restarted server has logged since.
+            if any(map(self._habits.panic.search, log)):
                 break
         return log
 

@@ -66,7 +66,8 @@ class Events:
     Until API 1.51, events repeat some fields of ``Actor`` outside of it.
     """
 
-    def __init__(self, events, log=b"", *, api="1.52"):
+    def __init__(self, events, log=b"", *, api="1.52", later_lines=0):
+        self._later_lines = later_lines
         self._events = events
         self._log = log
         self._old = api < "1.52"
@@ -92,15 +93,16 @@ class Events:
 
     def logs(self, container, *, tail, **_):
         assert container.startswith("id of kv")
-        return b"".join(self._log.splitlines(keepends=True)[-tail:])
+        lines = self._log.splitlines(keepends=True)  # the engine takes the tail first, and then filters by the time
+        return b"".join(lines[max(0, len(lines) + self._later_lines - tail) :])
 
 
 def watching(engine, stops):
     return ExitWatch(partial(find_events, engine, "test"), stops, HABITS)
 
 
-async def find(events, stops, log=SERVES, *, api="1.52"):
-    watch = watching(Events(events, log.encode(), api=api), stops)
+async def find(events, stops, log=SERVES, **engine):
+    watch = watching(Events(events, log.encode(), **engine), stops)
     watch._since = watch._begin = 0
     await watch.look()
     found = watch.found(0)
@@ -194,9 +196,10 @@ def test_a_server_that_crashed_is_started_again_and_one_that_ended_otherwise_is_
     asyncio.run(check())
 
 
-def test_a_panic_is_found_before_the_stacks_of_ten_thousand_goroutines():
-    stacks = "goroutine 7 [select]:\nmain.wait()\n" * 10_000
-    (found,) = asyncio.run(find([(12, "die", "kv1", 2)], OrderedStops(), f"{SERVES}\nSIGABRT: abort\n{stacks}"))
+@pytest.mark.parametrize(("goroutines", "later_lines"), [(10_000, 0), (10_000, 30), (1, 20_000)])
+def test_a_panic_is_found_before_many_stacks_and_the_log_of_a_restart(goroutines, later_lines):
+    log = f"{SERVES}\nSIGABRT: abort\n" + "goroutine 7 [select]:\nmain.wait()\n" * goroutines
+    (found,) = asyncio.run(find([(12, "die", "kv1", 2)], OrderedStops(), log, later_lines=later_lines))
     assert (found.cause, found.lines[0]) == ("crash", "SIGABRT: abort")
 
 
