@@ -59,7 +59,8 @@ def standin_images(docker_engine, standin_binaries: Path) -> tuple[str, str, str
     """The images of the stand-in, made where the engine does not have them: PD's, TiKV's, and the tag of both."""
     need_program("docker", "docker.io")
     _build(IMAGES, standin_binaries)
-    return "quorumquake-standin/pd", "quorumquake-standin/tikv", "dev"
+    images = os.environ.get("QUORUMQUAKE_STANDIN_IMAGES") or "quorumquake-standin"
+    return f"{images}/pd", f"{images}/tikv", "dev"
 
 
 def _running(binaries: Path, folder: Path, stores: int) -> Iterator[StandIn]:

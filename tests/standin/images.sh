@@ -8,6 +8,7 @@ out=${1:-${QUORUMQUAKE_STANDIN:-$HOME/.cache/quorumquake/standin}}
 if command -v go >/dev/null || [ ! -x "$out/tikv-server" ]; then
     "$here/build.sh" "$out"
 fi
+images=${QUORUMQUAKE_STANDIN_IMAGES:-quorumquake-standin} # another checkout on this machine takes another name
 label=quorumquake.standin.binary
 threads=GOMAXPROCS=1 # under a small load, a server then needs a fifth less CPU time
 stale=
@@ -45,13 +46,13 @@ needed() {
     fi
 }
 
-image pd-server quorumquake-standin/pd:dev
-image tikv-server quorumquake-standin/tikv:dev
+image pd-server "$images/pd:dev"
+image tikv-server "$images/tikv:dev"
 # Below 5.0, so that PD does not ask the stores for joint consensus, which they lack.
 for program in pd tikv; do
-    variant "quorumquake-standin/$program:dev" v1 STANDIN_VERSION=v4.0.15
-    variant "quorumquake-standin/$program:dev" v2 STANDIN_VERSION=v4.0.16
-    variant "quorumquake-standin/$program:dev" v2-mistake STANDIN_VERSION=v4.0.16 STANDIN_MISTAKE=yes # that of the store
+    variant "$images/$program:dev" v1 STANDIN_VERSION=v4.0.15
+    variant "$images/$program:dev" v2 STANDIN_VERSION=v4.0.16
+    variant "$images/$program:dev" v2-mistake STANDIN_VERSION=v4.0.16 STANDIN_MISTAKE=yes # that of the store
 done
 for image in $stale; do
     docker image rm "$image" >/dev/null 2>&1 || true # in use: it stays, without a name
