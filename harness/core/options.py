@@ -244,6 +244,9 @@ class RunSpec:
         "leader", choice("leader", "follower", "stale", MIXED), "Which replicas answer reads.", off="leader"
     )
     staleness_s: float = load_option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
+    deep: bool = load_option(
+        False, FLAG, "Long values, garbage collection, tiny buffers, all ways to commit and read.", off=False
+    )
     steady: bool = load_option(
         False, FLAG, "No pauses and no short-lived keys in append and rw-register on SQL.", needs=SQL, off=False
     )
