@@ -10,6 +10,7 @@ from quorumquake.cluster.service import RemoteService, ServiceCluster
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sql.cluster import SqlCluster
+from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.option_types import ASGI
@@ -44,7 +45,7 @@ def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
         case "sql":
             return SqlCluster(session_of(spec), proxy)
         case "pd" | "unknown":  # it refuses all URLs but its own
-            return ExternalCluster(spec.cluster, spec.client, proxy)
+            return ExternalCluster(spec.cluster, spec.client, proxy, Access.of(spec))
         case "none":
             return ExternalCluster("", spec.client, proxy)
 

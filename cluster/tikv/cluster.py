@@ -21,6 +21,7 @@ from quorumquake.cluster.hosts.cluster import HostCluster
 from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.network import TryCommands
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
@@ -36,7 +37,7 @@ class TikvCluster(HostCluster):
     """Adds leaders and regions to the faults of hosts with the roles ``pd`` and ``tikv``.
 
     ``client`` is the name of the library that will use the cluster. Clients run in processes of their own, and connect
-    to ``pd_addresses``.
+    to ``pd_addresses`` as ``access`` says.
 
     Attributes:
         facts: what ``describe`` returns besides the addresses and the client.
@@ -48,9 +49,11 @@ class TikvCluster(HostCluster):
         client: str = library.DEFAULT,
         events: Events | None = None,
         try_commands: TryCommands | None = None,
+        access: Access = PLAIN,
     ) -> None:
+        self.access = access
         self.pd_addresses = tuple(f"{host.address}:{host.port}" for host in hosts if host.role == "pd")
-        self.api = PdApi(self.pd_addresses)
+        self.api = PdApi(self.pd_addresses, access=access)
         super().__init__(hosts, TikvHabits(self.api), events, try_commands)
         self.pd = PdFaults(self.api, self.servers.name_at)
         self.faults = CombinedFaults(*self.faults.parts, self.pd)

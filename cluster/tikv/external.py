@@ -23,6 +23,7 @@ from quorumquake.cluster.api import (
     ignore_step,
 )
 from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
 from quorumquake.harness.core.aio import run_in_real_time
@@ -41,6 +42,7 @@ class ExternalCluster:
         url: the address; empty if it is unknown, and only a service above it is used.
         client: the name of the client library.
         proxy: stands between the clients and the servers; None if no fault needs it.
+        access: the certificates and the keyspace.
 
     Raises:
         UsageError: the URL is malformed.
@@ -50,7 +52,10 @@ class ExternalCluster:
     deterministic = False
     nodes: tuple[Node, ...] = ()
 
-    def __init__(self, url: str, client: str = library.DEFAULT, proxy: Proxy | None = None) -> None:
+    def __init__(
+        self, url: str, client: str = library.DEFAULT, proxy: Proxy | None = None, access: Access = PLAIN
+    ) -> None:
+        self.access = access
         self.proxy = proxy
         self.routes: list[str] = []  # STORE=PROXY
         self.pd_addresses = parse_pd_url(url) if url else ()
@@ -84,7 +89,7 @@ class ExternalCluster:
         if not self.pd_addresses:
             return
         on_step("asking PD for the stores")
-        api = PdApi(self.pd_addresses, _PD_TIMEOUT_S)
+        api = PdApi(self.pd_addresses, _PD_TIMEOUT_S, self.access)
         try:
             self._facts = await api.facts()
         finally:

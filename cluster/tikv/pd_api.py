@@ -1,7 +1,7 @@
 """PD's address and its HTTP API (v1): who leads, where regions are, and orders to move, split and merge them.
 
-Methods take keys as clients know them. PD stores keys as TiKV sorts them (``encode_key``), and the bounds of a
-``Region`` are in that form.
+Methods take keys as clients know them. PD stores keys as TiKV sorts them, after the prefix of their keyspace
+(``PdApi.encode``), and the bounds of a ``Region`` are in that form.
 """
 
 from __future__ import annotations
@@ -11,18 +11,20 @@ import contextlib
 import ipaddress
 import json
 import re
+import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, Literal, TypeVar
+from urllib.parse import quote
 
 import httpx
 import msgspec
 
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.harness.core.errors import UsageError
 
 T = TypeVar("T")
 
-_PREFIX: Final = "/pd/api/v1"
 _PAUSE_S: Final = 0.1
 _GROUP: Final = 8
 _EVICT: Final = "evict-leader-scheduler"
@@ -116,19 +118,35 @@ class PdApi:
     Args:
         addresses: the members, each ``HOST:PORT``.
         timeout_s: for each request to a member.
+        access: the certificates, and the keyspace of all keys.
 
     All methods raise ``PdError``, unless they say otherwise.
     """
 
-    def __init__(self, addresses: Sequence[str], timeout_s: float = 3.0) -> None:
+    def __init__(self, addresses: Sequence[str], timeout_s: float = 3.0, access: Access = PLAIN) -> None:
+        self.access = access
         self._addresses = list(addresses)
-        self._client = httpx.AsyncClient(timeout=timeout_s, trust_env=False)
+        self._client = access.http_client(timeout_s)
+        self._key_prefix = None if access.keyspace else b""
 
     async def close(self) -> None:
         """Close all connections."""
         await self._client.aclose()
 
+    def encode(self, key: bytes) -> bytes:
+        """Encode a client's key like the bounds of regions. In a keyspace, call ``regions`` or ``key_prefix`` first."""
+        if self._key_prefix is None:
+            raise PdError(f"the id of the keyspace {self.access.keyspace} is not known yet")
+        return encode_key(self._key_prefix + key)
+
     # Questions.
+
+    async def key_prefix(self) -> bytes:
+        """Return what client-go puts before the keys of transactions: in a keyspace ``x`` and its id, else nothing."""
+        if self._key_prefix is None:
+            found = await self._ask("GET", f"/keyspaces/{quote(self.access.keyspace, safe='')}", version=2)
+            self._key_prefix = b"x" + int(found.get("id", 0)).to_bytes(3)
+        return self._key_prefix
 
     async def leader(self) -> str | None:
         """Return the name of the leading member, or None if there is none or PD does not answer.
@@ -151,13 +169,13 @@ class PdApi:
 
     async def regions(self) -> list[Region]:
         """Return all regions in the order of their keys."""
+        await self.key_prefix()
         found = await self._ask("GET", "/regions")
         return sorted((_region(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
 
     async def region_of(self, key: bytes) -> Region | None:
         """Return the region of a key."""
-        encoded = encode_key(key)
-        return next((region for region in await self.regions() if region.contains(encoded)), None)
+        return next((region for region in await self.regions() if region.contains(self.encode(key))), None)
 
     async def replicas(self) -> int:
         """Return the configured number of replicas of a region."""
@@ -195,7 +213,7 @@ class PdApi:
     async def tso_physical_ms(self, address: str) -> float | None:
         """Return the physical part of the last timestamp that this member saved, or None if it allocates none."""
         try:
-            answer = await self._client.get(f"http://{address}/metrics")
+            answer = await self._client.get(self.access.url(address, "/metrics"))
         except httpx.HTTPError as error:
             raise PdError(f"{address}: {_text(error)}") from None
         for line in answer.text.splitlines():
@@ -211,7 +229,8 @@ class PdApi:
 
     async def split(self, keys: Sequence[bytes]) -> None:
         """Split regions at these keys."""
-        await self._ask("POST", "/regions/split", {"split_keys": [encode_key(key).hex() for key in keys]})
+        await self.key_prefix()
+        await self._ask("POST", "/regions/split", {"split_keys": [self.encode(key).hex() for key in keys]})
 
     async def transfer_leader(self, region: int, store: int) -> None:
         """Transfer the leadership of a region to a store."""
@@ -270,12 +289,15 @@ class PdApi:
     async def _operator(self, order: dict[str, Any]) -> None:
         await self._ask("POST", "/operators", order)
 
-    async def _ask(self, method: Literal["GET", "POST", "DELETE"], path: str, content: Any = None) -> Any:
+    async def _ask(
+        self, method: Literal["GET", "POST", "DELETE"], path: str, content: Any = None, version: int = 1
+    ) -> Any:
         failures = []
         for address in list(self._addresses):
+            url = self.access.url(address, f"/pd/api/v{version}{path}")
             try:
-                answer = await self._client.request(method, f"http://{address}{_PREFIX}{path}", json=content)
-            except httpx.HTTPError as error:
+                answer = await self._client.request(method, url, json=content)
+            except (httpx.HTTPError, ssl.SSLError) as error:  # httpx passes on an alert after the handshake
                 failures.append(f"{address}: {_text(error)}")
                 continue
             if answer.is_success:
@@ -285,7 +307,7 @@ class PdApi:
         raise PdError("; ".join(failures))
 
 
-def _text(error: httpx.HTTPError) -> str:
+def _text(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 

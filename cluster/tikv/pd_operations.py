@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, StoreInfo, encode_key, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, StoreInfo, until
 
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
 LEAD_S: Final = 30.0  # to move the leaders of all regions
@@ -51,8 +51,7 @@ class PdFaults:
 
     def region_leader(self, key: bytes) -> str | None:
         """The store that leads the region of ``key``, as of the last ``look``."""
-        encoded = encode_key(key)
-        region = next((region for region in self._regions if region.contains(encoded)), None)
+        region = next((region for region in self._regions if region.contains(self._api.encode(key))), None)
         return self._stores.get(region.leader) if region else None
 
     def leaders(self) -> dict[str, str]:
@@ -112,7 +111,7 @@ class PdFaults:
     async def split_region(self, key: bytes) -> Evidence:
         """Split a region at ``key``."""
         region = await self._region(key)
-        encoded = encode_key(key)
+        encoded = self._api.encode(key)
         if region.start == encoded:
             return Evidence(verified=False, measured={"region": region.id, "why": "it begins there already"})
         await self._api.split([key])
@@ -142,7 +141,7 @@ class PdFaults:
     async def merge_region(self, key: bytes) -> Evidence:
         """Merge a region with its neighbour."""
         regions = await self._api.regions()
-        at = next((i for i, region in enumerate(regions) if region.contains(encode_key(key))), None)
+        at = next((i for i, region in enumerate(regions) if region.contains(self._api.encode(key))), None)
         if at is None or len(regions) < 2:
             return Evidence(verified=False, measured={"regions": len(regions)})
         source, target = regions[at], regions[at - 1] if at else regions[at + 1]

@@ -7,7 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, encode_key, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, until
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 READY_S: Final = 120.0
@@ -80,7 +80,7 @@ async def split_at(api: PdApi, keys: Sequence[bytes]) -> None:
 
     async def split_missing() -> int:
         starts = {region.start for region in await api.regions() if region.leader}
-        missing = [key for key in keys if encode_key(key) not in starts]
+        missing = [key for key in keys if api.encode(key) not in starts]
         if missing:
             await api.split(missing)
         return len(missing)
@@ -96,7 +96,7 @@ async def spread_leaders(api: PdApi, keys: Sequence[bytes]) -> None:
 
     async def move_leaders() -> int:
         regions = await api.regions()
-        ours = [region for region in regions if any(region.contains(encode_key(key)) for key in keys)]
+        ours = [region for region in regions if any(region.contains(api.encode(key)) for key in keys)]
         moves = 0
         for number, region in enumerate(ours):
             target = region.stores[number % len(region.stores)]

@@ -50,6 +50,7 @@ from quorumquake.harness.core.time import SECOND
 SIM: Final = "--cluster sim"
 DOCKER: Final = "--cluster docker"
 REAL: Final = "a real cluster (--cluster docker or pd://HOST:PORT)"
+PD: Final = "--cluster pd://HOST:PORT"
 SQL: Final = "an SQL database (--cluster postgresql://... or mysql://...)"
 
 
@@ -88,6 +89,7 @@ class Option:
     def applies(self, cluster: ClusterChoice) -> bool:
         """Whether the option has an effect on this cluster."""
         has = {SIM: cluster.simulated, DOCKER: cluster.new_servers, REAL: cluster.real_tikv, SQL: cluster.sql}
+        has[PD] = cluster.kind == "pd"
         return not self.needs or has[self.needs]
 
     def words(self, value: Any) -> list[str]:
@@ -221,6 +223,10 @@ class RunSpec:
         needs=REAL,
         off="tikv-client",
     )
+    cacert: str = cluster_option("", FILE, "Connect by TLS, and trust this CA.", needs=PD, off="")
+    cert: str = cluster_option("", FILE, "Certificate of the client, for TLS.", needs=PD, off="")
+    key: str = cluster_option("", FILE, "Private key of that certificate.", needs=PD, off="")
+    keyspace: str = cluster_option("", text("NAME"), "Keyspace in a cluster with API version 2.", needs=PD, off="")
     isolation: str | None = cluster_option(
         None, choice(*ISOLATION_LEVELS), "Level of an SQL database. [default: the server's]", needs=SQL, off=None
     )

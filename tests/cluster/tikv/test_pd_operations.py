@@ -14,6 +14,8 @@ from quorumquake.cluster.tikv.pd_operations import PdFaults
 class Pd:
     """PD with two regions on two of three stores. It carries out its orders, or never does."""
 
+    encode = staticmethod(encode_key)
+
     def __init__(self, carries_out):
         self.carries_out = carries_out
         self.orders = set()

@@ -1,0 +1,86 @@
+"""How to connect to a cluster besides its address: with which certificates, and in which keyspace."""
+
+from __future__ import annotations
+
+import ssl
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NoReturn
+
+import httpx
+
+from quorumquake.harness.core.errors import UsageError
+
+if TYPE_CHECKING:
+    from quorumquake.harness.core.options import RunSpec
+
+
+@dataclass(frozen=True)
+class Access:
+    """The options ``--cacert``, ``--cert``, ``--key`` and ``--keyspace``; each is empty if it was not given.
+
+    The first three are paths. Only paths are passed on or recorded, never the content of the files.
+    """
+
+    cacert: str = ""
+    cert: str = ""
+    key: str = ""
+    keyspace: str = ""
+
+    @staticmethod
+    def of(spec: RunSpec) -> Access:
+        """Return how a run connects."""
+        return Access(spec.cacert, spec.cert, spec.key, spec.keyspace)
+
+    def url(self, address: str, path: str = "") -> str:
+        """Return the URL of a path in the HTTP API of the server at ``HOST:PORT``."""
+        return f"{'https' if self.cacert else 'http'}://{address}{path}"
+
+    def http_client(self, timeout_s: float) -> httpx.AsyncClient:
+        """Return a client for such URLs. Raises like ``ssl_context``."""
+        return httpx.AsyncClient(timeout=timeout_s, trust_env=False, verify=self.ssl_context())
+
+    def ssl_context(self) -> ssl.SSLContext:
+        """Return a context that trusts only ``cacert`` and presents ``cert``.
+
+        Raises:
+            UsageError: a file is missing or has another content than its option says.
+        """
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the default context refuses some CAs that Go accepts
+        if bool(self.cert) != bool(self.key):
+            raise UsageError("--cert and --key go together: give both")
+        if self.cert and not self.cacert:
+            raise UsageError("--cert and --key need --cacert, the CA that signed the certificates of the servers")
+        for name, path in (("cacert", self.cacert), ("cert", self.cert), ("key", self.key)):
+            if path:
+                _check_readable(name, path)
+        if self.cacert:
+            _load_certificates(context, "cacert", self.cacert)
+        if self.cert:
+            _load_certificates(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), "cert", self.cert)
+            try:
+                context.load_cert_chain(self.cert, self.key, password=self._refuse_password)
+            except ssl.SSLError:
+                raise UsageError(f"--key {self.key} is not the private key of --cert {self.cert} in PEM") from None
+        return context
+
+    def _refuse_password(self) -> NoReturn:
+        raise UsageError(f"--key {self.key} has a password, which client-go cannot use: remove it with `openssl pkey`")
+
+
+PLAIN: Final = Access()
+"""No TLS and no keyspace."""
+
+
+def _check_readable(name: str, path: str) -> None:
+    try:
+        Path(path).open("rb").close()
+    except OSError as error:
+        raise UsageError(f"cannot read --{name} {path}: {error.strerror}") from None
+
+
+def _load_certificates(context: ssl.SSLContext, name: str, path: str) -> None:
+    try:
+        context.load_verify_locations(path)
+    except ssl.SSLError:
+        raise UsageError(f"--{name} {path} contains no certificate in PEM") from None
