@@ -18,6 +18,7 @@ import msgspec
 
 from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, Evidence, OnStep, ignore_step
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, ServerClocks
+from quorumquake.cluster.hosts.docker import distance
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.helper import try_commands
 from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec, find_events
@@ -58,6 +59,8 @@ class DockerCluster(TikvCluster):
         origin: whether ``start`` creates the cluster, and for how long, or it exists already.
         client: the name of the client library that will use it.
         upgrade_to: the tag of the images to which its nodes can be upgraded; empty: they cannot.
+        shares_machine: whether its servers are processes of this machine; also an attribute. If not, faults that need
+            their processes, sockets or files have the capability ``distance.NEEDS_THIS_MACHINE``.
 
     Attributes:
         upgrades: upgrades the nodes; None if they cannot be upgraded.
@@ -66,10 +69,18 @@ class DockerCluster(TikvCluster):
     name = "docker"
 
     def __init__(
-        self, engine: Engine, layout: Layout, origin: Origin, client: str = library.DEFAULT, upgrade_to: str = ""
+        self,
+        engine: Engine,
+        layout: Layout,
+        origin: Origin,
+        client: str = library.DEFAULT,
+        upgrade_to: str = "",
+        *,
+        shares_machine: bool = True,
     ) -> None:
         self.layout = layout
         self._engine = engine
+        self.shares_machine = shares_machine
         self._origin: Origin = origin
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
         events = partial(find_events, engine, layout.name)
@@ -88,6 +99,11 @@ class DockerCluster(TikvCluster):
         return DockerHost(self._engine, self.layout.name, spec)
 
     @staticmethod
+    def on(engine: Engine, *arguments: Any) -> DockerCluster:
+        """The same as the class, but it finds out whether the engine shares this machine."""
+        return DockerCluster(engine, *arguments, shares_machine=distance.shares_machine(engine))
+
+    @staticmethod
     def new(
         options: DockerOptions, name: str = "", client: str = library.DEFAULT, upgrade_to: str = ""
     ) -> DockerCluster:
@@ -100,7 +116,7 @@ class DockerCluster(TikvCluster):
         if upgrade_to:
             check_tags(options.version, upgrade_to)
         layout = Layout.of(name or new_name(), options)
-        return DockerCluster(Engine(), layout, "to stay" if name else "for a run", client, upgrade_to)
+        return DockerCluster.on(Engine(), layout, "to stay" if name else "for a run", client, upgrade_to)
 
     @staticmethod
     def existing(name: str, client: str = library.DEFAULT) -> DockerCluster:
@@ -116,7 +132,7 @@ class DockerCluster(TikvCluster):
             raise UsageError(f"there is no cluster {name!r}: create it with `quorumquake cluster up --name {name}`")
         if (layout := layout_of(found)) is None:
             raise UsageError(f"the cluster {name!r} is incomplete: remove it with `quorumquake cluster down {name}`")
-        return DockerCluster(engine, layout, "existing", client)
+        return DockerCluster.on(engine, layout, "existing", client)
 
     def reachable(self) -> list[Host]:
         """Leave out a store whose containers are just being created."""

@@ -61,7 +61,7 @@ def status(name: str, typed: dict[str, Any]) -> ExitCode:
 async def _status(engine: Engine, found: FoundCluster) -> dict[str, Any]:
     if (layout := layout_of(found)) is None:
         return {"name": found.name, "state": "incomplete", "nodes": {}, "in force": []}
-    cluster = DockerCluster(engine, layout, "existing")
+    cluster = DockerCluster.on(engine, layout, "existing")
     try:
         return {
             "name": found.name,

@@ -24,6 +24,7 @@ class Engine:
 
     Attributes:
         api: the low-level client of the Docker SDK. Its functions block, so run them by ``call``.
+        kernel: the release of the kernel on which it runs.
 
     Raises:
         EnvironmentFailure: no engine answers, or this user may not use it.
@@ -32,9 +33,10 @@ class Engine:
     def __init__(self) -> None:
         try:
             self.api = docker.DockerClient.from_env(timeout=TIMEOUT_S, max_pool_size=CONNECTIONS).api
-            self.version = str(self.api.version().get("Version", ""))
+            about = self.api.version()
         except (docker.errors.DockerException, requests.exceptions.RequestException, OSError) as error:
             raise EnvironmentFailure(_no_engine(error)) from None
+        self.version, self.kernel = str(about.get("Version", "")), str(about.get("KernelVersion", ""))
 
     def close(self) -> None:
         """Close the connections."""

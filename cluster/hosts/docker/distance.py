@@ -1,0 +1,77 @@
+"""Whether a Docker engine shares this machine, or is distant: in a virtual machine, a container or on another host.
+
+The process ids, the addresses and the paths of a distant engine mean nothing here.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import secrets
+import socket
+import struct
+import sys
+from pathlib import Path
+from typing import Final
+
+from quorumquake.cluster.api import Capability
+from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
+from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, PART
+
+NEEDS_THIS_MACHINE: Final = Capability(False, "the Docker engine does not share this machine's processes and network")
+
+_CREDENTIALS: Final = struct.Struct("3i")  # process, user and group
+
+
+@functools.lru_cache(maxsize=8)
+def shares_machine(engine: Engine) -> bool:
+    """Whether the containers of an engine are processes of this machine, on networks that it reaches. Blocks.
+
+    Raises:
+        EnvironmentFailure: the engine does not answer.
+    """
+    if sys.platform != "linux" or engine.kernel != os.uname().release:
+        return False
+    return _listens_here(engine) or _starts_containers_here(engine)
+
+
+def _listens_here(engine: Engine) -> bool:
+    """The quick answer for the usual engine: it opened its socket beside this process, or systemd did that for it."""
+    path = getattr(engine.api.get_adapter(engine.api.base_url), "socket_path", "")
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(path)
+        pid, user, _ = _CREDENTIALS.unpack(
+            connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+        )
+        return user == 0 and _status(pid, "Name") in (["dockerd"], ["systemd"]) and _is_beside_us(pid)
+    return False
+
+
+def _starts_containers_here(engine: Engine) -> bool:
+    """Start a container, and look for it among the processes of this machine."""
+    api, call = engine.api, engine.call_blocking
+    call(ensure_pause_image, engine)
+    labels = {CLUSTER: f"probe-{secrets.token_hex(3)}", PART: HELPER_PART}  # for `cluster clean`
+    container = call(api.create_container, PAUSE_IMAGE, labels=labels, network_disabled=True)["Id"]
+    try:
+        call(api.start, container)
+        pid = call(api.inspect_container, container)["State"]["Pid"]
+        with contextlib.suppress(OSError):
+            is_ours = container in Path(f"/proc/{pid}/cgroup").read_text()
+            return is_ours and _is_beside_us(int(_status(pid, "PPid")[0]))
+        return False
+    finally:
+        call(remove_container, engine, container)
+
+
+def _is_beside_us(pid: int) -> bool:
+    """Whether a process has our process ids and our network. Unlike ``/proc/PID/ns``, this needs no root."""
+    same_ids = len(_status(pid, "NSpid")) == len(_status(os.getpid(), "NSpid"))
+    return same_ids and Path(f"/proc/{pid}/net/dev").samefile("/proc/self/net/dev")
+
+
+def _status(pid: int, field: str) -> list[str]:
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    return next((line.split()[1:] for line in lines if line.startswith(f"{field}:")), [])
