@@ -11,7 +11,7 @@ exec 9>"$out/lock"
 flock 9
 
 cd "$here"
-sources=$(cat build.sh pd/*.go pd/go.mod pd/go.sum store/*.go store/go.mod store/go.sum | sha256sum)
+sources=$(cat build.sh pd/*.go pd/go.mod pd/go.sum store/*.go store/*/*.go store/go.mod store/go.sum | sha256sum)
 if [ -x "$out/pd-server" ] && [ -x "$out/tikv-server" ] && [ "$(cat "$out/sources" 2>/dev/null)" = "$sources" ]; then
     exit 0
 fi
@@ -26,6 +26,21 @@ export CGO_ENABLED=0 GOFLAGS='-mod=readonly -trimpath -buildvcs=false'
     printf '{"Replace": {"%s": "%s"}}\n' "$PWD/main.go" "$main" >"$out/overlay.json"
     nice -n 10 go build -tags without_dashboard -overlay "$out/overlay.json" -o "$out/pd-server" .
 )
+# The store's library dials without TLS. Go allows no overlay in its module cache, so the store is built with a copy.
+cd store
+library=github.com/ngaut/unistore
+go mod download $library
+rm -rf "$out/library"
+cp -R --no-preserve=mode "$(go list -m -f '{{.Dir}}' $library)" "$out/library"
+grep -rl --include='*.go' 'grpc.WithInsecure()' "$out/library" | while read -r file; do
+    sed -i -e 's|grpc.WithInsecure()|security.Dial()|' \
+        -e 's|^package .*|&; import "quorumquake.invalid/standin/store/security"|' "$file"
+done
+echo "module $library" >"$out/library/go.mod" # it has none
+cp go.mod "$out/store.mod"
+cp go.sum "$out/store.sum"
+go mod edit -replace "$library=$out/library" "$out/store.mod"
 # Old modules reach into Go's runtime by linkname, which the linker refuses by default now.
-(cd store && nice -n 10 go build -ldflags '-checklinkname=0 -s -w' -o "$out/tikv-server" .)
+nice -n 10 go build -modfile "$out/store.mod" -ldflags '-checklinkname=0 -s -w' -o "$out/tikv-server" .
+rm -r "$out/library"
 printf '%s\n' "$sources" >"$out/sources"

@@ -6,7 +6,6 @@ It exercises the harness and says nothing about TiKV; see README.md.
 from __future__ import annotations
 
 import ctypes
-import json
 import os
 import pickle
 import signal
@@ -14,16 +13,18 @@ import socket
 import subprocess
 import time
 import traceback
-import urllib.request
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.cluster.tikv.external import ExternalCluster
 from tests.processes import stands_still
+from tests.standin.certificates import security_table
 
 READY_S = 90
 CLIENT_S = 900  # a process that hangs is killed
@@ -73,19 +74,25 @@ class Server:
 
 
 class StandIn:
-    """One PD and some stores. ``url`` is what ``--cluster`` takes."""
+    """One PD and some stores. ``url`` is what ``--cluster`` takes.
 
-    def __init__(self, binaries: Path, folder: Path, stores: int) -> None:
+    With certificates in ``access`` the servers use TLS, and with a keyspace API version 2. They tell clients ``host``.
+    """
+
+    def __init__(
+        self, binaries: Path, folder: Path, stores: int, access: Access = PLAIN, host: str = "127.0.0.1"
+    ) -> None:
+        self._access, self._tls = access, access.ssl_context()
         ports = _free_ports(2 + stores)
-        self.pd_address = f"127.0.0.1:{ports[0]}"
+        self.pd_address = f"{host}:{ports[0]}"
         self.url = f"pd://{self.pd_address}"
-        settings = folder / "pd.toml"
-        settings.write_text(f"[replication]\nmax-replicas = {stores}\n")
-        client, peer = (f"http://127.0.0.1:{port}" for port in ports[:2])
+        for role in ("pd", "tikv"):
+            (folder / f"{role}.toml").write_text(_configuration(role, stores, access))
+        client, peer = access.url(self.pd_address), access.url(f"127.0.0.1:{ports[1]}")
         pd = [str(binaries / "pd-server"), "--name=pd1", "--data-dir=pd1", "--config=pd.toml", "--log-file=pd1.log"]
         self.pd = Server("pd1", [*pd, f"--client-urls={client}", f"--peer-urls={peer}"], folder)
         self.stores = [
-            Server(name, [*_store(binaries, name, self.pd_address), f"--addr=127.0.0.1:{port}"], folder)
+            Server(name, [*_store(binaries, name, self.pd_address), f"--addr={host}:{port}"], folder)
             for name, port in ((f"kv{k}", port) for k, port in enumerate(ports[2:], 1))
         ]
 
@@ -111,7 +118,7 @@ class StandIn:
         try:
             stores = self._ask("stores")["stores"]
             regions = self._ask("regions")["regions"]
-        except (OSError, KeyError, ValueError):
+        except (httpx.HTTPError, OSError, KeyError, ValueError):
             return False
         bounds = {region["start_key"] for region in regions or ()}
         split = all(any(bound.startswith(start) for bound in bounds) for start in ("720000", "780000"))
@@ -121,8 +128,8 @@ class StandIn:
         return up == len(self.stores) and split and whole and not pending
 
     def _ask(self, what: str) -> Any:
-        with urllib.request.urlopen(f"http://{self.pd_address}/pd/api/v1/{what}", timeout=2) as answer:
-            return json.load(answer)
+        url = self._access.url(self.pd_address, f"/pd/api/v1/{what}")
+        return httpx.get(url, timeout=2, verify=self._tls, trust_env=False).raise_for_status().json()
 
     def in_client(
         self,
@@ -181,10 +188,17 @@ def _outcome(url: str, work: Callable[[ExternalCluster], Coroutine[Any, Any, Any
         return None, traceback.format_exc()
 
 
+def _configuration(role: str, stores: int, access: Access) -> str:
+    text = f"[replication]\nmax-replicas = {stores}\n" if role == "pd" else ""
+    if access.keyspace:
+        text += f'[keyspace]\npre-alloc = ["{access.keyspace}"]\n' if role == "pd" else "[storage]\napi-version = 2\n"
+    return text + (security_table(role, access) if access.cacert else "")
+
+
 def _store(binaries: Path, name: str, pd: str) -> list[str]:
     program = str(binaries / "tikv-server")
     logs = [f"--log-file={name}.log", "--log-level=warn"]
-    return [program, f"--data-dir={name}", f"--pd-endpoints={pd}", "--raft-tick=200ms", *logs]
+    return [program, f"--data-dir={name}", f"--pd-endpoints={pd}", "--raft-tick=200ms", "--config=tikv.toml", *logs]
 
 
 def _free_ports(count: int) -> list[int]:

@@ -34,6 +34,8 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+
+	"quorumquake.invalid/standin/store/security"
 )
 
 const notice = "stand-in store: not TiKV, exercises the harness only and says nothing about TiKV"
@@ -78,6 +80,7 @@ func serve(opts options) error {
 		return err
 	}
 	server := grpc.NewServer(
+		security.Serve(),
 		grpc.MaxRecvMsgSize(16<<20),
 		grpc.StreamInterceptor(likeTiKV),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
@@ -107,6 +110,9 @@ type store struct {
 
 // KvGet says not_found where there is no value: a current client takes an empty value without it for a value.
 func (s store) KvGet(ctx context.Context, req *kvrpcpb.GetRequest) (*kvrpcpb.GetResponse, error) {
+	if refusal := wrongAPI(req); refusal != nil {
+		return refusal, nil
+	}
 	resp, err := s.Server.KvGet(ctx, req)
 	if err == nil && resp.Error == nil && resp.RegionError == nil && len(resp.Value) == 0 {
 		resp.NotFound = true

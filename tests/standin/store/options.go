@@ -8,6 +8,8 @@ import (
 
 	"github.com/BurntSushi/toml"
 	"github.com/ngaut/unistore/tikv/raftstore"
+
+	"quorumquake.invalid/standin/store/security"
 )
 
 // options are those of TiKV's command line that this program uses.
@@ -31,7 +33,11 @@ type fileOptions struct {
 		Lease string `toml:"raft-store-max-leader-lease"`
 		Tick  string `toml:"raft-base-tick-interval"`
 	}
-	Standin struct {
+	Storage struct {
+		APIVersion int `toml:"api-version"`
+	}
+	Security security.Files
+	Standin  struct {
 		FailedStarts []int `toml:"failed-starts"`
 	}
 }
@@ -47,7 +53,7 @@ func readOptions() (options, error) {
 	flag.DurationVar(&opts.tick, "raft-tick", time.Second, "base tick of Raft")
 	flag.BoolVar(&opts.printVersion, "version", false, "print the version and exit")
 	flag.BoolVar(&opts.printVersion, "V", false, "the same")
-	file := flag.String("config", "", "TiKV's configuration, of which only the leader lease and the base tick are used")
+	file := flag.String("config", "", "TiKV's configuration, of which only a few entries are used")
 	for _, name := range []string{"status-addr", "advertise-status-addr"} {
 		flag.String(name, "", "ignored")
 	}
@@ -68,7 +74,11 @@ func readOptions() (options, error) {
 		}
 	}
 	opts.failedStarts = found.Standin.FailedStarts
-	var err error
+	apiVersion = found.Storage.APIVersion
+	err := security.Use(found.Security)
+	if err != nil {
+		return opts, err
+	}
 	if found.Raftstore.Lease != "" {
 		if opts.lease, err = time.ParseDuration(found.Raftstore.Lease); err != nil {
 			return opts, err
