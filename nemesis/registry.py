@@ -47,8 +47,13 @@ class Nemesis(msgspec.Struct, frozen=True):
 
     @property
     def beyond_assumptions(self) -> bool:
-        """Whether it exceeds what TiKV promises to survive; ``all`` leaves it out then."""
+        """Whether it exceeds what TiKV promises to survive."""
         return any(fault.beyond_assumptions for fault in self.faults)
+
+    @property
+    def in_all(self) -> bool:
+        """Whether ``all`` includes it on a cluster that supports it."""
+        return not self.beyond_assumptions and all(fault.in_all for fault in self.faults)
 
 
 NEMESES: Final[Mapping[str, Nemesis]] = {
@@ -149,7 +154,7 @@ def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Nod
     kinds: list[str] = []
     skipped: dict[str, str] = {}
     for name, nemesis in NEMESES.items():
-        if name not in requested and (nemesis.beyond_assumptions or not everything):
+        if name not in requested and not (nemesis.in_all and everything):
             continue
         reasons = {fault.kind: _why_unavailable(fault, capabilities, nodes) for fault in nemesis.faults}
         if name in requested and all(reasons.values()):
@@ -170,8 +175,7 @@ def _available(capabilities: Capabilities, nodes: Sequence[Node] | None) -> set[
     return {
         name
         for name, nemesis in NEMESES.items()
-        if not nemesis.beyond_assumptions
-        and not all(_why_unavailable(fault, capabilities, nodes) for fault in nemesis.faults)
+        if nemesis.in_all and not all(_why_unavailable(fault, capabilities, nodes) for fault in nemesis.faults)
     }
 
 
