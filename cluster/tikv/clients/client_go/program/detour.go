@@ -2,43 +2,44 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"strings"
-	"time"
 
-	"github.com/tikv/client-go/v2/tikv"
-	"github.com/tikv/client-go/v2/tikvrpc"
-	"github.com/tikv/client-go/v2/util/async"
+	"google.golang.org/grpc/resolver"
 )
 
-// The address at which the proxy of the harness forwards to each store, and the reverse. Empty without a proxy.
-var proxyOf, storeBehind = map[string]string{}, map[string]string{}
-
-// useRoutes reads arguments of the form STORE=PROXY.
+// useRoutes reads arguments of the form SERVER=PROXY, and lets all connections to these servers go through the proxy.
+// Call it before the first connection.
 func useRoutes(routes []string) {
+	proxyOf := detours{}
 	for _, route := range routes {
-		store, proxy, _ := strings.Cut(route, "=")
-		proxyOf[store], storeBehind[proxy] = proxy, store
+		server, proxy, _ := strings.Cut(route, "=")
+		proxyOf[server] = proxy
+	}
+	if len(routes) > 0 {
+		resolver.Register(proxyOf)
 	}
 }
 
-func viaProxy(store string) string { return cmp.Or(proxyOf[store], store) }
+// detours has the address at which the proxy of the harness forwards to each store or member of PD.
+//
+// It replaces the resolver by which gRPC finds the addresses that client-go and PD's client dial. These clients see only
+// the true addresses, and under TLS gRPC checks a certificate against the name of the server, not that of the proxy.
+type detours map[string]string
 
-func behindProxy(address string) string { return cmp.Or(storeBehind[address], address) }
+// Scheme implements resolver.Builder.
+func (detours) Scheme() string { return "passthrough" }
 
-// detour sends requests through the proxy. client-go has the true addresses of the stores from PD.
-type detour struct{ tikv.Client }
-
-func (d detour) CloseAddr(store string) error { return d.Client.CloseAddr(viaProxy(store)) }
-
-func (d detour) SendRequest(
-	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration,
-) (*tikvrpc.Response, error) {
-	return d.Client.SendRequest(ctx, viaProxy(store), req, timeout)
+// Build implements resolver.Builder.
+func (d detours) Build(
+	target resolver.Target, connection resolver.ClientConn, _ resolver.BuildOptions,
+) (resolver.Resolver, error) {
+	address := cmp.Or(d[target.Endpoint()], target.Endpoint())
+	_ = connection.UpdateState(resolver.State{Addresses: []resolver.Address{{Addr: address}}}) // as gRPC's own does
+	return d, nil
 }
 
-func (d detour) SendRequestAsync(
-	ctx context.Context, store string, req *tikvrpc.Request, done async.Callback[*tikvrpc.Response],
-) {
-	d.Client.SendRequestAsync(ctx, viaProxy(store), req, done)
-}
+// ResolveNow implements resolver.Resolver.
+func (detours) ResolveNow(resolver.ResolveNowOptions) {}
+
+// Close implements resolver.Resolver.
+func (detours) Close() {}

@@ -125,9 +125,6 @@ func (c *client) connect() (_ *txnkv.Client, err error) {
 	defer c.mu.Unlock()
 	if c.kv == nil {
 		c.kv, err = txnkv.NewClient(c.addresses)
-		if err == nil && len(proxyOf) > 0 {
-			c.kv.SetTiKVClient(detour{c.kv.GetTiKVClient()})
-		}
 	}
 	return c.kv, err
 }

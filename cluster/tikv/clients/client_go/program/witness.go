@@ -41,7 +41,7 @@ func (w *witness) Wrap(next interceptor.RPCInterceptorFunc) interceptor.RPCInter
 		switch r := req.Req.(type) {
 		case *kvrpcpb.GetRequest, *kvrpcpb.BatchGetRequest, *kvrpcpb.ScanRequest:
 			if err == nil && hasData(resp) {
-				w.reads = append(w.reads, source{behindProxy(store), w.servedAs(req)})
+				w.reads = append(w.reads, source{store, w.servedAs(req)})
 			}
 		case *kvrpcpb.PrewriteRequest, *kvrpcpb.CommitRequest:
 			if err != nil || mayHaveTakenEffect(resp) {
