@@ -13,7 +13,7 @@ from typing import Any, Final, get_args
 
 import msgspec
 
-from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
+from quorumquake.cluster.api import Locks, ReadFrom
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.given_options import cluster_in, read_options
 from quorumquake.harness.core.op import INVOKE, Op
@@ -31,6 +31,7 @@ from quorumquake.harness.registry import make_workload
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS, names_of
 from quorumquake.nemesis.schedule import Schedule
+from quorumquake.workloads.parts.modes import MIXED_COMMITS
 
 FORMAT: Final = 1
 # The list of faults replaces the first three. A scenario does not depend on the folder where it was recorded.
@@ -38,7 +39,7 @@ _NOT_IN_FILE: Final = ("nemesis", "nemesis-interval", "lease-step", "out", "mapp
 _OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE}
 _MODES: Final = {
     "locks": choice(*get_args(Locks)),
-    "commit": choice(*get_args(CommitMode)),
+    "commit": choice(*MIXED_COMMITS),
     "read_from": choice(*get_args(ReadFrom)),
     "staleness_ms": whole_number(0),
 }

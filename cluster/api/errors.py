@@ -6,7 +6,8 @@ records the operation as ``info``, never as ``fail``.
 
 from __future__ import annotations
 
-from typing import ClassVar
+from collections.abc import Mapping
+from typing import Any, ClassVar
 
 
 class StoreError(Exception):
@@ -15,10 +16,12 @@ class StoreError(Exception):
     Attributes:
         definite: the transaction did not happen and never will.
         word: a stable name for the field ``error`` of the history.
+        notes: further keys for the completion, if ``commit`` raises the error.
     """
 
     definite: ClassVar[bool] = False
     word: str = "store-error"
+    notes: Mapping[str, Any] = {}
 
 
 class Undetermined(StoreError):

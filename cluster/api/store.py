@@ -14,7 +14,7 @@ LOGICAL_BITS: Final = 18  # of a timestamp, for its counter
 
 # How a transaction locks, how it commits, and which replicas answer its reads.
 Locks = Literal["optimistic", "pessimistic"]
-CommitMode = Literal["two-phase", "async", "one-phase"]
+CommitMode = Literal["two-phase", "async", "one-phase", "pipelined"]
 ReadFrom = Literal["leader", "follower", "stale"]
 
 

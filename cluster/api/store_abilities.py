@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
+from contextvars import ContextVar
+from typing import Final, Protocol, TypeGuard, TypeVar, runtime_checkable
 
 import msgspec
 
 from quorumquake.cluster.api import ReadFrom, Store, Txn
 
 T = TypeVar("T")
+
+COMMIT_DEADLINE: Final[ContextVar[int]] = ContextVar("COMMIT_DEADLINE", default=0)
+"""The deadline of this task's commits, in percent of the usual duration of a commit; 0: none. For client-go."""
 
 
 class ReadsLatest(Protocol):

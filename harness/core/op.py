@@ -22,6 +22,8 @@ READBACK: Final = "readback"  # the operation that reads a commit back after the
 FINAL: Final = "final"  # the key that marks an operation of the final phase
 WORKLOAD_ERROR: Final = "workload-error"  # the word of an error in the code of a user's workload
 OPEN_US: Final = "open_us"  # in ``ext``: when the database had begun a transaction, and when its work was done
+CLIENT_SAID: Final = "client_said"  # in ``ext``: the library and the error by which it denied a commit that may show
+COMMIT_DEADLINE_US: Final = "commit_deadline_us"  # in ``ext``: the deadline that ended a commit
 HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all faults
 
 # What the nemesis does for workloads after that; see ``nemesis.requests``.

@@ -377,6 +377,7 @@ class TxnClient:
             self._may_have_committed, is_open = True, False
             commit_ts = await txn.commit()
         except StoreError as error:
+            self.notes |= error.notes
             if error.definite:
                 self._may_have_committed, is_open = before, True
             raise

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, get_args
+from typing import Any, Final, get_args
 
 import msgspec
 
@@ -13,6 +13,8 @@ from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.rng import Stream
 
 PLAIN = {"locks": "optimistic", "commit": "two-phase", "read_from": "leader"}  # what an operation without modes does
+PIPELINED: Final = "pipelined"
+MIXED_COMMITS: Final = ("two-phase", "async", "one-phase")  # pipelined transactions would block the others
 
 
 class Modes(msgspec.Struct, frozen=True):
@@ -40,8 +42,8 @@ class Modes(msgspec.Struct, frozen=True):
     def of(spec: RunSpec, usual_locks: str = PLAIN["locks"]) -> Modes:
         """Return the modes that a run asks for; ``usual_locks`` is how the workload locks otherwise."""
         return Modes(
-            _chosen(spec.locks or usual_locks, get_args(Locks)),
-            _chosen(spec.commit, get_args(CommitMode)),
+            _chosen(spec.locks or ("optimistic" if spec.commit == PIPELINED else usual_locks), get_args(Locks)),
+            _chosen(spec.commit, MIXED_COMMITS),
             _chosen("follower" if spec.reader else spec.read_from, get_args(ReadFrom)),
             round(spec.staleness_s * 1000),
             not spec.simulated and reads_replicas(spec.client),

@@ -31,6 +31,7 @@ ASYNC_COMMIT: Final = 2
 ONE_PHASE: Final = 4
 FOLLOWER: Final = 8
 STALE: Final = 16
+PIPELINED: Final = 32
 
 
 class Request(msgspec.Struct, array_like=True):
@@ -44,7 +45,8 @@ class Request(msgspec.Struct, array_like=True):
         timeout_ms: the time limit.
         flags: the modes of the transaction or the snapshot.
         ts: the timestamp of the snapshot, or the safe point.
-        limit: how many keys to scan; for ``READ_REPLICA`` the number of the replica.
+        limit: how many keys to scan; for ``READ_REPLICA`` the number of the replica; for ``COMMIT`` a deadline, in
+            percent of the usual duration of a commit.
         keys: the keys to read or lock; for a scan its start and its end.
         writes: kind, key and value of each write.
     """
@@ -75,6 +77,8 @@ class Reply(msgspec.Struct, array_like=True):
         mode: how client-go has committed the transaction.
         values: of the keys; of a scan, keys and values in turn.
         sources: who answered the reads, one for each request to TiKV; for ``READ_REPLICA`` one for each key.
+        said: the error by which client-go denied a commit that may have happened; otherwise empty.
+        expired_us: the deadline of a commit in microseconds, if it has ended the commit; otherwise 0.
     """
 
     id: int
@@ -86,6 +90,8 @@ class Reply(msgspec.Struct, array_like=True):
     mode: str
     values: list[bytes | None]
     sources: list[ReadSource]
+    said: str
+    expired_us: int
 
 
 class ClientGoEnded(ConnectionError):

@@ -14,7 +14,7 @@ from typing import Final
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
 from quorumquake.cluster.api.store_abilities import ReplicaRead
 from quorumquake.cluster.tikv.clients.client_go import process
-from quorumquake.cluster.tikv.clients.client_go.build import build_program
+from quorumquake.cluster.tikv.clients.client_go.build import build_program, client_version
 from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, GoProcess, Reply, Request
 from quorumquake.cluster.tikv.clients.client_go.transactions import (
     CALL_TIMEOUT_S,
@@ -23,6 +23,7 @@ from quorumquake.cluster.tikv.clients.client_go.transactions import (
     GoTxn,
 )
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US
 from quorumquake.harness.core.replaced import replaces
 
 _ERRORS: Final = {
@@ -38,7 +39,12 @@ _ERRORS: Final = {
         errors.WriteConflict,
     )
 }
-_COMMIT_FLAGS: Final = {"two-phase": 0, "async": process.ASYNC_COMMIT, "one-phase": process.ONE_PHASE}
+_COMMIT_FLAGS: Final = {
+    "two-phase": 0,
+    "async": process.ASYNC_COMMIT,
+    "one-phase": process.ONE_PHASE,
+    "pipelined": process.PIPELINED,
+}
 _READ_FLAGS: Final = {"leader": 0, "follower": process.FOLLOWER, "stale": process.STALE}
 
 
@@ -96,6 +102,8 @@ class GoStore:
         """Start a transaction at a new timestamp. An error is raised by its first request."""
         if read_from == "stale":
             raise UsageError("a transaction cannot read stale data: use a snapshot")
+        if (locks, commit) == ("pessimistic", "pipelined"):  # client-go would panic
+            commit = "two-phase"
         return GoTxn(self, locks == "pessimistic", _COMMIT_FLAGS[commit] | _READ_FLAGS[read_from])
 
     async def snapshot(self, ts: int, read_from: ReadFrom = "leader") -> GoSnapshot:
@@ -158,5 +166,13 @@ class GoStore:
             error_type = errors.Undetermined if may_happen else errors.UnavailableBeforeCommit
             raise error_type(str(ended)) from None
         if reply.word:
-            raise _ERRORS[reply.word](reply.message)
+            raise _error_of(reply)
         return reply
+
+
+def _error_of(reply: Reply) -> errors.StoreError:
+    """Return the error in a reply, with what client-go itself said of a commit, and the deadline that ended it."""
+    error = _ERRORS[reply.word](reply.message)
+    said = {CLIENT_SAID: {"library": f"client-go {client_version()}", "error": reply.said}} if reply.said else {}
+    error.notes = said | ({COMMIT_DEADLINE_US: reply.expired_us} if reply.expired_us else {})
+    return error

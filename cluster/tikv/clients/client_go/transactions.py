@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from quorumquake.cluster.api import CommitMode, ReadSource, errors
+from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
 from quorumquake.cluster.tikv.clients.client_go import process
 from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, Reply, Request
 from quorumquake.harness.core.aio import shield
@@ -20,7 +21,12 @@ if TYPE_CHECKING:
 CALL_TIMEOUT_S: Final = 8.0  # less than the harness gives an operation (10 s), so that the error has a name
 ROLLBACK_TIMEOUT_S: Final = 3.0
 
-_COMMITTED_BY: Final[dict[str, CommitMode]] = {"2pc": "two-phase", "async_commit": "async", "1pc": "one-phase"}
+_COMMITTED_BY: Final[dict[str, CommitMode]] = {
+    "2pc": "two-phase",
+    "async_commit": "async",
+    "1pc": "one-phase",
+    "pipelined": "pipelined",
+}
 
 
 class _Reads(ABC):
@@ -133,6 +139,7 @@ class GoTxn(_Reads):
             self.end()
             return None
         request = self._request(process.COMMIT)
+        request.limit = COMMIT_DEADLINE.get()
         self._forget()
         self._store.before_commit()
         reply = await self._store.call(self._process, request)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,10 +28,7 @@ const maxMessage = 200 // bytes
 // Whether an error is definite was decided before: only `undetermined` is not (txn.commit). So a wrong word here can
 // mislead a reader, but never a checker. `met` is the lock that the last request has met, or nil.
 func describe(err error, met *kvrpcpb.LockInfo) (word, message string) {
-	message = strings.Join(strings.Fields(err.Error()), " ")
-	if len(message) > maxMessage {
-		message = strings.ToValidUTF8(message[:maxMessage], "") + "…"
-	}
+	message = oneLine(err)
 	var unknown *undetermined
 	var no *refused
 	var tooOld *tikverr.ErrGCTooEarly
@@ -60,6 +58,15 @@ func describe(err error, met *kvrpcpb.LockInfo) (word, message string) {
 	default:
 		return "unavailable", message
 	}
+}
+
+// oneLine returns the text of an error in one short line, which is never empty.
+func oneLine(err error) string {
+	message := strings.Join(strings.Fields(err.Error()), " ")
+	if len(message) > maxMessage {
+		message = strings.ToValidUTF8(message[:maxMessage], "") + "…"
+	}
+	return cmp.Or(message, fmt.Sprintf("%T", err))
 }
 
 // isRolledBack recognises how TiKV says that another client has rolled back the transaction. These errors have no type.

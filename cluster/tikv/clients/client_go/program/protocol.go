@@ -33,6 +33,7 @@ const (
 	flagOnePhase
 	flagFollower
 	flagStale
+	flagPipelined
 )
 
 // request is an array in msgpack. Writes are applied before the operation.
@@ -111,11 +112,13 @@ type reply struct {
 	mode        string   // how the transaction was committed
 	values      [][]byte // nil: the key is absent
 	sources     []source
+	said        string            // the error by which client-go denied a commit that may have happened
+	expiredUS   int64             // the deadline of a hurried commit, if it has ended the commit
 	metLock     *kvrpcpb.LockInfo // for the message of an error; it is not sent
 }
 
 func (r *reply) append(out []byte) []byte {
-	out = msgp.AppendArrayHeader(out, 9)
+	out = msgp.AppendArrayHeader(out, 11)
 	out = msgp.AppendUint64(out, r.id)
 	out = msgp.AppendString(out, r.word)
 	out = msgp.AppendString(out, r.message)
@@ -137,7 +140,8 @@ func (r *reply) append(out []byte) []byte {
 		out = msgp.AppendString(out, each.store)
 		out = msgp.AppendString(out, each.servedAs)
 	}
-	return out
+	out = msgp.AppendString(out, r.said)
+	return msgp.AppendInt64(out, r.expiredUS)
 }
 
 // replies writes replies. Those that become ready during a write go into one frame together.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/txnkv"
-	"github.com/tikv/client-go/v2/txnkv/transaction"
 )
 
 const lockWait = 3 * time.Second // for a lock that another transaction holds
@@ -25,7 +23,9 @@ type txn struct {
 	giveUp      context.CancelFunc // cancels them
 	turn        sync.Mutex         // held by the request that is carried out: client-go's transactions serve one at a time
 	failure     error              // of begin, for the requests that follow
+	flags       int
 	forUpdateTS uint64
+	earlier     []*request        // the requests of a pipelined transaction so far
 	locked      map[string][]byte // the locked keys with their newest committed values; nil: absent
 }
 
@@ -47,20 +47,36 @@ func (t *txn) begin(r *request) {
 	if t.forUpdateTS, t.failure = t.connection.GetTimestamp(ctx); t.failure != nil {
 		return
 	}
-	if t.kvTxn, t.failure = t.connection.Begin(tikv.WithStartTS(t.forUpdateTS)); t.failure != nil {
-		return
+	t.failure = t.start(t.forUpdateTS, r.flags)
+}
+
+// start lets client-go begin the transaction.
+func (t *txn) start(startTS uint64, flags int) (err error) {
+	options := []tikv.TxnOption{tikv.WithStartTS(startTS)}
+	if flags&flagPipelined != 0 {
+		options = append(options, tikv.WithPipelinedMemDB())
 	}
-	t.kvTxn.SetPessimistic(r.flags&flagPessimistic != 0)
-	t.kvTxn.SetEnableAsyncCommit(r.flags&flagAsyncCommit != 0)
-	t.kvTxn.SetEnable1PC(r.flags&flagOnePhase != 0)
+	if t.kvTxn, err = t.connection.Begin(options...); err != nil {
+		return err
+	}
+	t.flags = flags
+	if flags&flagPessimistic != 0 { // a pipelined transaction panics at this call, whatever its argument
+		t.kvTxn.SetPessimistic(true)
+	}
+	t.kvTxn.SetEnableAsyncCommit(flags&flagAsyncCommit != 0)
+	t.kvTxn.SetEnable1PC(flags&flagOnePhase != 0)
 	t.kvTxn.SetRPCInterceptor(&t.witness)
-	t.open(t.connection, t.kvTxn.GetSnapshot(), r.flags)
+	t.open(t.connection, t.kvTxn.GetSnapshot(), flags)
+	return nil
 }
 
 // carryOut reads or locks, after the writes of the request.
 func (t *txn) carryOut(ctx context.Context, r *request, answer *reply) error {
 	t.turn.Lock()
 	defer t.turn.Unlock()
+	if err := t.leavePipelineToScan(ctx, r); err != nil {
+		return err
+	}
 	inserts, err := t.write(r, answer)
 	if err != nil {
 		return err
@@ -156,27 +172,6 @@ func (t *txn) noteLocked(values map[string]kv.ReturnedValue) {
 			t.locked[key] = value.Value
 		}
 	}
-}
-
-// commit commits, and says how that was done. If it fails, client-go releases the locks.
-func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
-	defer t.client.open.Done()
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	if _, err := t.write(r, answer); err != nil {
-		return err
-	}
-	var done transaction.TxnInfo // stays empty if there was nothing to commit
-	t.kvTxn.SetCommitCallback(func(info string, _ error) { _ = json.Unmarshal([]byte(info), &done) })
-	if err := t.kvTxn.Commit(ctx); err != nil {
-		if t.witness.mayHaveCommitted() || tikverr.IsErrorUndetermined(err) {
-			return &undetermined{err}
-		}
-		answer.metLock = t.witness.metLock()
-		return err
-	}
-	answer.commitTS, answer.mode = done.CommitTS, done.TxnCommitMode
-	return nil
 }
 
 // rollback releases all locks. It does nothing after a commit.

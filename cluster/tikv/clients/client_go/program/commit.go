@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	tikverr "github.com/tikv/client-go/v2/error"
+	"github.com/tikv/client-go/v2/txnkv/transaction"
+)
+
+// commit commits, and says how that was done. If it fails, client-go releases the locks.
+//
+// The witness decides whether an error is definite. If client-go says so wrongly, the reply also has its error: an
+// application would believe it.
+func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
+	defer t.client.open.Done()
+	t.turn.Lock()
+	defer t.turn.Unlock()
+	if _, err := t.write(r, answer); err != nil {
+		return err
+	}
+	var done transaction.TxnInfo // stays empty if there was nothing to commit
+	t.kvTxn.SetCommitCallback(func(info string, _ error) { _ = json.Unmarshal([]byte(info), &done) })
+	err := t.commitWithin(ctx, r.limit, answer)
+	switch {
+	case err == nil:
+		answer.commitTS, answer.mode = done.CommitTS, done.TxnCommitMode
+		if done.Pipelined {
+			answer.mode = "pipelined"
+		}
+		return nil
+	case tikverr.IsErrorUndetermined(err):
+		return &undetermined{err}
+	case t.witness.mayHaveCommitted():
+		answer.said = oneLine(err)
+		return &undetermined{err}
+	default:
+		answer.metLock = t.witness.metLock()
+		return err
+	}
+}
+
+// commitWithin calls Commit with a deadline of so many percent of the usual duration of a commit; 0: without one.
+func (t *txn) commitWithin(ctx context.Context, percent int, answer *reply) error {
+	began, limit := time.Now(), commitTimes.usual()*time.Duration(percent)/100
+	if limit == 0 {
+		err := t.kvTxn.Commit(ctx)
+		if err == nil {
+			commitTimes.add(time.Since(began))
+		}
+		return err
+	}
+	hurried, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := t.kvTxn.Commit(hurried)
+	if err != nil && time.Since(began) >= limit && !tikverr.IsErrWriteConflict(err) {
+		answer.expiredUS = max(limit.Microseconds(), 1)
+	}
+	return err
+}
+
+const remembered = 9 // commits whose durations count
+
+// commitTimes are the durations of the last successful commits of all clients in this process.
+var commitTimes durations
+
+type durations struct {
+	mu   sync.Mutex
+	last []time.Duration
+}
+
+func (d *durations) add(took time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.last = append(d.last[max(len(d.last)+1-remembered, 0):], took)
+}
+
+// usual returns the median; 0 if there is none.
+func (d *durations) usual() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.last) == 0 {
+		return 0
+	}
+	return slices.Sorted(slices.Values(d.last))[len(d.last)/2]
+}
