@@ -8,7 +8,7 @@ from typing import Final, Protocol, TypeGuard, TypeVar, runtime_checkable
 
 import msgspec
 
-from quorumquake.cluster.api import ReadFrom, Store, Txn
+from quorumquake.cluster.api import ReadFrom, Snapshot, Store, Txn
 
 T = TypeVar("T")
 
@@ -32,6 +32,19 @@ def reads_latest(store: Store) -> TypeGuard[ReadsLatest]:
 def waits_for_connections(store: Store) -> bool:
     """Return whether each transaction needs a connection of its own, for which ``begin`` may wait."""
     return getattr(store, "waits_for_connections", False)
+
+
+class ScansReverse(Protocol):
+    """What a ``Txn`` and a ``Snapshot`` also have if their client can scan from the end of a range."""
+
+    async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Read the last ``limit`` keys of ``start <= key < end``, the highest first. ``end`` must not be empty."""
+        ...
+
+
+def scans_reverse(reader: Txn | Snapshot) -> TypeGuard[ScansReverse]:
+    """Return whether a transaction or a snapshot is of this kind."""
+    return hasattr(reader, "scan_reverse")
 
 
 @runtime_checkable

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -139,9 +139,9 @@ class PdClient:
         """Get a timestamp from the TSO. Raises UnavailableBeforeCommit."""
         return (await self._ask(_ONE_TIMESTAMP, budget)).last
 
-    async def region(self, key: bytes, budget: Budget) -> wire.RegionInfo:
-        """Get the region of a key. Raises UnavailableBeforeCommit."""
-        return await self._ask(wire.GetRegion(key), budget)
+    async def region(self, key: bytes, budget: Budget, *, before: bool = False) -> wire.RegionInfo:
+        """Get the region of a key, or that of the keys just before it. Raises UnavailableBeforeCommit."""
+        return await self._ask(wire.GetRegion(key, before), budget)
 
     async def raise_safe_point(self, ts: int, budget: Budget) -> int:
         """Raise the safe point; return the one in force. Raises Undetermined: PD may have it without an answer."""
@@ -196,6 +196,17 @@ class RegionCache:
             else:
                 route = self.add(info.region, info.leader)
         return route
+
+    async def locate_before(self, key: bytes, budget: Budget) -> Route:
+        """Return the route of the keys just before a key, as ``locate`` does."""
+        index = bisect_left(self._starts, key) - 1
+        if index >= 0 and self._routes[index].region.reaches(key):
+            return self._routes[index]
+        while True:
+            info = await self._pd.region(key, budget, before=True)
+            if info.region is not None:
+                return self.add(info.region, info.leader)
+            await budget.back_off(NO_LEADER)
 
     async def group(self, keys: Sequence[bytes], budget: Budget) -> list[tuple[Route, list[bytes]]]:
         """Group keys by route, in the order in which the routes first appear. Raises UnavailableBeforeCommit."""

@@ -126,6 +126,14 @@ class RegionTable:
         known = self._by_start[self._starts[place - 1]]
         return known.info if known.region.contains(key) else _UNKNOWN
 
+    def find_before(self, key: bytes) -> wire.RegionInfo:
+        """Return the region of the keys just before a key, or RegionInfo(None, None) in a gap."""
+        place = bisect_left(self._starts, key)
+        if not place:
+            return _UNKNOWN
+        known = self._by_start[self._starts[place - 1]]
+        return known.info if known.region.reaches(key) else _UNKNOWN
+
     def heartbeat(self, region: wire.Region, leader: str, term: int) -> bool:
         """Record that ``leader`` leads the region; return False if the table has newer information."""
         known = self._by_id.get(region.id)
@@ -351,7 +359,7 @@ class PdMember(RaftNode):
         elif self._waits:
             reply(wire.PdNotLeader(None))
         elif request_type is wire.GetRegion:
-            reply(self._regions.find(request.key))
+            reply(self._regions.find_before(request.key) if request.before else self._regions.find(request.key))
         elif request_type is wire.AskSplit:
             self._replicate(AllocateId(), reply, lambda state: wire.SplitId(state.next_id - 1))
         elif request_type is wire.RaiseSafePoint:

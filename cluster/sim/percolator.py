@@ -74,7 +74,8 @@ def _batch_get(mvcc: Mvcc, command: wire.BatchGet) -> Evaluation:
 
 
 def _scan(mvcc: Mvcc, command: wire.Scan) -> Evaluation:
-    return _read(mvcc, mvcc.keys(command.start, command.end), command.ts, command.limit)
+    keys = mvcc.keys(command.start, command.end)
+    return _read(mvcc, keys[::-1] if command.reverse else keys, command.ts, command.limit)
 
 
 def _read(mvcc: Mvcc, keys: list[bytes], ts: int, limit: int) -> Evaluation:

@@ -89,6 +89,23 @@ class SimSnapshot:
                 at = stop
         return pairs
 
+    async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Read the last ``limit`` keys of ``start <= key < end``, the highest first, one region after another."""
+        connection = self._connection
+        budget = connection.budget()
+        pairs: list[tuple[bytes, bytes]] = []
+        while len(pairs) < limit and start < end:
+            route = await connection.cache.locate_before(end, budget)
+            stop = max(route.region.start, start)
+            command = wire.Scan(stop, end, limit - len(pairs), self.ts, reverse=True)
+            answer = await self._read(route, command, budget, _not_stale(self._read_from))
+            if isinstance(answer, wire.Locked):
+                await resolve_locks(connection, (answer,), budget)
+            elif answer is not None:
+                pairs += answer.pairs
+                end = stop
+        return pairs
+
     # Who answers.
 
     async def _read(self, route: Route, command: wire.Read, budget: Budget, read_from: ReadFrom) -> Any:

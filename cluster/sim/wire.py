@@ -43,6 +43,10 @@ class Region(Struct, frozen=True):
     epoch: Epoch
     peers: tuple[str, ...]
 
+    def reaches(self, end: bytes) -> bool:
+        """Return whether the region has the keys just before ``end``."""
+        return self.start < end and (self.end == INFINITY or end <= self.end)
+
     def contains(self, key: bytes) -> bool:
         """Return whether the key is in the range."""
         return self.start <= key and (self.end == INFINITY or key < self.end)
@@ -202,12 +206,13 @@ class BatchGet(Struct, frozen=True):
 
 
 class Scan(Struct, frozen=True):
-    """Read at most ``limit`` keys of a range, in order. Answer: PairsResult | Locked."""
+    """Read at most ``limit`` keys of a range, in order or from its end. Answer: PairsResult | Locked."""
 
     start: bytes
     end: bytes
     limit: int
     ts: int
+    reverse: bool = False
 
 
 Read = Get | BatchGet | Scan
@@ -486,9 +491,10 @@ class Timestamps(Struct, frozen=True):
 
 
 class GetRegion(Struct, frozen=True):
-    """Get the region of a key. Answer: RegionInfo | PdNotLeader."""
+    """Get the region of a key, or that of the keys just ``before`` it. Answer: RegionInfo | PdNotLeader."""
 
     key: bytes
+    before: bool = False
 
 
 class RegionInfo(Struct, frozen=True):

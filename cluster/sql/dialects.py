@@ -56,6 +56,7 @@ class Dialect(ABC):
     get: Final = f"SELECT v FROM {TABLE} WHERE k = %s"
     get_for_update: Final = f"{get} FOR UPDATE"
     scan: Final = f"SELECT k, v FROM {TABLE} WHERE k >= %s AND k < %s AND v IS NOT NULL ORDER BY k LIMIT %s"
+    scan_reverse: Final = scan.replace("ORDER BY k", "ORDER BY k DESC")
     put: ClassVar[str]
     append: ClassVar[str]
     ensure_row: ClassVar[str]

@@ -187,3 +187,7 @@ class StaleSnapshot:
     async def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         """Read a range."""
         return await self._store.read(lambda txn: txn.scan(start, end, limit), self._how)
+
+    async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Read a range from its end."""
+        return await self._store.read(lambda txn: txn.scan_reverse(start, end, limit), self._how)

@@ -73,6 +73,10 @@ class SqlTxn:
         """Read a range in one statement."""
         return [(key, value) for key, value in await self._fetch(self._dialect.scan, start, end, limit)]
 
+    async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Read a range from its end, in one statement."""
+        return [(key, value) for key, value in await self._fetch(self._dialect.scan_reverse, start, end, limit)]
+
     async def get_for_update(self, key: bytes) -> bytes | None:
         """Lock a key, also an absent one, and read it."""
         await self._fetch(self._dialect.ensure_row, key)

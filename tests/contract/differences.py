@@ -30,6 +30,8 @@ DIFFERENCES: Final[dict[str, dict[str, Any]]] = {
     "a call after the end": {"sim": RuntimeError, "tikv-client": Aborted, "client-go": Aborted, "sql": Aborted},
     # tikv-client's scan includes the transaction's own puts and deletes, but not its inserts.
     "a scan sees the transaction's own inserts": {"sim": True, "tikv-client": False, "client-go": True, "sql": True},
+    # tikv-client has no such method.
+    "scans can go in reverse": {"sim": True, "tikv-client": False, "client-go": True, "sql": True},
     # client-go refuses to write an empty value, and reads one that another client has written as an absent key.
     "an empty value can be written": {"sim": True, "tikv-client": True, "client-go": False, "sql": True},
     # tikv-client resolves a lock only after its TTL, even if the transaction has committed. Until then, reads fail. The

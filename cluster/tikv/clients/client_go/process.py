@@ -20,7 +20,7 @@ from quorumquake.harness.core.frames import Frames, frame
 
 # The operations of a request.
 BEGIN, GET, BATCH_GET, SCAN, LOCK, COMMIT, ROLLBACK, TIMESTAMP, CLOSE = range(9)
-COLLECT_GARBAGE, COUNT_OLD_VERSIONS, COMPACT, READ_REPLICA = range(9, 13)
+COLLECT_GARBAGE, COUNT_OLD_VERSIONS, COMPACT, READ_REPLICA, SCAN_REVERSE = range(9, 14)
 
 # The kinds of writes.
 PUT, INSERT, DELETE = range(3)

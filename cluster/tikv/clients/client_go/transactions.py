@@ -57,6 +57,11 @@ class _Reads(ABC):
         values = (await self._call(process.SCAN, [start, end], limit=limit)).values
         return list(zip(values[::2], values[1::2], strict=True))  # type: ignore[arg-type]
 
+    async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        """Read the last ``limit`` keys of ``start <= key < end``, the highest first."""
+        values = (await self._call(process.SCAN_REVERSE, [start, end], limit=limit)).values
+        return list(zip(values[::2], values[1::2], strict=True))  # type: ignore[arg-type]
+
     @abstractmethod
     async def _call(self, operation: int, keys: Sequence[bytes], limit: int = 0) -> Reply:
         """Send a request with these keys and return the reply."""

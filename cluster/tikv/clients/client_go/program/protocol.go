@@ -24,6 +24,7 @@ const (
 	opCountOldVersions        // counts the versions of the keys that no snapshot at or after ts shows
 	opCompact                 // lets all stores compact their files
 	opReadReplica             // reads keys at ts from the replica with the number `limit` of each region
+	opScanReverse             // reads at most `limit` keys from before keys[1] down to keys[0]
 )
 
 // The modes of a transaction or a snapshot, as in process.py.

@@ -37,8 +37,8 @@ func (s *reader) open(connection *txnkv.Client, snapshot *txnsnapshot.KVSnapshot
 
 func (s *reader) read(ctx context.Context, r *request, answer *reply) (err error) {
 	switch r.op {
-	case opScan:
-		answer.values, err = s.scan(ctx, r.keys[0], r.keys[1], r.limit)
+	case opScan, opScanReverse:
+		answer.values, err = s.scan(ctx, r.keys[0], r.keys[1], r.limit, r.op == opScanReverse)
 	case opBatchGet:
 		answer.values, err = s.batchGet(ctx, r.keys)
 	default:
@@ -78,19 +78,24 @@ func (s *reader) batchGet(ctx context.Context, keys [][]byte) ([][]byte, error) 
 }
 
 // scan returns keys and values in turn.
-func (s *reader) scan(ctx context.Context, start, end []byte, limit int) (pairs [][]byte, err error) {
+func (s *reader) scan(ctx context.Context, start, end []byte, limit int, reverse bool) (pairs [][]byte, err error) {
 	if limit == 0 || (len(end) > 0 && bytes.Compare(start, end) >= 0) {
 		return nil, nil
 	}
 	// client-go has no time limit for a scan, but it stops its retries.
 	stop := context.AfterFunc(ctx, func() { atomic.StoreUint32(&s.killed, 1) })
 	defer stop()
-	s.snapshot.SetScanBatchSize(min(limit+1, maxScanBatch))
-	iterate := s.snapshot.Iter
+	forward, backward := s.snapshot.Iter, s.snapshot.IterReverse
 	if s.kvTxn != nil {
-		iterate = s.kvTxn.Iter // with the transaction's own writes
+		forward, backward = s.kvTxn.Iter, s.kvTxn.IterReverse // with the transaction's own writes
 	}
-	found, err := iterate(start, end)
+	iterate, from, to, batch := forward, start, end, limit+1
+	if reverse {
+		// A smaller batch lets client-go continue within a region, too.
+		iterate, from, to, batch = backward, end, start, limit/2+2
+	}
+	s.snapshot.SetScanBatchSize(min(batch, maxScanBatch))
+	found, err := iterate(from, to)
 	if err != nil {
 		return nil, err
 	}
