@@ -23,6 +23,7 @@ DIGESTS = {
     "register": "11995322feb6482f",
     "replicas": "ae101d372e332905",
     "rw-register": "3317c7737ec2a174",
+    "scans": "794d64a4cb4bf4bd",
     "set": "f787243de6a464dc",
     "time-travel": "129f01a2b072bcd0",
     "tso": "a613dea5b422c122",

@@ -26,7 +26,7 @@ from tests.sql.servers import SERVERS, Mariadb, query
 
 ASKED = int(os.environ.get("QUORUMQUAKE_SQL_SEEDS", "0"))
 SEEDS = range(1, max(ASKED, 1) + 1)
-TWELVE = [
+ON_SQL = [
     "append",
     "bank",
     "cache",
@@ -39,11 +39,12 @@ TWELVE = [
     "rw-register",
     "set",
     "withdraw",
+    "scans",
 ]
 # By default, two workloads run at all levels, and the others at one each.
 CASES = [
     (workload, level)
-    for number, workload in enumerate(TWELVE)
+    for number, workload in enumerate(ON_SQL)
     for level in ISOLATION_LEVELS
     if ASKED or number < 2 or level == ISOLATION_LEVELS[number % 4]
 ]
@@ -212,7 +213,7 @@ def test_gate_compare_and_check_work(postgresql, mariadb, command_line):
     assert "A has no --locks, and B has --locks pessimistic" in out
 
 
-@pytest.mark.parametrize("workload", sorted(WORKLOADS.keys() - {*TWELVE, "http"}))
+@pytest.mark.parametrize("workload", sorted(WORKLOADS.keys() - {*ON_SQL, "http"}))
 def test_the_other_workloads_say_why_they_do_not_apply(postgresql, workload):
     with pytest.raises(UsageError, match=r"cannot run here: .*(of TiKV, which SQL|did not start)"):
         plan_run(make_spec(workload, cluster=postgresql.url))

@@ -218,6 +218,12 @@ class SabotagedSnapshot(Wrapper):
 
         return list((await self._read(read, is_plain=not self._written)).items())
 
+    async def scan_reverse(self, start, end, limit):
+        async def read(source):
+            return dict(await source.scan_reverse(start, end, limit))
+
+        return list((await self._read(read, is_plain=not self._written)).items())
+
 
 class SabotagedTxn(SabotagedSnapshot):
     async def get_for_update(self, key):

@@ -215,6 +215,12 @@ class Transaction(Reads):
         self._note_write(key)
 
     @_awaited
+    async def insert(self, key: Key, value: Any) -> None:
+        """Write a key that must be absent; otherwise the transaction fails."""
+        await self._writable.insert(self._keys.bytes_of(key), encode(value, self._writer))
+        self._note_write(key)
+
+    @_awaited
     async def append(self, key: Key, element: Any) -> None:
         """Append to the list of a key, which may be absent. SQL does it in one statement, without a read."""
         extend = getattr(self._writable, "append", None)
