@@ -163,6 +163,8 @@ _OF_ACCOUNTS: Final = {
         "A transfer failed for lack of money although the balance that it read was enough."),
     "half-commit": Description("client-anomaly", "Half commit",
         "A transaction was reported as committed, but a part of it, or all, is missing."),
+    "false-failure": Description("client-errors", "False failure",
+        "The client library reported that a commit had failed, but the transaction took effect."),
 }  # fmt: skip
 _OF_REGISTERS: Final = {
     "own-write-missed": Description("registers", "Own write missed",

@@ -13,15 +13,18 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.verdict import Validity, Verdict
 
 CLIENT_ANOMALY: Final = "client-anomaly"  # the name of these checkers
-HALF_COMMIT: Final = "half-commit"  # the anomaly that they report
+CLIENT_ERRORS: Final = "client-errors"  # the name of ``checkers.false_failures``
+CLIENT_CHECKERS: Final = (CLIENT_ANOMALY, CLIENT_ERRORS)  # ``--client-anomalies`` may decide their verdicts
+HALF_COMMIT: Final = "half-commit"  # the anomaly that the first ones report
+FALSE_FAILURE: Final = "false-failure"  # that of the other one
 
-_VERDICTS: Final[dict[str, Validity]] = {"unknown": "unknown", "fail": False, "ignore": True}
+VERDICTS: Final[dict[str, Validity]] = {"unknown": "unknown", "fail": False, "ignore": True}
 
 
 def blame_client(context: CheckContext) -> tuple[Validity, str]:
     """Return the verdict on commits that are missing in part, and whom the note about them blames."""
     if context.client == "tikv-client":
-        return _VERDICTS[context.client_anomalies], ", because of tikv-client and not of TiKV"
+        return VERDICTS[context.client_anomalies], ", because of tikv-client and not of TiKV"
     return False, ""
 
 

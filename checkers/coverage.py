@@ -127,6 +127,7 @@ _MODES: Final = {
     "two-phase": "two-phase commit",
     "async": "async commit",
     "one-phase": "one-phase commit",
+    "pipelined": "pipelined commit",
     "leader": "reads from leaders",
     "follower": "reads from followers",
     "stale": "stale reads",

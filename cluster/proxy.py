@@ -41,21 +41,45 @@ class Direction:
         self.delay_s = 0.0
         self._flowing.set()
 
-    async def forward(self, source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+    async def admit(self, size: int) -> None:
+        """Return when a piece of data with so many bytes may go on."""
+        self.waiting += size
+        try:
+            if self.delay_s:
+                await asyncio.sleep(self.delay_s)
+            await self._flowing.wait()
+        finally:
+            self.waiting -= size
+
+
+class Route:
+    """The way to one server.
+
+    Attributes:
+        server: its address.
+        carries_commits: whether the proxy's two directions and ``cut`` act on it.
+        link: both directions of this route alone.
+        connections: the number of its connections.
+    """
+
+    def __init__(self, server: Address, *, carries_commits: bool) -> None:
+        self.server = server
+        self.carries_commits = carries_commits
+        self.link = Direction()
+        self.connections = 0
+
+    async def forward(self, source: asyncio.StreamReader, target: asyncio.StreamWriter, direction: Direction) -> None:
         """Copy data until one side ends, and then close the target."""
         with contextlib.closing(target), contextlib.suppress(OSError):
             while data := await source.read(_CHUNK):
-                self.waiting += len(data)
-                try:
-                    if self.delay_s:
-                        await asyncio.sleep(self.delay_s)
-                    await self._flowing.wait()
-                finally:
-                    self.waiting -= len(data)
+                await self.link.admit(len(data))
+                if self.carries_commits:
+                    await direction.admit(len(data))
                 if target.is_closing():
                     return
                 target.write(data)
                 await target.drain()
+            await self.link.admit(0)  # the end does not cross a partition either
 
 
 class Proxy:
@@ -64,24 +88,32 @@ class Proxy:
     Attributes:
         requests: the direction from the clients to the servers.
         replies: the way back.
+        routes: those that have a name.
         turn: held by the fault that controls the proxy.
     """
 
     def __init__(self) -> None:
         self.requests, self.replies = Direction(), Direction()
+        self.routes: dict[str, Route] = {}
         self.turn = asyncio.Lock()
         self._listeners: list[asyncio.Server] = []
         self._servers: dict[asyncio.StreamWriter, asyncio.StreamWriter] = {}  # the other side of each client
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def route(self, server: Address) -> Address:
-        """Return a new address whose connections lead to ``server``."""
-        listener = await asyncio.start_server(partial(self._accept, server), LOOPBACK, 0)
+    async def route(self, server: Address, name: str = "", *, carries_commits: bool = True) -> Address:
+        """Return a new address whose connections lead to ``server``. See ``Route``."""
+        route = Route(server, carries_commits=carries_commits)
+        if name:
+            self.routes[name] = route
+        listener = await asyncio.start_server(partial(self._accept, route), LOOPBACK, 0)
         self._listeners.append(listener)
         return listener.sockets[0].getsockname()
 
     def cut(self, *, only_clients: bool = False) -> int:
-        """Close all connections; return their number. With ``only_clients``, waiting requests still arrive."""
+        """Close the connections that carry commits; return their number.
+
+        With ``only_clients``, waiting requests still arrive.
+        """
         for client, server in self._servers.items():
             client.transport.abort()
             if not only_clients:
@@ -106,20 +138,25 @@ class Proxy:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    def _accept(self, address: Address, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
-        task = asyncio.create_task(self._serve(address, requests, client))
+    def _accept(self, route: Route, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        task = asyncio.create_task(self._serve(route, requests, client))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(lambda _: client.close())
 
-    async def _serve(self, address: Address, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+    async def _serve(self, route: Route, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         try:
-            replies, server = await asyncio.open_connection(*address)
+            replies, server = await asyncio.open_connection(*route.server)
         except OSError:
             return
-        self._servers[client] = server
+        route.connections += 1
+        if route.carries_commits:
+            self._servers[client] = server
         try:
-            await asyncio.gather(self.requests.forward(requests, server), self.replies.forward(replies, client))
+            await asyncio.gather(
+                route.forward(requests, server, self.requests), route.forward(replies, client, self.replies)
+            )
         finally:
-            del self._servers[client]
+            route.connections -= 1
+            self._servers.pop(client, None)
             server.close()

@@ -12,7 +12,16 @@ from typing import Any, Final, Protocol
 import httpx
 import msgspec
 
-from quorumquake.cluster.api import CUT_CONNECTIONS, KILL_CLIENT, Capability, Cluster, Evidence, OnStep, ignore_step
+from quorumquake.cluster.api import (
+    CUT_CONNECTIONS,
+    HURRY_COMMITS,
+    KILL_CLIENT,
+    Capability,
+    Cluster,
+    Evidence,
+    OnStep,
+    ignore_step,
+)
 from quorumquake.cluster.proxy import Address, Proxy
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import Clock
@@ -138,7 +147,7 @@ class ServiceCluster:
         """Return those of the cluster, and whether the service can be killed."""
         reason = "quorumquake does not kill a service that it did not start"
         return {
-            **self._cluster.capabilities(),
+            **{name: each for name, each in self._cluster.capabilities().items() if name != HURRY_COMMITS},
             KILL_CLIENT: Capability(self.service.can_be_killed, reason),
             CUT_CONNECTIONS: Capability(self.proxy is not None, "it needs --target URL and --nemesis connection-cut"),
             SERVICE: Capability(available=True),

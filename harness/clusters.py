@@ -17,7 +17,7 @@ from quorumquake.harness.core.option_types import ASGI
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.database import session_of
-from quorumquake.nemesis.registry import CONNECTION_CUT
+from quorumquake.nemesis.registry import CLIENT_PARTITION, CONNECTION_CUT
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
 
@@ -30,8 +30,13 @@ def make_cluster(spec: RunSpec) -> Cluster:
     """
     if spec.bug is not None and spec.bug not in BUGS:
         raise unknown_name("bug", spec.bug, BUGS)
-    proxy = Proxy() if CONNECTION_CUT in spec.nemesis else None  # only if a fault needs it: it costs time
-    return _with_service(spec, proxy) if spec.target else _cluster_of(spec, proxy)
+    proxy = Proxy() if {CONNECTION_CUT, CLIENT_PARTITION} & set(spec.nemesis) else None  # it costs time
+    if spec.target:
+        return _with_service(spec, proxy)
+    cluster = _cluster_of(spec, proxy)
+    if links := getattr(cluster, "client_links", None):  # TiKV on any hosts
+        links.proxy = proxy
+    return cluster
 
 
 def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:

@@ -17,6 +17,7 @@ import msgspec
 
 from quorumquake.cluster.exit_watch import watching_exits
 from quorumquake.cluster.leader_watch import watching_leaders
+from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.batch_scheduling import batch_scheduling
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
@@ -257,6 +258,7 @@ class LiveRun:
             prepare_library, self._spec.client, partial(asyncio.get_running_loop().call_soon_threadsafe, step)
         )
         await self._cluster.start(splits, step)
+        pipelining.check_stores(self._spec, self._cluster.describe())
         step("starting the client processes")
         if self._spec.uses_sql:
             await pool.start((), session=self._cluster.session)

@@ -7,9 +7,11 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ParamSpec
 
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY, blame_client, note_origin
+from quorumquake.checkers.client_blame import CLIENT_ANOMALY, CLIENT_CHECKERS, blame_client, note_origin
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.dropped_writes import DroppedWrites
+from quorumquake.checkers.false_failures import FalseFailures
+from quorumquake.checkers.kinds import BANK
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.checkers.snapshots import Snapshots
@@ -157,6 +159,9 @@ def judge(
     verdicts = run_checkers(checkers, history, context, about, report)
     if spec.uses_library and blame_client(context)[1]:
         note_origin(verdicts)
+    elif spec.uses_library:
+        errors = FalseFailures(history, is_bank=getattr(workload, "kind", None) is BANK)
+        verdicts += run_checkers([errors], history, context, about, ignore) if errors.denials else []
     if spec.uses_sql:
         about.warnings += deployment_warnings(spec)
         verdicts[0].assumed = [*verdicts[0].assumed, *unasked_locks(spec, workload)]
@@ -165,7 +170,7 @@ def judge(
     if exits is not None:  # apart from the others: dropped writes do not excuse a crash
         verdicts += run_checkers([ServerExits(exits)], history, context, about, ignore)
     for verdict in verdicts:
-        if verdict.valid is True and verdict.checker != CLIENT_ANOMALY:
+        if verdict.valid is True and verdict.checker not in CLIENT_CHECKERS:
             verdict.anomalies, verdict.counts = [], {}  # the claim allows them, for example write skew
     if undecided := set(models).difference(*(verdict.models for verdict in verdicts)):
         note = f"no checker of the workload {spec.workload} decides {listed(sorted(undecided))}"

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY
+from quorumquake.checkers.client_blame import CLIENT_CHECKERS
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, Verdict, exit_code
@@ -76,7 +76,7 @@ def _without_known(
 def _decided_by_rest(verdict: Verdict) -> Verdict:
     """Return the verdict of a checker that has found nothing else."""
     if verdict.rest is True:
-        return replace(verdict, valid=True, note="" if verdict.checker == CLIENT_ANOMALY else verdict.note)
+        return replace(verdict, valid=True, note="" if verdict.checker in CLIENT_CHECKERS else verdict.note)
     hidden = f"the known anomalies of {verdict.checker} may hide others"
     return replace(verdict, valid=verdict.rest, note="; ".join(filter(None, (verdict.note, hidden))))
 

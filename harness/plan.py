@@ -13,6 +13,7 @@ import msgspec
 from quorumquake.checkers.models import require_known
 from quorumquake.cluster.service import SERVICE
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.clients.library import LibraryChoice, choose_library, describe_library
 from quorumquake.harness.clusters import make_cluster, obstacle
 from quorumquake.harness.core.cluster_choice import parse_cluster
@@ -65,6 +66,7 @@ def plan_run(spec: RunSpec) -> Plan:
     workload = make_workload(spec.workload, spec.workload_options, run_id)
     if spec.target and SERVICE not in getattr(workload, "needs", ()):
         raise UsageError(f"--target is for the workload http, not for {spec.workload}")
+    pipelining.check_options(spec)
     cluster = make_cluster(spec)
     if reason := obstacle(workload, cluster):
         raise UsageError(f"the workload {spec.workload} cannot run here: {reason}")

@@ -9,11 +9,11 @@ describes how to undo itself, and overlapping faults cannot undo each other.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, cast
 
 import msgspec
 
-from quorumquake.cluster.api import Cut, Degradation, Evidence, Faults
+from quorumquake.cluster.api import ClientNetwork, Cut, Degradation, Evidence, Faults
 
 Resource = tuple[str, ...]  # the kind of resource, then what identifies it
 
@@ -82,6 +82,17 @@ class Severed(msgspec.Struct, frozen=True, tag=True):
         return ("cut", *(f"{source}>{target}" for source, target in self.cut.links))
 
 
+class Unreachable(msgspec.Struct, frozen=True, tag=True):
+    """The clients cannot reach some nodes."""
+
+    nodes: tuple[str, ...]
+
+    @property
+    def resource(self) -> Resource:
+        """Their links to all of these nodes: the cluster itself handles groups that overlap."""
+        return ("clients", *self.nodes)
+
+
 class Degraded(msgspec.Struct, frozen=True, tag=True):
     """The network of some nodes is degraded."""
 
@@ -105,7 +116,7 @@ class Shuffling(msgspec.Struct, frozen=True, tag=True):
         return ("shuffle", self.what)
 
 
-Effect = Dead | Paused | Skewed | Drifting | Stepped | Severed | Degraded | Joined | Shuffling
+Effect = Dead | Paused | Skewed | Drifting | Stepped | Severed | Unreachable | Degraded | Joined | Shuffling
 
 CLOCKS: Final = ("wall", "rate", "monotonic")  # the resources that are clocks of a node
 
@@ -126,12 +137,14 @@ def label(effect: Effect) -> str:
             return word
         case Shuffling():
             return f"{word} {effect.what}"
-        case Degraded():
+        case Degraded() | Unreachable():
             return f"{word} {','.join(effect.nodes)}"
     return f"{word} {effect.node}"
 
 
-async def reconcile(faults: Faults, resource: Resource, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
+async def reconcile(  # noqa: PLR0911 (one for each kind of resource)
+    faults: Faults, resource: Resource, before: Sequence[Effect], after: Sequence[Effect]
+) -> Evidence:
     """Bring a resource from the state that ``before`` requires to the state that ``after`` requires.
 
     Both list the effects in the order of injection. Errors of ``faults`` pass through; the resource is then in either
@@ -146,6 +159,8 @@ async def reconcile(faults: Faults, resource: Resource, before: Sequence[Effect]
             return await (faults.add_store(node) if after else faults.remove_store(node))
         case ("shuffle", what):
             return await faults.shuffle(what, on=bool(after))
+        case ("clients", *nodes):
+            return await cast("ClientNetwork", faults).cut_off_clients(nodes, on=bool(after))
         case ("network",):
             return await _reconcile_network(faults, before, after)
     return await _reconcile_cut(faults, before, after)

@@ -24,7 +24,7 @@ from quorumquake.nemesis.effects import (
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
 # Servers need the network to start. Clocks can be set only in running processes. Stores leave only if PD serves.
-_ORDER: Final = ("cut", "network", "process", "wall", "rate", "monotonic", "shuffle", "membership")
+_ORDER: Final = ("cut", "clients", "network", "process", "wall", "rate", "monotonic", "shuffle", "membership")
 
 
 class JournalHealing(msgspec.Struct):

@@ -7,11 +7,12 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, Capability, Node
+from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, WHY_UNLISTED, Capability, Node
 from quorumquake.harness.core.errors import EnvironmentFailure, unknown_name
 from quorumquake.harness.core.option_types import NONE
 from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, RegionTransfer, Shuffle, Split
+from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
 from quorumquake.nemesis.connection_faults import LateCommit, LostCommit, LostReply, Stall
 from quorumquake.nemesis.fault import Fault, Wording
@@ -23,6 +24,7 @@ from quorumquake.nemesis.upgrade import UPGRADE, UPGRADE_WORDING
 
 ALL: Final = "all"
 CONNECTION_CUT: Final = "connection-cut"
+CLIENT_PARTITION: Final = "client-partition"
 
 Capabilities = Mapping[str, Capability]  # of a cluster, see ``Cluster.capabilities``
 
@@ -82,6 +84,8 @@ NEMESES: Final[Mapping[str, Nemesis]] = {
             "connections of clients break or stall during a commit",
             (LostCommit(), LostReply(), LateCommit(), Stall()),
         ),
+        Nemesis("commit-deadline", "some commits get a deadline of about their own duration", (CommitDeadline(),)),
+        Nemesis(CLIENT_PARTITION, "the clients lose one store, or PD", (ClientPartition(),)),
         Nemesis("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", (ClockStep(),)),
         Nemesis("stale-lease", "a leader is cut off, and then its monotonic clock goes back", (StaleLease(),)),
     )
@@ -191,7 +195,8 @@ def _why_unavailable(fault: Fault, capabilities: Capabilities, nodes: Sequence[N
 
 def _why_missing(need: str, capabilities: Capabilities) -> str:
     """The reason why the cluster lacks a capability; empty if it has it."""
-    capability = capabilities.get(need, Capability(available=False, reason=f"the cluster offers no {need}"))
+    unlisted = WHY_UNLISTED.get(need, f"the cluster offers no {need}")
+    capability = capabilities.get(need, Capability(available=False, reason=unlisted))
     return "" if capability.available else capability.reason or f"{need} does not work here"
 
 

@@ -16,7 +16,7 @@ import jinja2
 import msgspec
 from markupsafe import Markup
 
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY
+from quorumquake.checkers.client_blame import CLIENT_CHECKERS
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.stats import Outage, by_kind
 from quorumquake.cluster.leader_watch import LeaderChange
@@ -209,7 +209,7 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview) -> list[tu
         notes.append((f"Planted bug: {bug.name}.", f"{bug.summary} Seen in {bug.seen_in}. It {outcome}."))
     if results.incidents:  # otherwise the summary has it
         notes += [
-            ("Client library:", each.note) for each in results.verdicts if each.checker == CLIENT_ANOMALY and each.note
+            ("Client library:", each.note) for each in results.verdicts if each.checker in CLIENT_CHECKERS and each.note
         ]
     if results.failure:
         notes.append(("The run ended with an error:", results.failure))

@@ -55,7 +55,7 @@ def _idle_options(spec: Mapping[str, Any]) -> list[str]:
         "rate": is_drawn,
         "client": has_library,
         "readback": has_library and is_drawn,
-        "client-anomalies": has_library and spec.get("client") != "client-go",
+        "client-anomalies": has_library,
         "trace-url": not has_library,
         **{name: spec.get(RUN[name].field) != RUN[name].off for name in _MODES},
     }

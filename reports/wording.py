@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, get_args
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY
+from quorumquake.checkers.client_blame import CLIENT_CHECKERS, FALSE_FAILURE
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.cluster.api import CommitMode, ReadFrom
@@ -96,7 +96,7 @@ def _verdict_words(results: Results) -> str:
         return f"Anomaly found{where}" + (f": {what}" if what else "")
     if _client_note(results) and not _reasons(results):
         verdict = f"Valid{where}, except for" if results.valid is True else f"Client anomaly{where}:"
-        return f"{verdict} half commits"
+        return f"{verdict} {'failed commits that took effect' if FALSE_FAILURE in results.counts() else 'half commits'}"
     if results.valid is True and (known := known_labels(results.known)):
         return f"Valid{where}, apart from what is known: {known}"
     return f"Valid: no anomaly found{where}" if results.valid is True else f"Unknown: the run{where} proves nothing"
@@ -174,8 +174,10 @@ def reading_words(results: Results) -> str:
 
 
 def _client_note(results: Results) -> str:
-    """What the checker of the client library found, without a full stop."""
-    return next((verdict.note.rstrip(".") for verdict in results.verdicts if verdict.checker == CLIENT_ANOMALY), "")
+    """What the checkers of the client library found, without a full stop."""
+    return "; ".join(
+        each.note.rstrip(".") for each in results.verdicts if each.checker in CLIENT_CHECKERS and each.note
+    )
 
 
 def _reasons(results: Results) -> list[str]:
@@ -183,7 +185,7 @@ def _reasons(results: Results) -> list[str]:
     return [
         (verdict.note or f"the checker {verdict.checker} reached no verdict").rstrip(".")
         for verdict in results.verdicts
-        if verdict.valid == "unknown" and verdict.checker != CLIENT_ANOMALY
+        if verdict.valid == "unknown" and verdict.checker not in CLIENT_CHECKERS
     ]
 
 

@@ -64,6 +64,13 @@ ASPECTS: Final = ("loss", "delay", "duplicate", "reorder", "rate")
 KILL_CLIENT: Final = "kill_client"
 # It can disturb their connections, if these lead through ``cluster.proxy``.
 CUT_CONNECTIONS: Final = "cut_connections"
+# With client-go, it can give commits a deadline, and cut the clients off from nodes. Other clusters do not list these.
+HURRY_COMMITS: Final = "hurry_commits"
+CUT_OFF_CLIENTS: Final = "cut_off_clients"
+WHY_UNLISTED: Final = {
+    HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",
+    CUT_OFF_CLIENTS: "it needs --cluster docker with --client client-go, and no --target",
+}
 
 # What some workloads need.
 COLLECT_GARBAGE: Final = "collect_garbage"

@@ -56,6 +56,7 @@ class CombinedFaults:
     partition = _handed_on("partition")
     heal = _handed_on("heal")
     degrade = _handed_on("degrade")
+    cut_off_clients = _handed_on("cut_off_clients")
     skew = _handed_on("skew")
     drift = _handed_on("drift")
     step_monotonic = _handed_on("step_monotonic")

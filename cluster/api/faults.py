@@ -100,6 +100,14 @@ class Network(Protocol):
         ...
 
 
+class ClientNetwork(Protocol):
+    """The ability to cut the links between the harness's clients and nodes. ``Faults`` does not require it."""
+
+    async def cut_off_clients(self, nodes: Sequence[str], *, on: bool) -> Evidence:
+        """Let no data pass between the clients and these nodes, or let it pass again."""
+        ...
+
+
 class Clocks(Protocol):
     """The ability to set the clocks of nodes.
 

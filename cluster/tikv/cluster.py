@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from quorumquake.cluster.api import (
     ABILITIES,
-    CUT_CONNECTIONS,
     KILL_CLIENT,
     Capability,
     CombinedFaults,
@@ -21,7 +20,9 @@ from quorumquake.cluster.hosts.cluster import HostCluster
 from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.network import TryCommands
+from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
+from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
@@ -56,14 +57,25 @@ class TikvCluster(HostCluster):
         self.api = PdApi(self.pd_addresses, access=access)
         super().__init__(hosts, TikvHabits(self.api), events, try_commands)
         self.pd = PdFaults(self.api, self.servers.name_at)
-        self.faults = CombinedFaults(*self.faults.parts, self.pd)
+        self.client_links = ClientLinks()
+        self.faults = CombinedFaults(*self.faults.parts, self.client_links, self.pd)
         self.facts: dict[str, Any] = {}
         self._client = client
+
+    @property
+    def proxy(self) -> Proxy | None:
+        """Stands between the clients and the servers; None if no fault needs it."""
+        return self.client_links.proxy
+
+    @property
+    def routes(self) -> Sequence[str]:
+        """``SERVER=PROXY`` for each server that the clients reach through the proxy."""
+        return self.client_links.routes
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Add what PD and the client library can do."""
         found = {**super().capabilities(), **dict.fromkeys((KILL_CLIENT, *ABILITIES), Capability(available=True))}
-        found[CUT_CONNECTIONS] = Capability(False, "it needs --cluster pd://HOST:PORT or an SQL database")
+        found |= self.client_links.capabilities(self._client)
         if len(self.pd_addresses) == 1:
             found["transfer_pd_leader"] = Capability(available=False, reason="PD has only one member")
         return found | library.abilities(self._client)
@@ -102,10 +114,12 @@ class TikvCluster(HostCluster):
             }
             self.facts["cluster_id"] = await self.api.cluster_id()
             self.facts["regions"] = len(await self.api.regions())
+        await self.client_links.open(server.host for server in self.servers)
         await self.pd.look()
 
     async def stop(self) -> None:
-        """Close the connections to PD."""
+        """Close the connections to PD, and those of the clients."""
+        await self.client_links.close()
         await self.api.close()
 
     def describe(self) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from quorumquake.cluster.api import (
     ABILITIES,
     ASPECTS,
     CUT_CONNECTIONS,
+    HURRY_COMMITS,
     INJECTIONS,
     KILL_CLIENT,
     READ_REPLICAS,
@@ -75,7 +76,8 @@ class ExternalCluster:
         names = (*INJECTIONS, *ASPECTS, *ABILITIES)
         unsupported = {name: Capability(available=False, reason=REASON) for name in names}
         readable = library.abilities(self._client)[READ_REPLICAS]
-        possible = dict.fromkeys((KILL_CLIENT, TIMESTAMPS), Capability(available=True))
+        hurried = [HURRY_COMMITS] if self._client == library.CLIENT_GO else []
+        possible = dict.fromkeys((KILL_CLIENT, TIMESTAMPS, *hurried), Capability(available=True))
         can_cut = self.proxy is not None and self._client == library.CLIENT_GO
         cuts = Capability(can_cut, "it needs --client client-go and --nemesis connection-cut")
         return unsupported | possible | {READ_REPLICAS: readable, CUT_CONNECTIONS: cuts}

@@ -185,7 +185,7 @@ class CheckContext(msgspec.Struct):
         deadline: when searches give up, in seconds of ``time.process_time()``.
         report: receives intermediate verdicts, which count if the check does not finish.
         client: the client library that the workload used.
-        client_anomalies: the verdict if tikv-client applied only a part of commits: ``unknown``, ``fail``, ``ignore``.
+        client_anomalies: the verdict on an anomaly of the client library: ``unknown``, ``fail``, ``ignore``.
         known: names of anomalies that may be accepted. Of these, more than the first ones are explained.
         initial: the value that registers have before the first write; ``msgspec.UNSET``: derive it from what was read.
     """

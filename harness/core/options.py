@@ -244,7 +244,10 @@ class RunSpec:
         off=None,
     )
     commit: str = load_option(
-        "two-phase", choice("two-phase", "async", "one-phase", MIXED), "How transactions commit.", off="two-phase"
+        "two-phase",
+        choice("two-phase", "async", "one-phase", "pipelined", MIXED),
+        "How transactions commit; mixed leaves out pipelined.",
+        off="two-phase",
     )
     read_from: str = load_option(
         "leader", choice("leader", "follower", "stale", MIXED), "Which replicas answer reads.", off="leader"
@@ -262,7 +265,7 @@ class RunSpec:
     client_anomalies: str = check_option(
         "unknown",
         choice("unknown", "fail", "ignore"),
-        "Verdict if tikv-client committed only a part of a transaction.",
+        "Verdict if the client library reported a wrong outcome of a commit.",
         needs=REAL,
         off="unknown",
     )

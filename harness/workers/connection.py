@@ -69,9 +69,10 @@ class RemoteClient:
         if self.connection.is_lost:
             await asyncio.sleep(NO_PROCESS_PAUSE_S)
             raise NoProcess("client processes exit right after their start")
-        self.connection.send(messages.Do(self.process, op))
-        self._open = OpenOp(op)
-        completion = self._open.completion
+        opened = OpenOp(op)
+        completion = opened.completion
+        self.connection.begin(self.process, opened)
+        self._open = opened
         try:
             return await shield(completion)
         except asyncio.CancelledError:
@@ -196,6 +197,10 @@ class Connection(asyncio.Protocol):
         if answer.error:
             kinds = {ExitCode.ENVIRONMENT: EnvironmentFailure, ExitCode.USAGE: UsageError}
             raise kinds.get(ExitCode(answer.code), RuntimeError)(answer.error)
+
+    def begin(self, process: int, opened: OpenOp) -> None:
+        """Let the process carry out an operation, with a deadline for its commit if a fault asks for one."""
+        self.send(messages.Do(process, opened.op, self._pool.deadlines.take(opened.op, opened.completion)))
 
     def announce_commits(self, *, on: bool) -> None:
         """Let the process announce each commit, or not."""

@@ -46,10 +46,14 @@ class Job(msgspec.Struct, frozen=True):
 
 
 class Do(msgspec.Struct, array_like=True, tag=1):
-    """Carry out an operation of a logical process. ``Done`` answers it."""
+    """Carry out an operation of a logical process. ``Done`` answers it.
+
+    Its commits get a deadline of ``deadline_percent`` of the usual duration of a commit, unless that is 0.
+    """
 
     process: int
     op: Op
+    deadline_percent: int = 0
 
 
 class Cancel(msgspec.Struct, array_like=True, tag=2):

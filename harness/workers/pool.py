@@ -32,6 +32,7 @@ from quorumquake.harness.workers.connection import (
     ProcessLost,
     RemoteClient,
 )
+from quorumquake.harness.workers.deadlines import CommitDeadlines
 from quorumquake.harness.workers.host import Host
 from quorumquake.harness.workers.messages import Committing, Job, Stop
 
@@ -92,6 +93,8 @@ class WorkerPool:
         self._commits: set[asyncio.Future[tuple[Connection, Committing, OpenOp]]] = set()  # that faults wait for
         self._delays = itertools.cycle(INTO_COMMIT_S)
         self._closing = False
+        self.deadlines = CommitDeadlines()
+        self.hurry = self.deadlines.hurry  # for the nemesis
         self.clock = RealClock()
 
     @property

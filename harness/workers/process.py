@@ -19,6 +19,7 @@ from typing import Any, Final, NoReturn, cast
 import msgspec
 import uvloop
 
+from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
 from quorumquake.cluster.sql.store import SqlStore
 from quorumquake.cluster.tikv.clients.library import OpenStore, store_opener
 from quorumquake.cluster.tikv.probe import probe
@@ -118,7 +119,7 @@ class ClientProcess(asyncio.Protocol):
     def _obey(self, command: messages.Command) -> None:
         if isinstance(command, messages.Do):
             process = self._process(command.process)
-            process.task = self._loop.create_task(self._carry_out(process, command.op))
+            process.task = self._loop.create_task(self._carry_out(process, command.op, command.deadline_percent))
         elif isinstance(command, messages.Cancel):
             self._cancel(self._process(command.process))
         elif isinstance(command, messages.Close):
@@ -189,7 +190,8 @@ class ClientProcess(asyncio.Protocol):
 
     # Operations.
 
-    async def _carry_out(self, process: _LogicalProcess, op: Op) -> None:
+    async def _carry_out(self, process: _LogicalProcess, op: Op, deadline_percent: int) -> None:
+        COMMIT_DEADLINE.set(deadline_percent)
         started = process.started = time.monotonic_ns()
         completion = await process.client.invoke(op)
         process.started, process.task = 0, None

@@ -39,6 +39,8 @@ type fileOptions struct {
 	Security security.Files
 	Standin  struct {
 		FailedStarts []int `toml:"failed-starts"`
+		StaleCommits int   `toml:"stale-commits"`
+		LostAnswers  int   `toml:"lost-answers"`
 	}
 }
 
@@ -74,6 +76,7 @@ func readOptions() (options, error) {
 		}
 	}
 	opts.failedStarts = found.Standin.FailedStarts
+	spoiled = commitAnswers{found.Standin.StaleCommits, found.Standin.LostAnswers}
 	apiVersion = found.Storage.APIVersion
 	err := security.Use(found.Security)
 	if err != nil {

@@ -1,0 +1,80 @@
+"""The links from the harness's clients to the nodes of a cluster, which lead through ``cluster.proxy``.
+
+Only the clients use the proxy. So the harness still reaches a node that they have lost, and a fault ends with it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from quorumquake.cluster.api import CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS, Capability, Evidence
+from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.tikv.clients.library import CLIENT_GO
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+TRAFFIC_S: Final = 2.0  # for a client to send something to the nodes
+RELEASE_S: Final = 10.0  # for a busy harness to pass on what it has held
+POLL_S: Final = 0.02
+
+
+class ClientLinks:
+    """Implements ``cluster.api.faults.ClientNetwork``.
+
+    Attributes:
+        proxy: None if the clients connect directly.
+        routes: ``SERVER=PROXY`` for each node that they reach through it.
+    """
+
+    def __init__(self) -> None:
+        self.proxy: Proxy | None = None
+        self.routes: list[str] = []
+        self._cut_off: set[tuple[str, ...]] = set()
+
+    def capabilities(self, client: str) -> dict[str, Capability]:
+        """Return which faults of the clients are possible with this library."""
+        is_go = client == CLIENT_GO
+        cuts = Capability(is_go and self.proxy is not None, "it needs --client client-go and --nemesis connection-cut")
+        others = (HURRY_COMMITS, *([CUT_OFF_CLIENTS] if self.proxy else [])) if is_go else ()
+        return {CUT_CONNECTIONS: cuts, **dict.fromkeys(others, Capability(available=True))}
+
+    async def open(self, hosts: Iterable[Host]) -> None:
+        """Make a route to each node. Commits go to the stores, so only their routes take part in ``connection-cut``."""
+        if self.proxy is not None:
+            for host in hosts:
+                detour = await self.proxy.route((host.address, host.port), host.name, carries_commits=host.role != "pd")
+                self.routes.append(f"{host.address}:{host.port}={detour[0]}:{detour[1]}")
+
+    async def close(self) -> None:
+        """Close all routes."""
+        if self.proxy is not None:
+            await self.proxy.close()
+
+    async def cut_off_clients(self, nodes: Sequence[str], *, on: bool) -> Evidence:
+        """Hold all data between the clients and these nodes, or let it flow again.
+
+        The evidence has the clients' ``connections`` to the nodes, and the ``held_bytes``: at the start those so far,
+        at the end all.
+
+        Raises:
+            EnvironmentFailure: no client has a connection to them, so the fault would have no effect.
+        """
+        if self.proxy is None:  # the proxy of a harness that has died is gone
+            return Evidence(verified=not on, measured={"connections": 0})
+        (self._cut_off.add if on else self._cut_off.discard)(tuple(nodes))
+        lost = {node for each in self._cut_off for node in each}
+        routes = [self.proxy.routes[node] for node in nodes]
+        held = sum(route.link.waiting for route in routes)
+        for node, route in zip(nodes, routes, strict=True):
+            (route.link.hold if node in lost else route.link.release)()
+        watched = [route.link for node, route in zip(nodes, routes, strict=True) if on or node not in lost]
+        for _ in range(round((TRAFFIC_S if on else RELEASE_S) / POLL_S)):
+            if any(link.waiting for link in watched) == on:
+                break
+            await asyncio.sleep(POLL_S)
+        waiting, connections = sum(link.waiting for link in watched), sum(route.connections for route in routes)
+        if on and not connections:
+            raise EnvironmentFailure(f"no client is connected to {', '.join(nodes)}")
+        return Evidence(on or not waiting, {"connections": connections, "held_bytes": waiting if on else held})

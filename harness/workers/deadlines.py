@@ -1,0 +1,32 @@
+"""Chooses the operations whose commits get a deadline, for the fault ``commit-deadline``."""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorumquake.harness.core.aio import shield
+from quorumquake.harness.core.op import READ, STALE_READ, Op
+
+
+class CommitDeadlines:
+    """Passes the deadline that a fault asks for to the next operation that may write."""
+
+    def __init__(self) -> None:
+        self._wanted: dict[asyncio.Future[asyncio.Future[Op]], int] = {}
+
+    async def hurry(self, percent: int) -> Op:
+        """Ask for a deadline, in percent of the usual duration of a commit; return the completion of the operation."""
+        taken: asyncio.Future[asyncio.Future[Op]] = asyncio.get_running_loop().create_future()
+        self._wanted[taken] = percent
+        try:
+            return await shield(await taken)
+        finally:
+            del self._wanted[taken]
+
+    def take(self, op: Op, completion: asyncio.Future[Op]) -> int:
+        """Return the deadline for an operation that begins now; 0: none."""
+        for taken, percent in self._wanted.items():
+            if not taken.done() and op.f not in (READ, STALE_READ):
+                taken.set_result(completion)
+                return percent
+        return 0
