@@ -4,15 +4,24 @@ from __future__ import annotations
 
 import pytest
 
-from quorumquake.cluster.api import ASPECTS, CUT_CONNECTIONS, KILL_CLIENT, Capability, Faults
+from quorumquake.cluster.api import (
+    ASPECTS,
+    CUT_CONNECTIONS,
+    CUT_OFF_CLIENTS,
+    HURRY_COMMITS,
+    KILL_CLIENT,
+    Capability,
+    Faults,
+)
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.nemesis.registry import FAULTS, NEMESES, beyond_assumptions, expand, select
 
-METHODS = sorted({method for fault in FAULTS.values() for method in fault.needs} - {KILL_CLIENT, CUT_CONNECTIONS})
-EVERYTHING = dict.fromkeys([*METHODS, *ASPECTS, CUT_CONNECTIONS, KILL_CLIENT], Capability(available=True))
+OF_CLIENTS = {KILL_CLIENT, CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS}
+METHODS = sorted({method for fault in FAULTS.values() for method in fault.needs} - OF_CLIENTS)
+EVERYTHING = dict.fromkeys([*METHODS, *ASPECTS, *OF_CLIENTS], Capability(available=True))
 SIMULATED = SimCluster(Streams(1)).capabilities()
 
 
@@ -21,9 +30,10 @@ def without(*methods: str) -> dict[str, Capability]:
 
 
 def test_all_contains_every_nemesis_that_tikv_promises_to_survive():
-    beyond = {"clock-beyond", "stale-lease"}
-    assert expand(["all"], EVERYTHING) == tuple(name for name in NEMESES if name not in beyond)
-    assert expand(["clock-beyond", "all", "stale-lease"], EVERYTHING) == tuple(NEMESES)
+    """Later ones must be named, so that old seeds keep their schedules."""
+    usual = "partition kill stop pause clock network pd schedule membership client-kill connection-cut"
+    assert " ".join(expand(["all"], EVERYTHING)) == usual
+    assert expand(["all", *(name for name in NEMESES if name not in usual.split())], EVERYTHING) == tuple(NEMESES)
 
 
 def test_all_on_the_simulated_cluster():

@@ -129,7 +129,7 @@ def test_all_variants_are_drawn():
 @settings(deadline=None)
 @given(seeds)
 def test_clock_faults_of_all_stay_within_the_assumptions(seed):
-    kinds = [kind for kind, fault in FAULTS.items() if not fault.beyond_assumptions]
+    kinds = [kind for kind, fault in FAULTS.items() if fault.in_all and not fault.beyond_assumptions]
     for fault in draw(seed, kinds).faults:
         for ppm in fault.plan.get("ppm", []):
             assert 0 < abs(ppm) <= 20_000

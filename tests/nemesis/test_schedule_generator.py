@@ -91,7 +91,7 @@ def test_a_kind_that_was_never_verified_starts_even_after_its_planned_stop():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_every_start_is_followed_by_one_stop(seed):
-    kinds = [kind for kind, fault in FAULTS.items() if not fault.beyond_assumptions]
+    kinds = [kind for kind, fault in FAULTS.items() if fault.in_all and not fault.beyond_assumptions]
     topology = Topology(("pd1", "pd2", "pd3"), tuple(f"kv{i}" for i in range(1, 6)), keys=8, boundaries=(2, 4, 6))
     schedule = draw_schedule(kinds, topology, Streams(seed), interval_ns=3 * SECOND, limit_ns=60 * SECOND)
     done = play(schedule.faults, lambda _time, _f: False)

@@ -24,8 +24,11 @@ RUNS = [
     ({"nemesis": "stale-lease"}, SIMULATION + "nemesis-interval lease-step"),
     ({"cluster": SQL, "isolation": "serializable"}, "isolation"),
     ({"cluster": PD, "client": "tikv-client"}, "client readback client-anomalies"),
-    ({"cluster": "docker:kept", "client": "client-go", "commit": "async"}, "client readback commit"),
-    ({"cluster": "docker", "client": "client-go"}, "client readback pd kv pd-image kv-image version subnet"),
+    ({"cluster": "docker:kept", "client": "client-go", "commit": "async"}, "client readback client-anomalies commit"),
+    (
+        {"cluster": "docker", "client": "client-go"},
+        "client readback client-anomalies pd kv pd-image kv-image version subnet",
+    ),
     ({"target": "asgi:a:b"}, SIMULATION + "target"),
     ({"target": SERVICE, "trace_url": "http://a/{trace_id}"}, "target trace-url"),
     ({"target": SERVICE, "cluster": PD}, "target"),
