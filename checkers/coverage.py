@@ -134,6 +134,12 @@ _MODES: Final = {
 }
 
 
+def modes_missed(history: History, modes: Sequence[str]) -> list[str]:
+    """Return the words for those of these ways to commit and to read that never happened."""
+    used = _modes_used(history) if modes else {}
+    return [_MODES[mode] for mode in modes if mode not in used]
+
+
 def _modes_used(history: History) -> dict[str, int]:
     """Count the successful transactions that committed in each way, and those with a read of each kind."""
     used: Counter[str | None] = Counter()

@@ -295,12 +295,13 @@ class DockerCluster(TikvCluster):
     def describe(self) -> dict[str, Any]:
         """Images, versions and addresses, for the report."""
         options, common = self.layout.options, super().describe()
+        kv_config = (options.kv_config or "small") + (", deep" if options.deep else "")
         return {
             "kind": self.name,
             "cluster": self.layout.name,
             "nodes": common["nodes"],
             "images": self.layout.images(),
-            "configuration": {"pd": options.pd_config or "small", "kv": options.kv_config or "small"},
+            "configuration": {"pd": options.pd_config or "small", "kv": kv_config},
             "client": common["client"],
             "engine": self._engine.version,
             **self.facts,

@@ -44,7 +44,7 @@ def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
         case "sim":
             bugs = frozenset({spec.bug} if spec.bug else ())
             streams = Streams(spec.seed).below("cluster", *(["timing", spec.timing] if spec.timing else []))
-            return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency)
+            return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency, deep=spec.deep)
         case "docker":
             return _in_docker(spec)
         case "sql":

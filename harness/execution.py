@@ -15,8 +15,11 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.cluster.api import COLLECT_GARBAGE
+from quorumquake.cluster.bounds import Bounds, bounded
 from quorumquake.cluster.exit_watch import watching_exits
 from quorumquake.cluster.leader_watch import watching_leaders
+from quorumquake.cluster.padding import padded
 from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.batch_scheduling import batch_scheduling
@@ -30,6 +33,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.signals import StopRequest
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.user_errors import explain
+from quorumquake.harness.deep import follow_safe_point
 from quorumquake.harness.fail_fast import FailFast
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
@@ -37,6 +41,7 @@ from quorumquake.harness.history.run_folder import Journal, RunFolder
 from quorumquake.harness.judge_run import judge_main_phase, judge_run
 from quorumquake.harness.phases import final_phases, main_phase
 from quorumquake.harness.plan import Plan
+from quorumquake.harness.safe_point import Collector, Followed, WithCollection
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
 from quorumquake.nemesis.client import NemesisClient
@@ -158,15 +163,23 @@ class LiveRun:
             self.recorder = MemoryRecorder(encoder, self._observe_recorded)
         else:
             self.recorder = Recorder(folder.history, folder.columns, encoder, self._observe_recorded)
+        self._safe_point = follow_safe_point(plan.spec, plan.workload)
         self.pool = None
         if plan.cluster.pd_addresses or plan.spec.uses_sql:  # a client can hang or crash its process, or be killed
             assert folder is not None
             spec = plan.spec
             self.pool = WorkerPool(
-                plan.workload, plan.run_id, spec.concurrency, REAL_DEADLINE_NS, folder.clients, client=spec.client
+                plan.workload,
+                plan.run_id,
+                spec.concurrency,
+                REAL_DEADLINE_NS,
+                folder.clients,
+                client=spec.client,
+                value_size=spec.value_size,
+                bounds_of=self._bounds_of,
             )
         self._nemesis = None
-        if plan.selection.kinds or plan.schedule.upgrade or isinstance(plan.workload, Inspects):
+        if plan.selection.kinds or plan.schedule.upgrade or plan.spec.deep or isinstance(plan.workload, Inspects):
             keys, splits = plan.workload.keys(), plan.workload.split_keys()
             journal = None if plan.cluster.deterministic else self.journal  # faults outlive this process
             self._nemesis = NemesisClient(
@@ -198,8 +211,8 @@ class LiveRun:
                     clock=clock,
                     generator=self._generator(),
                     open_client=self._open_client if pool is None else pool.open_client,
-                    nemesis=self._nemesis,
-                    nemesis_threads=self._nemesis.threads if self._nemesis else 0,
+                    nemesis=self._nemesis_client(),
+                    nemesis_threads=self._nemesis.threads + self._spec.deep if self._nemesis else 0,
                     concurrency=self._spec.concurrency,
                     record=record,
                     streams=Streams(self._spec.seed).below("test"),
@@ -248,7 +261,7 @@ class LiveRun:
         await self._cluster.start(splits)
         store = self._cluster.store("setup")
         try:
-            await self._workload.setup(store)
+            await self._workload.setup(padded(store, self._spec.value_size))
         finally:
             await store.close()
 
@@ -288,7 +301,19 @@ class LiveRun:
         return sequenced(self.recorder, self.pool.complete_until)
 
     async def _open_client(self, process: int) -> Client:
-        return self._workload.client(self._cluster.store(f"client-{process}"))
+        store = padded(self._cluster.store(f"client-{process}"), self._spec.value_size)
+        if self._safe_point is not None:
+            store = bounded(store, partial(self._safe_point.bounds_of, process))
+        return self._workload.client(store)
+
+    def _bounds_of(self, process: int) -> Bounds | None:
+        return None if self._safe_point is None else self._safe_point.bounds_of(process)
+
+    def _nemesis_client(self) -> Client | None:
+        """The client that injects the faults, and in a deep run collects garbage."""
+        if self._safe_point is None or self._nemesis is None:
+            return self._nemesis
+        return Collector(self.pool or self._cluster.store("collector"), self._nemesis)
 
     def _generator(self) -> Generator:
         """The operations of clients and nemesis. Some phases depend on the verdict of the history so far."""
@@ -297,7 +322,11 @@ class LiveRun:
         judge_all = partial(judge_run, folder, known=()) if folder and self._cluster.pd_addresses else None
         main = main_phase(spec, workload, self._nemesis, self._schedule, judge=judge_main, say=self._watcher.say)
         healing = [] if self._nemesis is None else [on_nemesis(self._nemesis.healing())]
-        return phases(main, *healing, *final_phases(spec, workload, judge_all))
+        rest = [*healing, *final_phases(spec, workload, judge_all)]
+        if self._safe_point is None:
+            return phases(main, *rest)
+        main = WithCollection(main, self._safe_point, collects=COLLECT_GARBAGE not in getattr(workload, "needs", ()))
+        return Followed(phases(main, *rest), self._safe_point)
 
     async def _release(self) -> None:
         try:

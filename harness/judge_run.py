@@ -37,6 +37,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit, read_exits
 from quorumquake.harness.judge import Report, accepting, ignore, merged, names_of, run_checkers
+from quorumquake.harness.judge_depth import depth_warnings, required_modes, value_checkers
 from quorumquake.harness.known import accept
 from quorumquake.harness.plan import make_spec
 from quorumquake.harness.registry import make_workload
@@ -44,7 +45,6 @@ from quorumquake.harness.stored_run import load_history, read_spec
 from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
 from quorumquake.reports.incidents.diagnosis import with_incidents
 from quorumquake.reports.text import listed
-from quorumquake.workloads.parts.modes import Modes
 
 P = ParamSpec("P")
 
@@ -136,7 +136,7 @@ def judge(
     """
     workload = make_workload(spec.workload, spec.workload_options, "check")
     models = models or spec.model or ()
-    checkers = _checkers_of(spec, workload, models)
+    checkers = [*_checkers_of(spec, workload, models), *value_checkers(spec, workload, history)]
     context = CheckContext(
         spec.workload_options,
         claim_of(spec, workload),
@@ -157,6 +157,7 @@ def judge(
         warnings=[*history.warnings, *missing_checks(history, checkers), *missing_locks(spec, workload)],
     )
     verdicts = run_checkers(checkers, history, context, about, report)
+    about.warnings += depth_warnings(spec, history)
     if spec.uses_library and blame_client(context)[1]:
         note_origin(verdicts)
     elif spec.uses_library:
@@ -196,7 +197,7 @@ def _coverage_of(spec: RunSpec, workload: Workload, minimums: Mapping[str, int])
             raise unknown_name("nemesis", name, NEMESES)
     faults = {name: NEMESES[name].kinds for name in spec.nemesis}
     if spec.operations is None:
-        modes = (*getattr(workload, "own_modes", ()), *Modes.of(spec).unusual())
+        modes = (*getattr(workload, "own_modes", ()), *required_modes(spec))
         overlap = "" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations"
         return Coverage(**minimums, faults=faults, modes=modes, limit_ns=spec.time_limit_ns, overlap=overlap)
     return Coverage(main=0, faults=faults)  # the author of the scenario decides how many operations are enough

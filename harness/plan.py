@@ -18,13 +18,14 @@ from quorumquake.cluster.tikv.clients.library import LibraryChoice, choose_libra
 from quorumquake.harness.clusters import make_cluster, obstacle
 from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
-from quorumquake.harness.core.given_options import read_options, run_fields, use_replacements
+from quorumquake.harness.core.given_options import cluster_in, read_options, run_fields, use_replacements
 from quorumquake.harness.core.interfaces import HasModes, StreamsChecks, Workload
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import TRACEPARENT
 from quorumquake.harness.database import for_database
+from quorumquake.harness.deep import deep_defaults, elections_of, require_depth
 from quorumquake.harness.judge import require_models
 from quorumquake.harness.known_file import read_known
 from quorumquake.harness.registry import APPLICATION, make_workload, mistake_option, options_in_file
@@ -62,6 +63,7 @@ def plan_run(spec: RunSpec) -> Plan:
         UsageError: the options do not fit together.
         EnvironmentFailure: the cluster cannot have one of the faults, or an SQL database does not answer.
     """
+    require_depth(spec)
     run_id = "sim" if spec.simulated else secrets.token_hex(6)
     workload = make_workload(spec.workload, spec.workload_options, run_id)
     if spec.target and SERVICE not in getattr(workload, "needs", ()):
@@ -127,6 +129,7 @@ def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology) -> Sch
             interval_ns=spec.interval_ns,
             limit_ns=spec.time_limit_ns,
             calm_start=spec.simulated,
+            elections=elections_of(spec),
         )
         return schedule.with_parameters(StaleLease.kind, back_ms=round(spec.lease_step_s * 1000))
     for fault in spec.faults:
@@ -197,6 +200,8 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
         options = {**typed.get("workload-opt", {}), **mistake_option(workload, str(bug))}
         typed, file = ({name: value for name, value in given.items() if name != "bug"} for given in (typed, file))
         typed["workload-opt"] = options
+    if (chosen := {**file, **typed}).get("deep"):
+        file = deep_defaults(workload, new_servers=cluster_in(chosen).new_servers) | file
     fields = run_fields(typed, file)
     cluster, bug, names = parse_cluster(fields["cluster"]), fields["bug"], fields["nemesis"]
     if bug is not None and bug not in BUGS:

@@ -20,7 +20,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.nemesis.schedule_builder import MARGIN_NS, ScheduleBuilder, exclusive_ns
+from quorumquake.nemesis.schedule_builder import MARGIN_NS, Elections, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.targets import Plan, describe_targets
 from quorumquake.nemesis.upgrade import UPGRADE, UpgradePlan
@@ -134,6 +134,7 @@ def draw_schedule(
     interval_ns: int,
     limit_ns: int,
     calm_start: bool = False,
+    elections: Elections | None = None,
 ) -> Schedule:
     """Draw the faults of a main phase.
 
@@ -151,6 +152,7 @@ def draw_schedule(
         limit_ns: the length of the main phase. All faults end within it.
         calm_start: begin with a fault of each kind that needs leaders, before others may take them away for the rest of
             a short run.
+        elections: if given, each disruptive fault that aims at a leader lasts until another one is elected.
 
     Raises:
         UsageError: the cluster lacks the nodes for one of the kinds.
@@ -160,7 +162,7 @@ def draw_schedule(
             raise UsageError(f"the fault {kind} is not possible here: {reason}")
     fixed = {kind: FAULTS[kind].fixed_times(limit_ns) for kind in kinds}
     drawn = [kind for kind in kinds if not fixed[kind]]
-    builder = ScheduleBuilder(drawn, topology, streams, limit_ns)
+    builder = ScheduleBuilder(drawn, topology, streams, limit_ns, elections)
     for kind, times in fixed.items():
         builder.add_at_fixed_times(kind, times)
     if not drawn:

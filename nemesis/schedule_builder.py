@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from collections import deque
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Stream, Streams
@@ -25,6 +26,13 @@ OVERLAP_ONE_IN = 4  # disruptive faults: another fault may begin before the clus
 MARGIN_NS = 1 * MILLISECOND  # from the last stop to the time limit
 
 
+class Elections(NamedTuple):
+    """How long the leader of a region, and that of PD, must be away to lose its office."""
+
+    region_ms: int
+    pd_ms: int
+
+
 class ScheduleBuilder:
     """Adds fault after fault to a schedule.
 
@@ -32,12 +40,20 @@ class ScheduleBuilder:
         faults: those added so far.
     """
 
-    def __init__(self, kinds: Sequence[str], topology: Topology, streams: Streams, limit_ns: int) -> None:
+    def __init__(
+        self,
+        kinds: Sequence[str],
+        topology: Topology,
+        streams: Streams,
+        limit_ns: int,
+        elections: Elections | None = None,
+    ) -> None:
         self.faults: list[PlannedFault] = []
         self._kinds = sorted(kinds, key=list(FAULTS).index)
         self._topology = topology
         self._streams = streams
         self._limit = limit_ns
+        self._elections = elections
         self._rounds = 0
         # The places of each kind in the queue of faults that the rounds still need. A long run may queue thousands.
         self._queue: dict[str, deque[int]] = {kind: deque() for kind in self._kinds}
@@ -129,17 +145,26 @@ class ScheduleBuilder:
         plan = fault.draw(stream, self._topology)
         duration = 0
         if isinstance(fault, LastingFault):
-            if number and start + SHORTEST_NS > self._limit:
+            deposing = self._deposing_ns(fault, plan)
+            least = deposing + fault.real_ms * MILLISECOND if deposing else SHORTEST_NS
+            if number and start + least > self._limit:
                 return
-            # No fault lasts longer than a third of the run.
+            # No fault lasts longer than a third of the run, unless an election does.
             drawn = min(fault.draw_duration_ns(stream, plan), max(SHORTEST_NS, self._limit // 3))
-            duration = min(drawn, self._limit - MARGIN_NS - start)
+            duration = min(max(drawn, deposing), self._limit - MARGIN_NS - start)
         planned = self._append(kind, start, duration, plan)
         stop = planned.stop + exclusive_ns(kind, self._topology)
         if isinstance(fault, Partition):
             stop = self._add_companions(fault, planned, number)
         if isinstance(fault, LastingFault) or fault.recovery_ms:
             self._plan_recovery(fault, stop, self._streams("fault", kind, number, "recovery"))
+
+    def _deposing_ns(self, fault: Fault, plan: Plan) -> int:
+        """Return how long a fault must last to depose the leader at which it aims; 0 if it need not."""
+        if self._elections is None or not fault.recovery_ms:
+            return 0
+        needed_ms = {"region-leader": self._elections.region_ms, "pd-leader": self._elections.pd_ms}
+        return needed_ms.get(plan.get("on", ""), 0) * MILLISECOND
 
     def _plan_recovery(self, fault: Fault, stop: int, stream: Stream) -> None:
         self._kind_free_at[fault.kind] = stop + REST_NS

@@ -125,8 +125,10 @@ class Bank(TxnWorkload):
         committed = acknowledged_transfers(history).tolist()
         return ReadbackGenerator(history, committed, self._describe_readback, share, anomalies)
 
-    def _describe_readback(self, transfer: Op) -> dict[str, Any]:
+    def _describe_readback(self, transfer: Op) -> dict[str, Any] | None:
         value = transfer.value
+        if value["commit_ts"] < self.oldest_ts():
+            return None
         accounts = sorted(record[0] for record in value["write"])
         return {"id": next(self.unique), "of": value["id"], "ts": value["commit_ts"], "accounts": accounts}
 

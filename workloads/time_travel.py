@@ -43,6 +43,7 @@ class TimeTravel(Transfers):
     name = "time-travel"
     claim = "strict-serializable"
     needs = (COLLECT_GARBAGE,)
+    reach_ms = KEPT_MS
     MISTAKES: ClassVar[Mapping[str, str]] = {
         "own-clock": "The application reads at the time of its own clock, which is 50 ms ahead of PD."
     }
@@ -97,8 +98,13 @@ class TimeTravel(Transfers):
 
     def next_read(self, draw: Stream) -> tuple[str, dict[str, int | None]]:
         """Read at a new timestamp, or again at an old one."""
-        again = self._known and draw.chance(2, 3)
-        return "read", {"ts": draw.choice(self._known) if again else None}
+        known = self._readable()
+        return "read", {"ts": draw.choice(known) if known and draw.chance(2, 3) else None}
+
+    def _readable(self) -> Sequence[int]:
+        """Return the remembered timestamps that an operation may read at."""
+        oldest = self.oldest_ts()
+        return [ts for ts in self._known if ts >= oldest] if oldest else self._known
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
         """Transfer money, and now and then collect garbage."""
@@ -125,7 +131,7 @@ class TimeTravel(Transfers):
 
     def final_operations(self) -> list[tuple[str, Any]]:
         """Read a last time after all faults, also at old timestamps."""
-        known = list(self._known)
+        known = list(self._readable())
         again = known[:: max(1, len(known) // READ_AGAIN)][:READ_AGAIN]
         return [("read", {"ts": ts}) for ts in (*again, None)]
 
@@ -141,7 +147,12 @@ class TimeTravel(Transfers):
 
     def first_readable_ts(self, history: History) -> int:
         """Return the highest safe point that may be in force."""
-        return max(_safe_points(history).values(), default=0)
+        return max([self.oldest_ts(), *_safe_points(history).values()])
+
+    def may_be_collected(self, history: History, op: Op) -> bool:
+        """Return whether the operation with this completion may have read below a safe point."""
+        ts = op.value["ts"] if op.f == "read" else (op.ext or {}).get("start_ts")
+        return any((ts or 0) < safe_point for begin, safe_point in _safe_points(history).items() if begin < op.index)
 
     def checkers(self) -> list[Checker]:
         """Return what judges the history."""

@@ -73,6 +73,26 @@ class KeyExists(Aborted):
     word = "key-exists"
 
 
+class TooOld(Aborted):
+    """The harness has refused a snapshot, because garbage collection may pass its timestamp."""
+
+    word = "too-old"
+
+
+class LostValue(StoreError):
+    """A version is there, but its value is not: TiKV's ``DefaultNotFound``. It is no ``Aborted``, which is retried."""
+
+    definite = True
+    word = "lost-value"
+
+
+class DamagedValue(StoreError):
+    """A value has the wrong padding, see ``cluster.padding``."""
+
+    definite = True
+    word = "damaged-value"
+
+
 class Unavailable(StoreError):
     """The cluster did not respond, even after retries."""
 

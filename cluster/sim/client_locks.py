@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from math import isqrt
 from typing import Any, Final
 
-from quorumquake.cluster.api.errors import Aborted, RolledBack
+from quorumquake.cluster.api.errors import Aborted, LostValue, RolledBack
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_rpc import LOCK_ON_LOCK, LOCK_ON_READ, Budget, Cause, Connection
 from quorumquake.cluster.sim.states import ASYNC_FINISHED, LOCK_COMMITTED, LOCK_ROLLED_BACK
@@ -86,6 +86,12 @@ async def _txn_status(connection: Connection, lock: wire.Locked, now: int, budge
         return wire.TxnStatus(ttl_ms=0 if expired and lock.kind == "pessimistic" else lock.ttl_ms)
     assert isinstance(answer, wire.TxnStatus), answer
     return answer
+
+
+def require_value(answer: Any) -> None:
+    """Raise LostValue if a server has found a version without its value."""
+    if type(answer) is wire.DefaultNotFound:
+        raise LostValue(f"DefaultNotFound: key {answer.key.decode(errors='replace')}, written at {answer.start_ts}")
 
 
 def is_expired(start_ts: int, ttl_ms: int, now: int) -> bool:
@@ -225,6 +231,7 @@ class PessimisticLocks:
         again: list[bytes] = []
         locks: list[wire.Locked] = []
         for share, answer in answers:
+            require_value(answer)
             if isinstance(answer, wire.PairsResult):
                 found = dict(answer.pairs)
                 self.values.update({key: found.get(key) for key in share})

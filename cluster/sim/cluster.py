@@ -50,13 +50,22 @@ class SimCluster:
         nodes: number of TiKV servers, at least 3.
         bugs: names of planted bugs (``cluster.sim.bugs.catalogue``).
         latency: the multiple of the usual latency of the network.
+        deep: whether regions elect their leaders within 2 to 4 s, and keep short logs.
     """
 
     name = "sim"
     deterministic = True
     pd_addresses: tuple[str, ...] = ()
 
-    def __init__(self, streams: Streams, nodes: int = 5, bugs: frozenset[str] = frozenset(), latency: int = 1) -> None:
+    def __init__(
+        self,
+        streams: Streams,
+        nodes: int = 5,
+        bugs: frozenset[str] = frozenset(),
+        latency: int = 1,
+        *,
+        deep: bool = False,
+    ) -> None:
         if nodes < REPLICAS:
             raise UsageError(f"the simulated cluster needs at least {REPLICAS} nodes, not {nodes}")
         unknown = sorted(bugs.difference(BUGS))
@@ -68,7 +77,7 @@ class SimCluster:
         self._network = network = Network(self._loop, streams, latency)
         self._pd = [PdMember(name, network, PD_NAMES) for name in PD_NAMES]
         names = [f"kv{i + 1}" for i in range(nodes)]
-        self._tikv = [TikvServer(name, network, PD_NAMES) for name in names]
+        self._tikv = [TikvServer(name, network, PD_NAMES, deep=deep) for name in names]
         self.nodes = (*(Node(name, "pd") for name in PD_NAMES), *(Node(name, "tikv") for name in names))
         self.faults = SimFaults(network, [*self._pd, *self._tikv])
 

@@ -27,6 +27,14 @@ WRITE: Final = 2
 _COMMIT_TS = attrgetter("commit_ts")
 
 
+class MissingValue(LookupError):
+    """A record refers to a long value that is not in ``default``. Only a bug causes this."""
+
+    def __init__(self, key: bytes, start_ts: int) -> None:
+        super().__init__(key, start_ts)
+        self.error = wire.DefaultNotFound(key, start_ts)
+
+
 class Lock(Struct, frozen=True, gc=False):
     """The lock of a key. ``for_update_ts`` is 0 in an optimistic transaction.
 
@@ -84,7 +92,7 @@ class Mvcc:
     # Reading.
 
     def value(self, key: bytes, ts: int) -> bytes | None:
-        """Return the value that is visible at ``ts``, or None. Ignores locks."""
+        """Return the value that is visible at ``ts``, or None. Ignores locks. Raises MissingValue."""
         records = self.write.get(key)
         if not records:
             return None
@@ -95,7 +103,10 @@ class Mvcc:
             record = records[end]
             kind = record.kind
             if kind == "put":
-                return self.default[key, record.start_ts]
+                try:
+                    return self.default[key, record.start_ts]
+                except KeyError:
+                    raise MissingValue(key, record.start_ts) from None
             if kind == "delete":
                 return None
         return None
@@ -213,7 +224,7 @@ class Mvcc:
             kept = [visible] if visible is not None and visible.kind == "put" else []
             for record in records[:end]:
                 if record.kind == "put" and record is not visible:
-                    del self.default[key, record.start_ts]
+                    self.default.pop((key, record.start_ts), None)
             records[:end] = kept
 
     # Flushing and copying.

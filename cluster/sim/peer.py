@@ -21,7 +21,7 @@ from quorumquake.cluster.sim.raft_log import RaftLog
 from quorumquake.cluster.sim.region_machine import PrepareMerge, RegionMachine, SplitEntry, WriteEntry
 from quorumquake.cluster.sim.replica_reads import ReplicaReads
 from quorumquake.cluster.sim.states import READ_BESIDE_SPLIT, WRITE_BESIDE_SPLIT
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import MILLISECOND, SECOND
 
 if TYPE_CHECKING:
     from quorumquake.cluster.sim.tikv import TikvServer
@@ -31,6 +31,10 @@ Reply = Callable[[Any], None]
 # TiKV's defaults: 10 election ticks of 1 s, a heartbeat every 2 ticks, raft-store-max-leader-lease of 9 s.
 RAFT_CONFIG: Final = RaftConfig(
     heartbeat_ns=2 * SECOND, election_ns=10 * SECOND, lease_ns=9 * SECOND, compact_after=200
+)
+# In a deep run, as cluster/tikv/config/tikv-deep.toml has it for real servers.
+DEEP_RAFT_CONFIG: Final = RaftConfig(
+    heartbeat_ns=400 * MILLISECOND, election_ns=2 * SECOND, lease_ns=1800 * MILLISECOND, compact_after=30
 )
 # These commands read the keys that they lock, or only check that a key is absent.
 _CHECK_KEYS: Final = (wire.Prewrite, wire.PessimisticLock)
@@ -129,7 +133,7 @@ class Peer:
             remove_source=partial(server.merges.remove_source, self),
         )
         members = region.peers if region is not None else ()
-        self.raft = Raft(server, str(region_id), members, RAFT_CONFIG, self.machine, RaftLog(index, term))
+        self.raft = Raft(server, str(region_id), members, server.raft_config, self.machine, RaftLog(index, term))
         self.replica_reads = ReplicaReads(server, self)
 
     @property

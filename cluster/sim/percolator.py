@@ -15,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.mvcc import DEFAULT, LOCK, WRITE, Batch, Change, Lock, Mvcc, Write
+from quorumquake.cluster.sim.mvcc import DEFAULT, LOCK, WRITE, Batch, Change, Lock, MissingValue, Mvcc, Write
 
 
 class Evaluation(Struct, frozen=True):
@@ -95,6 +95,13 @@ def _read(mvcc: Mvcc, keys: list[bytes], ts: int, limit: int) -> Evaluation:
 
 def read_settled(mvcc: Mvcc, command: wire.Read) -> object:
     """Read at a timestamp at or below which no transaction can commit any more, so that locks do not matter."""
+    try:
+        return _read_settled(mvcc, command)
+    except MissingValue as missing:
+        return missing.error
+
+
+def _read_settled(mvcc: Mvcc, command: wire.Read) -> object:
     ts = command.ts
     if isinstance(command, wire.Get):
         return wire.GetResult(mvcc.value(command.key, ts))
@@ -466,7 +473,10 @@ EVALUATE: Final[dict[type, Callable[[Mvcc, Any], Evaluation]]] = {
 
 def evaluate(mvcc: Mvcc, command: wire.Command) -> Evaluation:
     """Return a command's answer and its changes, without applying them."""
-    return EVALUATE[type(command)](mvcc, command)
+    try:
+        return EVALUATE[type(command)](mvcc, command)
+    except MissingValue as missing:
+        return Evaluation(missing.error)
 
 
 READS: Final = (wire.Get, wire.BatchGet, wire.Scan)

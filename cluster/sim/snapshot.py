@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.api import ReadFrom, ReadSource
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.client_locks import resolve_locks
+from quorumquake.cluster.sim.client_locks import require_value, resolve_locks
 from quorumquake.cluster.sim.client_rpc import Budget, Connection, Route
 from quorumquake.cluster.sim.network import RpcError
 from quorumquake.harness.core.time import SECOND
@@ -168,6 +168,7 @@ class SimSnapshot:
         return None
 
     def _record(self, store: str, served_as: ReadFrom, answer: Any) -> None:
+        require_value(answer)
         if not isinstance(answer, wire.Locked):
             self.read_sources.append(ReadSource(store, served_as))
 

@@ -11,7 +11,7 @@ from quorumquake.cluster.sim.concurrency import Concurrency
 from quorumquake.cluster.sim.merge import Merges
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.network import Network, RpcError
-from quorumquake.cluster.sim.peer import Peer, Reply
+from quorumquake.cluster.sim.peer import DEEP_RAFT_CONFIG, RAFT_CONFIG, Peer, Reply
 from quorumquake.cluster.sim.raft import RaftNode
 from quorumquake.cluster.sim.raft_messages import Message
 from quorumquake.cluster.sim.region_machine import SplitEntry
@@ -55,8 +55,9 @@ class PdConnection:
 class TikvServer(RaftNode):
     """One server. Call ``bootstrap`` before the first ``start``."""
 
-    def __init__(self, name: str, network: Network, pd_members: Sequence[str]) -> None:
+    def __init__(self, name: str, network: Network, pd_members: Sequence[str], *, deep: bool = False) -> None:
         super().__init__(name, network)
+        self.raft_config = DEEP_RAFT_CONFIG if deep else RAFT_CONFIG
         self.merges = Merges(self)
         self._pd = PdConnection(self, pd_members)
         self._peers: dict[int, Peer] = {}

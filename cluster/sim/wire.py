@@ -163,6 +163,13 @@ class AlreadyExists(Struct, frozen=True):
     key: bytes
 
 
+class DefaultNotFound(Struct, frozen=True):
+    """A read: the version of ``key`` that the transaction of ``start_ts`` wrote is there, but its value is not."""
+
+    key: bytes
+    start_ts: int
+
+
 class TxnNotFound(Struct, frozen=True):
     """CheckTxnStatus: the key has neither a lock nor a record of the transaction."""
 

@@ -7,13 +7,14 @@ import ipaddress
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
 from quorumquake.harness.core.options import DockerOptions
+from quorumquake.harness.core.toml_file import parse_toml
 
 PD_CLIENT_PORT: Final = 2379
 PD_PEER_PORT: Final = 2380
@@ -117,19 +118,40 @@ class Layout(msgspec.Struct, frozen=True):
 
 
 def config_of(options: DockerOptions, role: str) -> bytes:
-    """The configuration file of a server: the user's, or else ours for small machines.
+    """The configuration file of a server: the user's, or else ours for small machines, and the deep settings.
 
     Raises:
         EnvironmentFailure: the user's file cannot be read.
-        UsageError: it is too large.
+        UsageError: it is too large, or the deep settings cannot be laid over it.
     """
+    content = _plain_config(options, role)
+    if role != "tikv" or not options.deep:
+        return content
+    import tomlkit  # noqa: PLC0415 (slow, and only needed here)
+
+    below = parse_toml(content.decode("utf-8-sig", "replace"), options.kv_config)
+    return tomlkit.dumps(_laid_over(below, parse_toml(_own_config("tikv-deep").decode(), "tikv-deep"))).encode()
+
+
+def _laid_over(below: Any, above: Any) -> Any:
+    """Merge tables at every level; other values of ``above`` replace those of ``below``."""
+    if not isinstance(below, dict) or not isinstance(above, dict):
+        return above
+    return below | {name: _laid_over(below.get(name), value) for name, value in above.items()}
+
+
+def _own_config(name: str) -> bytes:
+    return importlib.resources.files("quorumquake.cluster.tikv").joinpath("config", f"{name}.toml").read_bytes()
+
+
+def _plain_config(options: DockerOptions, role: str) -> bytes:
     if own := options.pd_config if role == "pd" else options.kv_config:
         try:
             with Path(own).open("rb") as file:
                 return read_limited(file, Path(own), TOML_SIZE)
         except OSError as error:
             raise EnvironmentFailure(f"cannot read {own}: {error.strerror}") from None
-    content = importlib.resources.files("quorumquake.cluster.tikv").joinpath("config", f"{role}.toml").read_bytes()
+    content = _own_config(role)
     if role == "pd":
         replicas = REPLICAS if options.kv >= REPLICAS else 1
         content += f"\n[replication]\nmax-replicas = {replicas}\n".encode()

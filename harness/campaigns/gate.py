@@ -26,6 +26,8 @@ from quorumquake.reports.many_runs import LiveRuns, RunOutcome
 from quorumquake.reports.text import count, say
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
+DEEP_WORKLOAD: Final = "scans"  # every deep gate has it
+_OF_WORKLOADS: Final = ("workload-opt", "model", "fail-fast")  # options that suit only the workloads of the file
 MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput")
 
 
@@ -144,17 +146,20 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
     """Make a run of each combination."""
     common = read_options(gate.options, RUN | SERVERS)
     common |= read_options({"known": gate.known}, KNOWN) if gate.known else {}
-    common |= {name: typed[name] for name in ("out", "known", "trace-url") if name in typed}
+    common |= {name: typed[name] for name in ("out", "known", "trace-url", "deep") if name in typed}
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:
         clusters.append({"version": gate.versions[0], "upgrade-to": gate.versions[-1]})
-    for workload, nemesis, cluster in itertools.product(gate.workloads, gate.nemesis, clusters):
+    options = dict.fromkeys(gate.workloads, common)
+    if common.get("deep"):
+        options.setdefault(DEEP_WORKLOAD, {name: value for name, value in common.items() if name not in _OF_WORKLOADS})
+    for workload, nemesis, cluster in itertools.product(options, gate.nemesis, clusters):
         own = read_options({"nemesis": nemesis, "seed": seed, **cluster}, RUN | SERVERS)
         releases = "-to-".join(cluster.values())
         if releases:
             own["out"] = str(Path(common.get("out", RUN["out"].default)) / releases)
         name = ", ".join(filter(None, (workload, nemesis, releases, f"seed {seed}")))
-        yield name, spec_of(workload, {**common, **own}, {})
+        yield name, spec_of(workload, {**options[workload], **own}, {})
 
 
 def _run_round(

@@ -13,12 +13,13 @@ import msgspec
 
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS, Guarantee
+from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.clusters import make_cluster, obstacle
 from quorumquake.harness.core.errors import ExitCode, require_names, unknown_name, worst_code
 from quorumquake.harness.core.given_options import cluster_in
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.deep import STORES, require_depth
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.plan import plan_run, spec_of, used_client
 from quorumquake.harness.registry import APPLICATION, mistakes, workload_class
@@ -44,7 +45,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
         UsageError: there is no promise of that name, or an option is wrong.
         EnvironmentFailure: the page cannot be written.
     """
-    chosen = _choose(typed.get("only", ()))
+    chosen = _choose(typed.get("only", ()), deep=typed.get("deep", False))
     if (bug := typed.get("bug", "")).startswith(APPLICATION) and bug not in mistakes():
         raise unknown_name("application mistake", bug, mistakes())
     seed = typed.get("seed", secrets.randbits(32))
@@ -97,8 +98,8 @@ def _summary(rows: Sequence[Row], page: Path) -> str:
     return "\n".join([*lines, f"report: {page}"])
 
 
-def _choose(names: Sequence[str]) -> dict[str, Guarantee]:
-    known = {each.name: each for each in GUARANTEES}
+def _choose(names: Sequence[str], *, deep: bool) -> dict[str, Guarantee]:
+    known = {each.name: each for each in (*GUARANTEES, *(DEEP_GUARANTEES if deep or names else ()))}
     require_names("promise", names, known)
     return {name: known[name] for name in names} or known
 
@@ -108,7 +109,7 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
     cluster, bug = cluster_in(common), str(common.get("bug", ""))
     faults = {"nemesis": (ALL,)} if cluster.owned else {}
     possible = guarantee.nemesis or (None if cluster.simulated else REAL_FAULTS)
-    stores = max(guarantee.stores, common.get("kv", SERVERS["kv"].default))
+    stores = max(guarantee.stores, common.get("kv", STORES if common.get("deep") else SERVERS["kv"].default))
     servers = {"kv": stores} if cluster.new_servers else {}
     for number, (workload, options) in enumerate(guarantee.workloads):
         elsewhere = bug.startswith(APPLICATION) and bug not in mistakes(workload)
@@ -116,6 +117,7 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
         own = {"max_recovery": round(max_recovery_s)} if workload == "recovery" and max_recovery_s else options
         seed = Streams(common["seed"])(guarantee.name, number).below(2**32)  # other faults for each run
         spec = spec_of(workload, {**given, **servers, **faults, "seed": seed, "workload-opt": own}, {})
+        require_depth(spec)
         names = tuple(name for name in spec.nemesis if possible is None or name in possible)
         yield dataclasses.replace(spec, nemesis=names, extends=not cluster.simulated)
 

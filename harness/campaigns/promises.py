@@ -149,3 +149,13 @@ GUARANTEES: Final = (
         (("backup", {}),),
     ),
 )
+# Only a deep run reaches what can break these, so they are tested with ``--deep``, or if ``--only`` names them.
+DEEP_GUARANTEES: Final = (
+    Guarantee(
+        "deletions",
+        "A deleted key stays deleted, and a scan returns every other key.",
+        "Clients delete keys, insert them again and scan both ways.",
+        "A deleted key returns, or a scan skips a key.",
+        (("scans", {}),),
+    ),
+)

@@ -73,7 +73,7 @@ def _command(bug: Bug, seed: int) -> str:
     """Return the shortest command that runs the workload of a bug with a seed."""
     options = {"bug": bug.name, **bug.options, "seed": seed}
     sizes = [f" --workload-opt {name}={value}" for name, value in options.pop("workload_options", {}).items()]
-    given = [f" --{name.replace('_', '-')} {value}" for name, value in options.items()]
+    given = [f" --{name.replace('_', '-')} {value}".removesuffix(" True") for name, value in options.items()]
     return f"quorumquake run {bug.workload}{''.join([*given, *sizes])}"
 
 

@@ -122,7 +122,7 @@ def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
 
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@takes(KNOWN, OUT, TRACES, OUTPUT)
+@takes({"deep": RUN["deep"]}, KNOWN, OUT, TRACES, OUTPUT)
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
@@ -149,7 +149,10 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
 
 @cli.command(cls=GroupedCommand)
 @takes(
-    {name: RUN[name] for name in ("cluster", "client", "time-limit", "seed", "bug", "known", "out", "upgrade-to")},
+    {
+        name: RUN[name]
+        for name in ("cluster", "client", "time-limit", "seed", "bug", "known", "out", "upgrade-to", "deep")
+    },
     GUARANTEES,
     SERVERS,
 )

@@ -134,7 +134,7 @@ def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
     Raises:
         UsageError: the subnet is too small.
     """
-    options = DockerOptions(**fields_of(SERVERS, chosen))
+    options = DockerOptions(**fields_of(SERVERS, chosen), deep=chosen.get("deep", False))
     nodes = options.pd + options.kv
     if ipaddress.IPv4Network(options.subnet).num_addresses < nodes + RESERVED_ADDRESSES:
         raise UsageError(f"subnet {options.subnet} is too small for {nodes} nodes")

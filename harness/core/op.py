@@ -29,7 +29,8 @@ HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all fault
 # What the nemesis does for workloads after that; see ``nemesis.requests``.
 LEAD_FROM: Final = "lead-from"
 AWAIT_REPLICAS: Final = "await-replicas"
-REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS)
+COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.safe_point``
+REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLLECT)
 
 
 class Op(msgspec.Struct, omit_defaults=True):

@@ -169,6 +169,17 @@ def _bytes(value: Any) -> int:
     return size
 
 
+_LONGEST_VALUE: Final = 1 << 20
+
+
+def _value_size(value: Any) -> str:
+    """Return ``mixed``, a number of bytes, or nothing for values as they are."""
+    if value in (MIXED, NONE, ""):
+        return "" if value == NONE else value
+    match = re.fullmatch(r"(\d+)\s*([km]?)b?", str(value).strip().lower())
+    return str(_within(int(match[1]) * 1024 ** " km".index(match[2] or " ") if match else 0, 1, _LONGEST_VALUE))
+
+
 _MOST_SEEDS: Final = 100_000
 
 
@@ -210,6 +221,7 @@ DURATION: Final = OptionType("TIME", "a time such as 60, 90s, 2m or 1h (at most 
 MOMENT: Final = OptionType("TIME", "a time such as 0, 12.5s or 2m", _moment)
 SEEDS: Final = OptionType("1-20", "seeds such as 1-20 or 3,7,10-12", _seeds)
 MEMORY: Final = OptionType("SIZE", "an amount of memory such as 500M or 2G (at least 64M)", _bytes)
+VALUE_SIZE: Final = OptionType("SIZE|mixed", "a size such as 256 or 40KB (at most 1MB), or mixed", _value_size)
 SUBNET: Final = OptionType(
     "CIDR", "an IPv4 network such as 198.18.0.0/24", lambda value: str(ipaddress.IPv4Network(value))
 )

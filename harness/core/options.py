@@ -37,6 +37,7 @@ from quorumquake.harness.core.option_types import (
     TARGET,
     TRACE_URL,
     VALUE,
+    VALUE_SIZE,
     OptionType,
     choice,
     number,
@@ -162,6 +163,7 @@ class DockerOptions:
     subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
+    deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -254,7 +256,13 @@ class RunSpec:
     )
     staleness_s: float = load_option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
     deep: bool = load_option(
-        False, FLAG, "Long values, garbage collection, tiny buffers, all ways to commit and read.", off=False
+        False,
+        FLAG,
+        "Make minutes look like weeks: tiny buffers, long values, garbage collection, all modes.",
+        off=False,
+    )
+    value_size: str = load_option(
+        "", VALUE_SIZE, "Pad values to this size; mixed: around 255 bytes, and up to 100 KB.", off=""
     )
     steady: bool = load_option(
         False, FLAG, "No pauses and no short-lived keys in append and rw-register on SQL.", needs=SQL, off=False

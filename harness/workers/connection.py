@@ -180,8 +180,8 @@ class Connection(asyncio.Protocol):
 
     # Sending.
 
-    async def call(self, what: str) -> None:
-        """Let the process ``probe`` the cluster or ``setup`` the workload.
+    async def call(self, what: str, ts: int = 0) -> int:
+        """Let the process carry out a ``messages.Call``; return the timestamp of its answer.
 
         Raises:
             EnvironmentFailure: the client process raised it, or it ended.
@@ -190,17 +190,19 @@ class Connection(asyncio.Protocol):
         """
         self._answer = self._loop.create_future()
         try:
-            self.send(messages.Call(what))
+            self.send(messages.Call(what, ts))
             answer = await self._answer
         except ProcessLost:
             raise EnvironmentFailure(f"a client process died during {what}") from None
         if answer.error:
             kinds = {ExitCode.ENVIRONMENT: EnvironmentFailure, ExitCode.USAGE: UsageError}
             raise kinds.get(ExitCode(answer.code), RuntimeError)(answer.error)
+        return answer.ts
 
     def begin(self, process: int, opened: OpenOp) -> None:
         """Let the process carry out an operation, with a deadline for its commit if a fault asks for one."""
-        self.send(messages.Do(process, opened.op, self._pool.deadlines.take(opened.op, opened.completion)))
+        deadline = self._pool.deadlines.take(opened.op, opened.completion)
+        self.send(messages.Do(process, opened.op, deadline, self._pool.bounds_of(process)))
 
     def announce_commits(self, *, on: bool) -> None:
         """Let the process announce each commit, or not."""

@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from quorumquake.cluster.bounds import Bounds
 from quorumquake.cluster.sql.store import Session
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.core.errors import ExitCode
@@ -30,6 +31,7 @@ class Job(msgspec.Struct, frozen=True):
         client: the name of the client library.
         routes: ``STORE=PROXY`` for each store that is reached through a proxy.
         session: how to use an SQL database instead.
+        value_size: the size to which values are padded; see ``cluster.padding``.
     """
 
     workload: str
@@ -40,6 +42,7 @@ class Job(msgspec.Struct, frozen=True):
     client: str = DEFAULT
     routes: Sequence[str] = ()
     session: Session | None = None
+    value_size: str = ""
 
 
 # From the harness to a client process.
@@ -54,6 +57,7 @@ class Do(msgspec.Struct, array_like=True, tag=1):
     process: int
     op: Op
     deadline_percent: int = 0
+    bounds: Bounds | None = None  # in a deep run
 
 
 class Cancel(msgspec.Struct, array_like=True, tag=2):
@@ -75,9 +79,13 @@ class AnnounceCommits(msgspec.Struct, array_like=True, tag=4):
 
 
 class Call(msgspec.Struct, array_like=True, tag=5):
-    """``probe`` the cluster or ``setup`` the workload. ``Answer`` answers it."""
+    """``probe`` the cluster, ``setup`` the workload, take a ``timestamp``, or ``collect`` garbage up to ``ts``.
+
+    ``Answer`` answers it.
+    """
 
     what: str
+    ts: int = 0
 
 
 class Stop(msgspec.Struct, array_like=True, tag=6):
@@ -141,6 +149,7 @@ class Answer(msgspec.Struct, array_like=True, tag=5):
 
     error: str = ""
     code: int = ExitCode.ENVIRONMENT
+    ts: int = 0  # the timestamp, or the safe point in force
 
 
 News = Hello | Report | Closed | Committing | Answer

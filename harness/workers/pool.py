@@ -11,13 +11,15 @@ import contextlib
 import itertools
 import os
 import time
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Any, Final, cast
 
 import msgspec
 
 from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api.errors import Unavailable
+from quorumquake.cluster.bounds import Bounds
 from quorumquake.cluster.sql.store import Session
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.core.aio import shield
@@ -42,6 +44,7 @@ TICK_S: Final = 0.25
 SLOW_S: Final = 5.0  # for a busy harness to notice that a client process hangs
 START_S: Final = 60.0  # for the first client processes to be ready
 CALL_S: Final = 120.0  # for a probe or the set-up; each of their calls has a shorter time limit of its own
+COLLECT_S: Final = 12.0  # for a step of garbage collection, which client-go gives up after 8 s
 STARTS: Final = 3  # failed starts in a row before the pool gives up
 STOP_S: Final = 4.0  # for clients to close at the end of the run
 COMMIT_S: Final = 2.0  # for a commit to begin when a client process is to be killed
@@ -69,6 +72,8 @@ class WorkerPool:
         deadline_ns: the time limit of an operation.
         log: the file for the standard error of the client processes. None: the harness's standard error.
         client: the name of the client library.
+        value_size: the size to which values are padded.
+        bounds_of: returns the bounds of the operation that a logical process begins; None: it has none.
     """
 
     def __init__(
@@ -80,10 +85,14 @@ class WorkerPool:
         log: Path | None = None,
         *,
         client: str = DEFAULT,
+        value_size: str = "",
+        bounds_of: Callable[[int], Bounds | None] = lambda _: None,
     ) -> None:
         class_ = type(workload)
         options = {option.name: cast("Any", workload).options[option.name] for option in class_.OPTIONS}
         self._job = Job(f"{class_.__module__}:{class_.__qualname__}", options, run_id, (), deadline_ns, client)
+        self._job = msgspec.structs.replace(self._job, value_size=value_size)
+        self.bounds_of = bounds_of
         self._log = log
         self._host: Host | None = None
         self._connections: list[Connection] = []
@@ -92,6 +101,7 @@ class WorkerPool:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._commits: set[asyncio.Future[tuple[Connection, Committing, OpenOp]]] = set()  # that faults wait for
         self._delays = itertools.cycle(INTO_COMMIT_S)
+        self._asked: asyncio.Task[int] | None = None  # the last step of garbage collection
         self._closing = False
         self.deadlines = CommitDeadlines()
         self.hurry = self.deadlines.hurry  # for the nemesis
@@ -203,6 +213,26 @@ class WorkerPool:
                 await self._connections[0].call(what)
         except TimeoutError:
             raise EnvironmentFailure(f"a client process did not finish {what} within {CALL_S:g} s") from None
+
+    async def current_timestamp(self) -> int:
+        """Get a timestamp from PD, through a client process. Raises Unavailable."""
+        return await self._ask("timestamp")
+
+    async def collect_garbage(self, safe_point: int) -> int:
+        """Let a client process raise the safe point; return the one in force. Raises Unavailable."""
+        return await self._ask("collect", safe_point)
+
+    async def _ask(self, what: str, ts: int = 0) -> int:
+        if self._asked is None or self._asked.done():  # a late answer must not be taken for that of the next call
+            self._asked = asked = asyncio.create_task(self._connections[0].call(what, ts))
+            asked.add_done_callback(lambda task: task.cancelled() or task.exception())  # it may have been given up
+            await asyncio.wait([asked], timeout=COLLECT_S)
+            try:
+                if asked.done():
+                    return asked.result()
+            except EnvironmentFailure as error:
+                raise Unavailable(str(error)) from None
+        raise Unavailable("a client process does not answer")
 
     async def open_client(self, process: int) -> RemoteClient:
         """Return the client of a logical process. It connects to the cluster when its first operation comes."""

@@ -19,7 +19,11 @@ from typing import Any, Final, NoReturn, cast
 import msgspec
 import uvloop
 
+from quorumquake.cluster.api import Store
+from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
+from quorumquake.cluster.bounds import Bounds, bounded
+from quorumquake.cluster.padding import padded
 from quorumquake.cluster.sql.store import SqlStore
 from quorumquake.cluster.tikv.clients.library import OpenStore, store_opener
 from quorumquake.cluster.tikv.probe import probe
@@ -66,11 +70,12 @@ async def _serve(job: messages.Job, sock: socket.socket) -> None:
 class _LogicalProcess:
     """Carries out one operation at a time."""
 
-    __slots__ = ("client", "number", "started", "task")
+    __slots__ = ("bounds", "client", "number", "started", "task")
 
     def __init__(self, number: int, client: GuardedClient) -> None:
         self.number = number
         self.client = client
+        self.bounds: Bounds | None = None  # of its operation
         self.task: asyncio.Task[None] | None = None
         self.started = 0  # when the running operation started; 0: none is running
 
@@ -89,6 +94,7 @@ class ClientProcess(asyncio.Protocol):
         self._report_is_planned = False
         self._announces_commits = False
         self._tasks: set[asyncio.Task[None]] = set()
+        self._collector: Store | None = None  # the client of garbage collection
         self._frames = Frames()
         self._transport = cast("asyncio.Transport", None)
 
@@ -119,6 +125,7 @@ class ClientProcess(asyncio.Protocol):
     def _obey(self, command: messages.Command) -> None:
         if isinstance(command, messages.Do):
             process = self._process(command.process)
+            process.bounds = command.bounds
             process.task = self._loop.create_task(self._carry_out(process, command.op, command.deadline_percent))
         elif isinstance(command, messages.Cancel):
             self._cancel(self._process(command.process))
@@ -127,7 +134,7 @@ class ClientProcess(asyncio.Protocol):
         elif isinstance(command, messages.AnnounceCommits):
             self._announces_commits = command.on
         elif isinstance(command, messages.Call):
-            self._start_task(self._call(command.what))
+            self._start_task(self._call(command.what) if command.what in ("probe", "setup") else self._ask(command))
         elif isinstance(command, messages.Stop):
             self._start_task(self._stop())
 
@@ -139,7 +146,9 @@ class ClientProcess(asyncio.Protocol):
         return process
 
     async def _open_client(self, process: int) -> Client:
-        client = self._workload.client(self._open_store(partial(self._before_commit, process)))
+        store = padded(self._open_store(partial(self._before_commit, process)), self._job.value_size)
+        owner = self._processes[process]
+        client = self._workload.client(bounded(store, lambda: owner.bounds or Bounds()) if owner.bounds else store)
         if hasattr(client, "writer_suffix"):  # if this process is killed, its idle logical processes go on in the next
             cast("Any", client).writer_suffix = f"@{os.getpid()}"
         return client
@@ -177,7 +186,7 @@ class ClientProcess(asyncio.Protocol):
             if what == "probe":
                 await probe(store, self._job.addresses)
             else:
-                await self._workload.setup(store)
+                await self._workload.setup(padded(store, self._job.value_size))
             await store.close()
         except Exception as error:  # noqa: BLE001 (the harness raises it)
             failure = explain(error, self._workload)
@@ -187,6 +196,16 @@ class ClientProcess(asyncio.Protocol):
                 self._send(messages.Answer(traceback.format_exc(), ExitCode.INTERNAL))
         else:
             self._send(messages.Answer())
+
+    async def _ask(self, call: messages.Call) -> None:
+        """Take a timestamp, or collect garbage."""
+        store = self._collector = self._collector or self._open_store()
+        try:
+            ts = await (store.collect_garbage(call.ts) if call.what == "collect" else store.current_timestamp())
+        except StoreError as error:
+            self._send(messages.Answer(str(error) or error.word))
+        else:
+            self._send(messages.Answer(ts=ts))
 
     # Operations.
 

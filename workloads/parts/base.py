@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.dropped_writes import acknowledged_writes
@@ -112,6 +112,8 @@ class TxnWorkload:
         usual_locks: the value of ``--locks`` without this option.
         MISTAKES: mistakes of an application, each with a sentence. The option ``mistake`` plants one.
         mistake: the one that is planted, or ``none``.
+        reach_ms: the age of the oldest snapshots that it reads, if that is above 10 s. A deep run keeps them.
+        oldest_ts: returns the oldest timestamp that the next operation may read at; 0 unless the run is deep.
         modes: how the transactions of this run lock, commit and read.
         unique: numbers for values that must be unique in a run. Take them only where operations are drawn: clients of a
             real cluster are in other processes.
@@ -127,6 +129,7 @@ class TxnWorkload:
     needs: ClassVar[tuple[str, ...]] = ()
     own_modes: ClassVar[tuple[str, ...]] = ()
     usual_locks: ClassVar[str] = "optimistic"  # tikv-client waits for seconds at the locks of others
+    reach_ms: ClassVar[int] = 0
     modes: Modes = Modes()
     OPTIONS: ClassVar[tuple[WorkloadOption, ...]] = (read_share(),)
     MINIMUMS: ClassVar[Mapping[str, int]] = {"main": 50, "final": 1}
@@ -153,6 +156,7 @@ class TxnWorkload:
             raise UsageError(f"read_share is in percent, so at most 100, not {self.read_share}")
         self.mistake: str = options.get(MISTAKE, NO_MISTAKE)
         self.unique: Iterator[int] = itertools.count(1)
+        self.oldest_ts: Callable[[], int] = int
         self._keyspace = Keyspace(self.name, run_id)
 
     # A workload replaces what it needs of these.
@@ -289,7 +293,7 @@ class TxnWorkload:
 
     def first_readable_ts(self, history: History) -> int:  # noqa: ARG002
         """Return the first timestamp at which the data of a history can still be read, after garbage collection."""
-        return 0
+        return self.oldest_ts()
 
     async def _read_back(self, store: Store, value: dict[str, Any]) -> None:
         """Find keys that a commit did not change, although it wrote them; it may delete a key that was absent."""

@@ -12,7 +12,6 @@ from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.bugs.reads import MISSED_VERSION
 from quorumquake.cluster.sim.mvcc import Mvcc, MvccSnapshot
-from quorumquake.cluster.sim.peer import RAFT_CONFIG
 from quorumquake.cluster.sim.percolator import READS, evaluate
 from quorumquake.cluster.sim.region_machine import RegionMachine, RegionSnapshot
 from quorumquake.cluster.sim.replica_reads import ReplicaReads, Reply
@@ -34,7 +33,7 @@ _old_leases: Final[WeakKeyDictionary[TikvServer, dict[int, _OldLease]]] = WeakKe
 def _keep_the_lease(right: Callable[..., None], server: TikvServer, region_id: int) -> None:
     peer = server.peer(region_id)
     if peer is not None and peer.raft.lease_valid():
-        end = server.monotonic() + RAFT_CONFIG.lease_ns
+        end = server.monotonic() + server.raft_config.lease_ns
         _old_leases.setdefault(server, {})[region_id] = (server.incarnation, end, peer.machine.data)
     right(server, region_id)
 

@@ -32,6 +32,7 @@ from quorumquake.cluster.api.errors import (
     Aborted,
     KeyExists,
     LockTimeout,
+    LostValue,
     RolledBack,
     StoreError,
     UnavailableBeforeCommit,
@@ -123,9 +124,11 @@ _EMPTY_FIELD: Final = re.compile(r"\b\w+: (?:None|\"\"|\[\])(?:, | )")  # "locke
 _MAX_LENGTH: Final = 200
 
 
-def error_before_commit(text: str) -> Aborted:
+def error_before_commit(text: str) -> StoreError:
     """Return the error of a call before ``commit``. It is always definite."""
     message = shorten(text)
+    if "DefaultNotFound" in text:
+        return LostValue(message)
     if _CONFLICT in text:
         return WriteConflict(message)
     if _EXISTS in text or "Duplicate key insertion" in text:
@@ -135,9 +138,7 @@ def error_before_commit(text: str) -> Aborted:
         return LockTimeout(lock_held(int(lock[1]), _bytes_in(lock[2])) if lock else message)
     if any(sign in text for sign in _ROLLED_BACK):
         return RolledBack(message)
-    if "deadlock: Some" in text:
-        return Aborted(message)
-    return UnavailableBeforeCommit(message)
+    return Aborted(message) if "deadlock: Some" in text else UnavailableBeforeCommit(message)
 
 
 def _bytes_in(numbers: str) -> bytes:

@@ -32,6 +32,7 @@ _ERRORS: Final = {
         errors.Aborted,
         errors.KeyExists,
         errors.LockTimeout,
+        errors.LostValue,
         errors.RefusedByServer,
         errors.RolledBack,
         errors.UnavailableBeforeCommit,

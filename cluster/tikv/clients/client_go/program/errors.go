@@ -39,6 +39,8 @@ func describe(err error, met *kvrpcpb.LockInfo) (word, message string) {
 		return "undetermined", message
 	case errors.As(err, &no):
 		return "refused", message
+	case strings.Contains(err.Error(), "DefaultNotFound"): // TiKV has a version, but not its long value
+		return "lost-value", message
 	case errors.As(err, &conflict) && conflict.WriteConflict != nil:
 		return "write-conflict", fmt.Sprintf("transaction %d has written %s", conflict.ConflictTs, conflict.Key)
 	case tikverr.IsErrKeyExist(err):

@@ -1,0 +1,182 @@
+"""Garbage collection during a deep run, with a safe point that no operation of any client process can be below.
+
+No clock of a server or a client takes part in the proof. The harness invokes every operation and receives every
+completion. It also asks PD for a timestamp now and then; the newest answer is ``known``. For an operation that is
+invoked later:
+
+1. Each timestamp that it gets from PD is above ``known``, because PD's timestamps rise.
+2. It reads at no timestamp below ``oldest_ts``, which is ``known`` less the reach of the run. Stale reads keep this by
+   themselves, and ``cluster.bounds`` refuses every older snapshot in the client's process.
+3. A commit that its client has given up may go on, but its prewrites end within 8 s.
+
+The safe point is the lowest of: ``oldest_ts`` of now, for future operations; ``oldest_ts`` of each open operation; and
+``known`` of each operation that ended within the last ``LINGER_NS``.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any, Final, Protocol
+
+from quorumquake.cluster.api import LOGICAL_BITS
+from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.bounds import Bounds
+from quorumquake.harness.core.generators import NextOp, Wrapper, is_taken, later
+from quorumquake.harness.core.interfaces import Client, Context, Generator
+from quorumquake.harness.core.interpreter import words
+from quorumquake.harness.core.op import COLLECT, INFO, INVOKE, NEMESIS, Op
+from quorumquake.harness.core.time import SECOND
+
+EVERY_NS: Final = 3 * SECOND  # from the end of one round to the next
+LINGER_NS: Final = 10 * SECOND
+LEAST_REACH_MS: Final = 10_000  # the safe point is about so old anyway
+
+
+class SafePoint:
+    """Follows the operations of a run, and says up to which timestamp garbage may be collected.
+
+    Args:
+        reach_ms: how far operations may read into the past, in the time of PD's timestamps.
+
+    Attributes:
+        bounds: those of an operation that is invoked now. Both of them only rise.
+    """
+
+    def __init__(self, reach_ms: int = 0) -> None:
+        self._reach = max(reach_ms, LEAST_REACH_MS) << LOGICAL_BITS
+        self._first = 0  # the first timestamp of the run: below it there is no garbage
+        self._known = 0
+        self._open: dict[int | str, tuple[int, Bounds]] = {}  # by process: ``known`` and bounds at the invocation
+        self._ended: deque[tuple[int, int]] = deque()  # until when an operation counts, and its ``known``
+        self.bounds = Bounds()
+
+    def learn(self, ts: int) -> None:
+        """Take a timestamp that PD has issued."""
+        self._first = self._first or ts
+        self._known = max(self._known, ts)
+        self.bounds = Bounds(max(self._known - self._reach, 0), self.bounds.safe_point)
+
+    def observe(self, op: Op) -> None:
+        """Receive an invocation or a completion of a client. An invocation must come before its client gets it."""
+        if op.type == INVOKE:
+            self._open[op.process] = (self._known, self.bounds)
+        else:
+            self._ended.append((op.time + LINGER_NS, self._open.pop(op.process)[0]))
+
+    def bounds_of(self, process: int) -> Bounds:
+        """Return the bounds of the operation that a process carries out."""
+        return self._open[process][1] if process in self._open else self.bounds
+
+    def advance(self, now: int) -> int:
+        """Return the highest timestamp that is safe from now on; 0 while the run has no garbage below it."""
+        while self._ended and self._ended[0][0] <= now:
+            self._ended.popleft()
+        held = [*(bounds.oldest_ts for _, bounds in self._open.values()), *(known for _, known in self._ended)]
+        lowest = min([self.bounds.oldest_ts, *held])
+        if lowest > max(self._first, self.bounds.safe_point):
+            self.bounds = Bounds(self.bounds.oldest_ts, lowest)
+        return self.bounds.safe_point
+
+
+class Collects(Protocol):
+    """The part of a ``Store`` that garbage collection needs."""
+
+    async def current_timestamp(self) -> int:
+        """Get a timestamp from PD."""
+        ...
+
+    async def collect_garbage(self, safe_point: int) -> int:
+        """Raise the safe point."""
+        ...
+
+
+class Collector:
+    """The client of the nemesis in a deep run: it also carries out the rounds of garbage collection.
+
+    A round takes a timestamp, and collects garbage if its value has a ``safe_point``.
+    """
+
+    def __init__(self, store: Collects, nemesis: Client) -> None:
+        self._store = store
+        self._nemesis = nemesis
+
+    async def invoke(self, op: Op) -> Op:
+        """Carry out an operation of the nemesis."""
+        if op.f != COLLECT:
+            return await self._nemesis.invoke(op)
+        value = dict(op.value)
+        try:
+            value["ts"] = await self._store.current_timestamp()
+            if "safe_point" in value:
+                value["in_force"] = await self._store.collect_garbage(value["safe_point"])
+        except StoreError as error:
+            return op.replace(value=value, error=words(error))
+        return op.replace(value=value)
+
+    async def close(self) -> None:
+        """Do nothing: the run closes the nemesis and the clients."""
+
+
+class WithCollection(Wrapper):
+    """Adds the rounds to a phase, as long as it lasts. They need a thread of the nemesis for themselves.
+
+    Args:
+        phase: the operations of clients and nemesis.
+        safe_point: must observe all operations of clients, see ``Followed``.
+        collects: False if the workload collects garbage itself. The rounds then only move its bounds.
+    """
+
+    def __init__(self, phase: Generator, safe_point: SafePoint, *, collects: bool) -> None:
+        super().__init__(phase)
+        self._safe_point = safe_point
+        self._collects = collects
+        self._rounds = 0
+        self._entries = 0  # two of each round
+        self._due = 0
+        self._in_force = 0
+
+    def next(self, ctx: Context) -> NextOp:
+        """Return the next operation of the phase, or a round."""
+        answer = self.inner.next(ctx)
+        is_free = self._entries == 2 * self._rounds and any(isinstance(thread, str) for thread in ctx.free)
+        if answer is None or is_taken(answer, ctx) or not is_free:
+            return answer
+        if ctx.time >= self._due:
+            return self._round(ctx)
+        return answer if isinstance(answer, Op) and answer.time < self._due else later(ctx, self._due)
+
+    def _round(self, ctx: Context) -> Op:
+        self._rounds += 1
+        value: dict[str, Any] = {"id": self._rounds}
+        if (ts := self._safe_point.advance(ctx.time)) > self._in_force and self._collects:
+            value["safe_point"] = ts
+        return Op(-1, ctx.time, NEMESIS, INFO, COLLECT, value)
+
+    def update(self, op: Op) -> None:
+        """Receive the results of the rounds; the phase gets all other operations."""
+        if op.process != NEMESIS or op.f != COLLECT:
+            super().update(op)
+            return
+        self._entries += 1
+        self._due = op.time + EVERY_NS
+        self._in_force = max(self._in_force, op.value.get("in_force", 0))
+        if "ts" in op.value:
+            self._safe_point.learn(op.value["ts"])
+
+
+class Followed(Wrapper):
+    """Lets the safe point observe the clients of a whole run."""
+
+    def __init__(self, run: Generator, safe_point: SafePoint) -> None:
+        super().__init__(run)
+        self._safe_point = safe_point
+
+    def next(self, ctx: Context) -> NextOp:
+        """Return the next operation."""
+        return self.inner.next(ctx)
+
+    def update(self, op: Op) -> None:
+        """Receive an invocation or a completion."""
+        if op.process != NEMESIS:
+            self._safe_point.observe(op)
+        super().update(op)
