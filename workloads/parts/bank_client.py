@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
+from quorumquake.cluster.api.errors import TooOld
 from quorumquake.cluster.api.store_abilities import reads_latest
 from quorumquake.workloads.parts.bank_record import AccountKeys, CorruptRecord, Record, RecordCodec
 from quorumquake.workloads.parts.client import Refused, TxnClient
@@ -97,7 +98,7 @@ class BankClient(TxnClient):
             pairs = await self.read(lambda txn: self._read_all(txn, value["via"]))
             value["ts"] = self.notes.get("start_ts")
         else:
-            snapshot = await self.store.snapshot(await self._snapshot_ts(value))
+            snapshot = await self._snapshot(value)
             pairs = (await snapshot.batch_get(self._layout.keys)).items()
         self._note_read(value, pairs)
 
@@ -105,6 +106,13 @@ class BankClient(TxnClient):
         if via == "scan":
             return await txn.scan(self._layout.start, self._layout.end, len(self._layout.keys) + 1)
         return (await txn.batch_get(self._layout.keys)).items()
+
+    async def _snapshot(self, value: dict[str, Any]) -> Snapshot:
+        try:
+            return await self.store.snapshot(await self._snapshot_ts(value))
+        except TooOld:  # in a deep run: read at a new timestamp instead
+            self._timestamps.clear()
+            return await self.store.snapshot(await self._snapshot_ts(value))
 
     async def _snapshot_ts(self, value: dict[str, Any]) -> int:
         # A commit_ts can be ahead of PD, and another transaction may still commit there. Once a later operation has a
