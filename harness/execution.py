@@ -21,6 +21,7 @@ from quorumquake.cluster.exit_watch import watching_exits
 from quorumquake.cluster.leader_watch import watching_leaders
 from quorumquake.cluster.padding import padded
 from quorumquake.cluster.tikv import pipelining
+from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.batch_scheduling import batch_scheduling
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
@@ -276,7 +277,8 @@ class LiveRun:
         if self._spec.uses_sql:
             await pool.start((), session=self._cluster.session)
         else:
-            await pool.start(self._cluster.pd_addresses, routes=getattr(self._cluster, "routes", ()))
+            routes = getattr(self._cluster, "routes", ())
+            await pool.start(self._cluster.pd_addresses, routes=routes, access=Access.of(self._spec))
             step("connecting the clients")
             await pool.call("probe")
         step("writing the initial values")

@@ -14,7 +14,8 @@ from quorumquake.checkers.models import require_known
 from quorumquake.cluster.service import SERVICE
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv import pipelining
-from quorumquake.cluster.tikv.clients.library import LibraryChoice, choose_library, describe_library
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.library import LibraryChoice, choose_library, describe_library, require_access
 from quorumquake.harness.clusters import make_cluster, obstacle
 from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
@@ -69,6 +70,8 @@ def plan_run(spec: RunSpec) -> Plan:
     if spec.target and SERVICE not in getattr(workload, "needs", ()):
         raise UsageError(f"--target is for the workload http, not for {spec.workload}")
     pipelining.check_options(spec)
+    if spec.uses_library:
+        require_access(spec.client, Access.of(spec))
     cluster = make_cluster(spec)
     if reason := obstacle(workload, cluster):
         raise UsageError(f"the workload {spec.workload} cannot run here: {reason}")

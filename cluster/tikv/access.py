@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -32,6 +32,10 @@ class Access:
         """Return how a run connects."""
         return Access(spec.cacert, spec.cert, spec.key, spec.keyspace)
 
+    def words(self) -> list[str]:
+        """Return the options as words of a command line."""
+        return [f"--{name}={value}" for name, value in asdict(self).items() if value]
+
     def url(self, address: str, path: str = "") -> str:
         """Return the URL of a path in the HTTP API of the server at ``HOST:PORT``."""
         return f"{'https' if self.cacert else 'http'}://{address}{path}"
@@ -47,6 +51,8 @@ class Access:
             UsageError: a file is missing or has another content than its option says.
         """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the default context refuses some CAs that Go accepts
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # like Go, also trust an intermediate CA
+        context.hostname_checks_common_name = False  # like Go
         if bool(self.cert) != bool(self.key):
             raise UsageError("--cert and --key go together: give both")
         if self.cert and not self.cacert:
@@ -61,7 +67,7 @@ class Access:
             try:
                 context.load_cert_chain(self.cert, self.key, password=self._refuse_password)
             except ssl.SSLError:
-                raise UsageError(f"--key {self.key} is not the private key of --cert {self.cert} in PEM") from None
+                raise UsageError(f"--key {self.key} is not the private key of --cert {self.cert}") from None
         return context
 
     def _refuse_password(self) -> NoReturn:
@@ -73,6 +79,8 @@ PLAIN: Final = Access()
 
 
 def _check_readable(name: str, path: str) -> None:
+    if "-----BEGIN" in path:
+        raise UsageError(f"--{name} must be the path of a file, not its content")
     try:
         Path(path).open("rb").close()
     except OSError as error:

@@ -25,6 +25,7 @@ from quorumquake.cluster.api import (
 )
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
+from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
 from quorumquake.harness.core.aio import run_in_real_time
@@ -86,11 +87,15 @@ class ExternalCluster:
         """Ask PD for what ``describe`` returns. Whether the cluster serves, ``probe`` finds out.
 
         Ignores ``split_keys``: the harness does not change the regions of an external cluster.
+
+        Raises:
+            EnvironmentFailure: the cluster needs other certificates or another keyspace.
         """
         del split_keys
         if not self.pd_addresses:
             return
         on_step("asking PD for the stores")
+        await check_access(self.pd_addresses, self.access)
         api = PdApi(self.pd_addresses, _PD_TIMEOUT_S, self.access)
         try:
             self._facts = await api.facts()
@@ -113,7 +118,7 @@ class ExternalCluster:
         """Return a new client. It connects at its first use."""
         del client
         if self._open_store is None:
-            self._open_store = library.store_opener(self._client, self.pd_addresses)
+            self._open_store = library.store_opener(self._client, self.pd_addresses, access=self.access)
         store = self._open_store()
         self._stores.append(store)
         return store

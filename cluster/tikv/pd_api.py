@@ -141,11 +141,14 @@ class PdApi:
 
     # Questions.
 
+    async def keyspace(self) -> dict[str, Any]:
+        """Return ``id`` and ``state`` of the keyspace."""
+        return await self._ask("GET", f"/keyspaces/{quote(self.access.keyspace, safe='')}", version=2)
+
     async def key_prefix(self) -> bytes:
         """Return what client-go puts before the keys of transactions: in a keyspace ``x`` and its id, else nothing."""
         if self._key_prefix is None:
-            found = await self._ask("GET", f"/keyspaces/{quote(self.access.keyspace, safe='')}", version=2)
-            self._key_prefix = b"x" + int(found.get("id", 0)).to_bytes(3)
+            self._key_prefix = b"x" + int((await self.keyspace()).get("id", 0)).to_bytes(3)
         return self._key_prefix
 
     async def leader(self) -> str | None:

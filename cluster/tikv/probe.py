@@ -12,6 +12,10 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 
 KEY: Final = b"quorumquake/probe"  # only read, never written
 RETRY_S: Final = 10.0  # enough for a region to elect a new leader
+_WRONG_API: Final = {  # by TiKV's name of the error
+    "InvalidKeyMode": "uses API version 2: name a keyspace with --keyspace NAME, such as --keyspace DEFAULT",
+    "ApiVersionNotMatched": "uses API version 1, which has no keyspaces: omit --keyspace",
+}
 
 
 async def probe(store: Store, addresses: Sequence[str]) -> None:
@@ -22,7 +26,7 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
         addresses: PD's addresses, for the messages.
 
     Raises:
-        EnvironmentFailure: PD does not answer, or the read fails for 10 s.
+        EnvironmentFailure: PD does not answer, the stores have another API version, or the read fails for 10 s.
     """
     where = ", ".join(addresses)
     try:
@@ -36,6 +40,9 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
         try:
             return await _read_one_key(store)
         except StoreError as error:
+            for sign, sentence in _WRONG_API.items():
+                if sign in str(error):
+                    raise EnvironmentFailure(f"the cluster at {where} {sentence}") from None
             if asyncio.get_running_loop().time() >= deadline:
                 raise EnvironmentFailure(
                     f"PD answers at {where}, but a read failed ({error}): check that the TiKV stores are running"

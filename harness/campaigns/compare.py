@@ -11,7 +11,7 @@ from typing import Any, Final
 from quorumquake.checkers.upgrade_steps import Step
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.core.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.judge_run import judge_run
@@ -28,7 +28,7 @@ from quorumquake.reports.upgrade import costs_of, steps_in
 
 # Options that may differ: they name the release, or do not change what a run does.
 FREE: Final = frozenset(
-    {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to"}
+    {"cluster", "version", "pd-image", "kv-image", "subnet", "seed", "out", "trace-url", "upgrade-to", *ACCESS}
 )
 Known = Sequence[KnownAnomaly] | None  # what is accepted; None: what each run accepted
 TESTS: Final = frozenset({"nemesis", "workload-opt"})  # options that make another test of a workload

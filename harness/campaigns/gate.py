@@ -19,7 +19,7 @@ from quorumquake.harness.campaigns.seeds import publish
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.given_options import read_options
 from quorumquake.harness.core.option_types import DURATION, SEEDS
-from quorumquake.harness.core.options import KNOWN, RUN, SERVERS, RunSpec
+from quorumquake.harness.core.options import ACCESS, KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.toml_file import read_toml
 from quorumquake.harness.plan import plan_run, spec_of, used_client
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
@@ -146,7 +146,7 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
     """Make a run of each combination."""
     common = read_options(gate.options, RUN | SERVERS)
     common |= read_options({"known": gate.known}, KNOWN) if gate.known else {}
-    common |= {name: typed[name] for name in ("out", "known", "trace-url", "deep") if name in typed}
+    common |= {name: typed[name] for name in ("out", "known", "trace-url", "deep", *ACCESS) if name in typed}
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:
         clusters.append({"version": gate.versions[0], "upgrade-to": gate.versions[-1]})

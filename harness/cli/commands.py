@@ -17,7 +17,7 @@ from quorumquake.harness.check import in_run_folder, is_bare_history, judge_hist
 from quorumquake.harness.cli.history_commands import history_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.given_options import read_file
-from quorumquake.harness.core.options import OUT, RUN, HistoryOptions, RunSpec
+from quorumquake.harness.core.options import CERTIFICATES, OUT, RUN, HistoryOptions, RunSpec
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.history import History
@@ -174,6 +174,10 @@ def replay(target: str, typed: dict[str, Any]) -> ExitCode:
     before = RunFolder.open(Path(target))
     spec = dataclasses.replace(read_spec(before), out=typed.get("out", str(before.path.parent.parent)))
     spec = dataclasses.replace(spec, trace_url=typed.get("trace-url", spec.trace_url))
+    if files := {name: typed[name] for name in CERTIFICATES if name in typed}:
+        if not RUN["cacert"].applies(spec.cluster_choice):
+            raise UsageError(f"--{next(iter(files))} is for a run with {RUN['cacert'].needs}")
+        spec = dataclasses.replace(spec, **files)
     if file := typed.get("known"):
         spec = dataclasses.replace(spec, known=file, accepted=read_known(Path(file)))
     else:

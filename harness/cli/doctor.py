@@ -14,8 +14,9 @@ from typing import Any, Final, Literal
 import msgspec
 
 from quorumquake.cluster.sql.connection import DRIVERS
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.install_hint import install_hint
+from quorumquake.harness.core.options import ACCESS, PD
 from quorumquake.reports.text import as_json, show
 
 State = Literal["ok", "missing", "wrong"]
@@ -53,7 +54,7 @@ class Diagnosis(msgspec.Struct, frozen=True):
 
 def doctor(typed: dict[str, Any]) -> ExitCode:
     """Print what works on this machine, one line for each finding."""
-    findings = examine()
+    findings = [*_cluster(typed), *examine()]
     if typed.get("format") == "json":
         # The first release had "says" in place of "text".
         show(as_json([{**msgspec.to_builtins(each), "says": each.text} for each in findings]))
@@ -77,6 +78,16 @@ def examine() -> list[Diagnosis]:
     return findings
 
 
+def _cluster(typed: dict[str, Any]) -> Iterator[Diagnosis]:
+    if "cluster" in typed:
+        from quorumquake.harness.cli.doctor_cluster import try_cluster  # noqa: PLC0415
+
+        works, text = try_cluster(typed)
+        yield Diagnosis("cluster", "ok" if works else "wrong", text)
+    elif names := [name for name in ACCESS if name in typed]:
+        raise UsageError(f"--{names[0]} needs {PD}")
+
+
 def _python() -> Iterator[Diagnosis]:
     build = f"{platform.python_implementation()}, {platform.machine()}"
     yield Diagnosis("python", "ok", f"{platform.python_version()} ({build})")
@@ -95,7 +106,7 @@ def _tikv_client() -> Iterator[Diagnosis]:
 
     version, remedy = client_version(), install_hint(f"tikv-client=={PINNED}")
     if version == PINNED:
-        state, text = "ok", f"{version}: --client tikv-client can be used"
+        state, text = "ok", f"{version}: --client tikv-client can be used, without TLS and keyspaces"
     elif version:
         state, text = "missing", f"{version} is not supported; {remedy}"
     elif sys.version_info[:2] == (3, 11) and platform.machine() in ("x86_64", "AMD64"):

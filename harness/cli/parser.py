@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import os
+from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -13,8 +14,10 @@ import click
 from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import GroupedCommand, GroupedOption, path_option, takes
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.option_types import DATABASE, SEEDS, whole_number
+from quorumquake.harness.core.option_types import DATABASE, SEEDS, text, whole_number
 from quorumquake.harness.core.options import (
+    ACCESS,
+    CERTIFICATES,
     CHECK,
     EXPLORE,
     GUARANTEES,
@@ -36,6 +39,7 @@ VARIED: Final = ("nemesis", *_DRAWN, "bug", "workload-opt", "seed", "out")
 DEFAULT_NAME: Final = "default"  # of a cluster that stays
 
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
+_TRIED: Final = {"cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to try.")}
 _CONFIG = path_option("--config", "TOML file with options.")
 _JUNIT = path_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
 
@@ -122,7 +126,7 @@ def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
 
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@takes({"deep": RUN["deep"]}, KNOWN, OUT, TRACES, OUTPUT)
+@takes({"deep": RUN["deep"]}, ACCESS, KNOWN, OUT, TRACES, OUTPUT)
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
@@ -153,6 +157,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
         name: RUN[name]
         for name in ("cluster", "client", "time-limit", "seed", "bug", "known", "out", "upgrade-to", "deep")
     },
+    ACCESS,
     GUARANTEES,
     SERVERS,
 )
@@ -218,6 +223,7 @@ def report(**options: Any) -> ExitCode:
 @click.argument("target", metavar="RUN")
 @takes(
     {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")},
+    {name: option.with_default("that of the run") for name, option in CERTIFICATES.items()},
     _TRACES_OF_RUN,
     OUTPUT,
 )
@@ -313,9 +319,12 @@ def new_examples() -> ExitCode:
 
 
 @cli.command()
-@takes(OUTPUT)
+@takes(_TRIED, ACCESS, OUTPUT)
 def doctor(**options: Any) -> ExitCode:
-    """Examine what works on this machine."""
+    """Examine what works on this machine.
+
+    With --cluster it also connects to that cluster, and reads one key.
+    """
     return _load("cli.doctor").doctor(**options)
 
 

@@ -6,7 +6,6 @@ import ipaddress
 import os
 import re
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeGuard
 
 import msgspec
@@ -87,7 +86,7 @@ def _flag(value: Any) -> bool:
 
 
 def _file(value: Any) -> str:
-    if value and not Path(value).is_file():
+    if value and not os.path.isfile(value):  # noqa: PTH113 (Path raises an error for a very long name)
         raise ValueError
     return os.fspath(value)
 
@@ -214,6 +213,7 @@ def _value(value: Any) -> tuple[Any, ...]:
 FLAG: Final = OptionType("", "true or false", _flag)
 VALUE: Final = OptionType("VALUE", "a number, a text or nil", _value)
 FILE: Final = OptionType("FILE", "the path of an existing file", _file)
+KEY_FILE: Final = FILE._replace(is_secret=True)  # the user may have given its content
 NAMES: Final = OptionType("a,b", "names separated by commas, or none", _names)
 PAIRS: Final = OptionType("NAME=VALUE", "NAME=VALUE", _pairs)
 COLUMNS: Final = OptionType("start=NAME,...", "names such as start=Begin,end=Finish", _columns)

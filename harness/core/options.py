@@ -26,6 +26,7 @@ from quorumquake.harness.core.option_types import (
     FILE,
     FLAG,
     ISOLATION_LEVELS,
+    KEY_FILE,
     MEMORY,
     MIXED,
     NAMES,
@@ -227,7 +228,7 @@ class RunSpec:
     )
     cacert: str = cluster_option("", FILE, "Connect by TLS, and trust this CA.", needs=PD, off="")
     cert: str = cluster_option("", FILE, "Certificate of the client, for TLS.", needs=PD, off="")
-    key: str = cluster_option("", FILE, "Private key of that certificate.", needs=PD, off="")
+    key: str = cluster_option("", KEY_FILE, "Private key of that certificate.", needs=PD, off="")
     keyspace: str = cluster_option("", text("NAME"), "Keyspace in a cluster with API version 2.", needs=PD, off="")
     isolation: str | None = cluster_option(
         None, choice(*ISOLATION_LEVELS), "Level of an SQL database. [default: the server's]", needs=SQL, off=None
@@ -437,6 +438,8 @@ OF_TABLES: Final = {"columns": HISTORY["columns"]}
 OUT: Final = {"out": RUN["out"]}
 TRACES: Final = {"trace-url": RUN["trace-url"]}
 KNOWN: Final = {"known": RUN["known"]}
+CERTIFICATES: Final = {name: RUN[name] for name in ("cacert", "cert", "key")}
+ACCESS: Final = {**CERTIFICATES, "keyspace": RUN["keyspace"]}
 IN_FILE: Final = {**RUN, **SERVERS, **OUTPUT}
 # Options of workloads, and the options of runs that do the same today.
 REPLACED_WORKLOAD_OPTIONS: Final = {"bank": {"mode": "locks"}}

@@ -14,6 +14,7 @@ import msgspec
 
 from quorumquake.cluster.bounds import Bounds
 from quorumquake.cluster.sql.store import Session
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op, TimedOp
@@ -32,6 +33,7 @@ class Job(msgspec.Struct, frozen=True):
         routes: ``STORE=PROXY`` for each store that is reached through a proxy.
         session: how to use an SQL database instead.
         value_size: the size to which values are padded; see ``cluster.padding``.
+        access: the paths of the certificates, and the keyspace.
     """
 
     workload: str
@@ -43,6 +45,7 @@ class Job(msgspec.Struct, frozen=True):
     routes: Sequence[str] = ()
     session: Session | None = None
     value_size: str = ""
+    access: Access = PLAIN
 
 
 # From the harness to a client process.

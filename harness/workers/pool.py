@@ -21,6 +21,7 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.errors import Unavailable
 from quorumquake.cluster.bounds import Bounds
 from quorumquake.cluster.sql.store import Session
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -115,7 +116,12 @@ class WorkerPool:
     # Starting and ending.
 
     async def start(
-        self, addresses: tuple[str, ...], *, routes: Sequence[str] = (), session: Session | None = None
+        self,
+        addresses: tuple[str, ...],
+        *,
+        routes: Sequence[str] = (),
+        session: Session | None = None,
+        access: Access = PLAIN,
     ) -> None:
         """Start the client processes for a cluster that is running now; ``Job`` describes the arguments.
 
@@ -123,7 +129,8 @@ class WorkerPool:
             EnvironmentFailure: they do not start.
         """
         self._host = Host(
-            msgspec.structs.replace(self._job, addresses=addresses, routes=routes, session=session), self._log
+            msgspec.structs.replace(self._job, addresses=addresses, routes=routes, session=session, access=access),
+            self._log,
         )
         processes = client_processes("sql" if session else self._job.client, self._concurrency)
         self._connections = [self._connect({}, 0) for _ in range(processes)]

@@ -49,7 +49,7 @@ def load_workload(job: messages.Job) -> Workload:
 def _store_opener(job: messages.Job) -> OpenStore:
     if job.session is not None:
         return partial(SqlStore, job.session)
-    return store_opener(job.client, job.addresses, job.deadline_ns / SECOND - SPARE_S, job.routes)
+    return store_opener(job.client, job.addresses, job.deadline_ns / SECOND - SPARE_S, job.routes, job.access)
 
 
 def run_client_process(job: messages.Job, sock: socket.socket) -> NoReturn:

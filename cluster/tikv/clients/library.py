@@ -7,10 +7,11 @@ from functools import cache, partial
 from typing import Final, NamedTuple, Protocol
 
 from quorumquake.cluster.api import COLLECT_GARBAGE, READ_REPLICAS, Capability, Store
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
-from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.install_hint import install_hint
 
 CLIENT_GO: Final = "client-go"
@@ -51,7 +52,11 @@ class OpenStore(Protocol):
 
 
 def store_opener(
-    library: str, addresses: Sequence[str], txn_timeout_s: float | None = None, routes: Sequence[str] = ()
+    library: str,
+    addresses: Sequence[str],
+    txn_timeout_s: float | None = None,
+    routes: Sequence[str] = (),
+    access: Access = PLAIN,
 ) -> OpenStore:
     """Return a function that opens clients of the cluster whose PD listens at ``addresses``.
 
@@ -60,13 +65,26 @@ def store_opener(
         addresses: PD's addresses.
         txn_timeout_s: the time limit of a transaction; tikv-client only limits each request.
         routes: ``STORE=PROXY`` for each store that is reached through a proxy; only for client-go.
+        access: the certificates and the keyspace.
 
     Raises:
+        UsageError: the library cannot connect in that way.
         EnvironmentFailure: client-go cannot be built.
     """
+    require_access(library, access)
     if library == CLIENT_GO:
-        return GoStores(addresses, txn_timeout_s, routes).open
+        return GoStores(addresses, txn_timeout_s, routes, access).open
     return partial(tikv_client.TikvStore, addresses)
+
+
+def require_access(library: str, access: Access) -> None:
+    """Raise a UsageError if a file of ``access`` is wrong, or the library cannot connect in that way."""
+    if access == PLAIN:
+        return
+    if library != CLIENT_GO:
+        needs = "" if build.is_available() else f", which needs Go {build.needed_go()} or newer"
+        raise UsageError(f"{library} can use neither TLS nor keyspaces: use --client {CLIENT_GO}{needs}")
+    access.ssl_context()
 
 
 def prepare_library(library: str, say: Callable[[str], object]) -> None:

@@ -16,6 +16,7 @@ from typing import Final, cast
 import msgspec
 
 from quorumquake.cluster.api import ReadSource
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.harness.core.frames import Frames, frame
 
 # The operations of a request.
@@ -109,13 +110,17 @@ class GoProcess(asyncio.Protocol):
         program: the path of the program.
         addresses: PD's addresses.
         routes: ``STORE=PROXY`` for each store that is reached through a proxy.
+        access: the certificates and the keyspace.
     """
 
-    def __init__(self, program: Path, addresses: Sequence[str], routes: Sequence[str] = ()) -> None:
+    def __init__(
+        self, program: Path, addresses: Sequence[str], routes: Sequence[str] = (), access: Access = PLAIN
+    ) -> None:
         self._loop = asyncio.get_running_loop()
         here, there = socket.socketpair()
         with there:
-            self._process = subprocess.Popen([program, ",".join(addresses), *routes], stdin=there.fileno())  # noqa: S603
+            command = [program, *access.words(), ",".join(addresses), *routes]
+            self._process = subprocess.Popen(command, stdin=there.fileno())  # noqa: S603
         self._frames = Frames()
         self._outbox: list[bytes] = []
         self._flush_is_planned = False

@@ -13,6 +13,7 @@ from typing import Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
 from quorumquake.cluster.api.store_abilities import ReplicaRead
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go import process
 from quorumquake.cluster.tikv.clients.client_go.build import build_program, client_version
 from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, GoProcess, Reply, Request
@@ -55,16 +56,20 @@ class GoStores:
     Args:
         addresses: PD's addresses.
         txn_timeout_s: the time limit of a transaction; None: each of its requests may take ``CALL_TIMEOUT_S``.
-        routes: see ``GoProcess``.
+        routes, access: see ``GoProcess``.
 
     Raises:
         EnvironmentFailure: client-go is not built yet, and cannot be built.
     """
 
     def __init__(
-        self, addresses: Sequence[str], txn_timeout_s: float | None = None, routes: Sequence[str] = ()
+        self,
+        addresses: Sequence[str],
+        txn_timeout_s: float | None = None,
+        routes: Sequence[str] = (),
+        access: Access = PLAIN,
     ) -> None:
-        self._routes = routes
+        self._routes, self._access = routes, access
         self.txn_timeout_s = txn_timeout_s
         self.numbers = itertools.count(1)  # of requests, clients and transactions
         self.pd_addresses: Sequence[str] = list(addresses)
@@ -78,7 +83,7 @@ class GoStores:
     def process(self) -> GoProcess:
         """Return the process; start another one if it has ended."""
         if self._process is None or self._process.has_ended:
-            self._process = GoProcess(self._program, self.pd_addresses, self._routes)
+            self._process = GoProcess(self._program, self.pd_addresses, self._routes, self._access)
         return self._process
 
 

@@ -29,8 +29,9 @@ func main() {
 		fmt.Fprintln(os.Stderr, "client-go: quorumquake starts this program, with a socket as its standard input:", err)
 		os.Exit(2)
 	}
-	useRoutes(os.Args[2:])
-	server := newServer(strings.Split(os.Args[1], ","), newReplies(conn))
+	arguments := useAccess(os.Args[1:])
+	useRoutes(arguments[1:])
+	server := newServer(strings.Split(arguments[0], ","), newReplies(conn))
 	if err = server.serve(bufio.NewReaderSize(conn, 1<<16)); err != nil {
 		fmt.Fprintln(os.Stderr, "client-go:", err)
 	}

@@ -124,7 +124,7 @@ func (c *client) connect() (_ *txnkv.Client, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.kv == nil {
-		c.kv, err = txnkv.NewClient(c.addresses)
+		c.kv, err = txnkv.NewClient(c.addresses, clientOptions...)
 	}
 	return c.kv, err
 }

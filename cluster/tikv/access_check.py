@@ -1,0 +1,128 @@
+"""Says why a cluster refuses a connection. The client library would only retry until its time limit."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import ssl
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+TIMEOUT_S: Final = 3.0  # for each step of a connection
+_NOT_YET_VALID, _EXPIRED, _OTHER_NAME, _OTHER_ADDRESS = 9, 10, 62, 64  # OpenSSL's X509_V_ERR_*
+_UNKNOWN_CA: Final = frozenset({2, 7, 18, 19, 20, 21})
+
+
+async def check_access(addresses: Sequence[str], access: Access) -> None:
+    """Check TLS with PD and all stores, and that the keyspace exists. A server that does not answer passes.
+
+    Args:
+        addresses: PD's addresses.
+        access: how to connect.
+
+    Raises:
+        UsageError: a file of ``access`` cannot be used.
+        EnvironmentFailure: the cluster does not go together with ``access``.
+    """
+    api = PdApi(addresses, TIMEOUT_S, access)
+    try:
+        await api.version()
+        if access.keyspace:
+            await _check_keyspace(api)
+        if access.cacert:
+            stores = [store.address for store in await api.stores() if store.state == "Up"]
+            await _check_servers("the store", stores, access)
+    except PdError:
+        await _check_servers("PD", addresses, access)
+    except (LookupError, TypeError, AttributeError):
+        pass  # an answer in another format; the clients will say that no PD answers
+    finally:
+        await api.close()
+
+
+async def _check_keyspace(api: PdApi) -> None:
+    name = api.access.keyspace
+    try:
+        state = (await api.keyspace()).get("state")
+    except PdError as error:
+        if "does not exist" in str(error):
+            raise EnvironmentFailure(
+                f"the cluster has no keyspace {name}: use --keyspace DEFAULT, or one that `pd-ctl keyspace list` shows"
+            ) from None
+        if ": 404 " in str(error):
+            raise EnvironmentFailure("this PD is too old to have keyspaces: omit --keyspace") from None
+        return
+    if state != "ENABLED":
+        raise EnvironmentFailure(f"the keyspace {name} is {str(state).lower()}: enable it, or use another --keyspace")
+
+
+async def _check_servers(role: str, addresses: Sequence[str], access: Access) -> None:
+    asked = (asyncio.to_thread(_find_obstacle, role, address, access) for address in addresses)
+    if sentence := next(filter(None, await asyncio.gather(*asked)), ""):
+        raise EnvironmentFailure(sentence)
+
+
+def _find_obstacle(role: str, address: str, access: Access) -> str:
+    """Return what is wrong with TLS between this client and a server; empty if nothing is, or nothing is certain."""
+    host, _, port = address.rpartition(":")
+    target, server = (host.strip("[]"), int(port)), f"{role} at {address}"
+    context = access.ssl_context()  # without a CA it trusts no certificate, which still shows that there is one
+    context.set_alpn_protocols(["h2"])  # as gRPC does
+    try:
+        connection = socket.create_connection(target, TIMEOUT_S)
+    except OSError:
+        return ""
+    try:
+        with connection, context.wrap_socket(connection, server_hostname=target[0]) as secured:
+            secured.recv(1)  # in TLS 1.3 a server refuses the client's certificate only after the handshake
+    except ssl.SSLCertVerificationError as error:
+        if not access.cacert:
+            return f"{server} expects TLS, but the connection was in plain text: add --cacert, --cert and --key"
+        return _distrust(error, server, target[0], access)
+    except OSError as error:
+        reason = str(getattr(error, "reason", ""))
+        if access.cacert and "_ALERT_" in reason:
+            return _refusal(reason, server, access)
+        if access.cacert and _answers_in_plain_text(target):
+            return f"{server} does not use TLS: omit --cacert, --cert and --key"
+    return ""
+
+
+def _distrust(error: ssl.SSLCertVerificationError, server: str, host: str, access: Access) -> str:
+    """Return why the client does not accept the certificate of a server."""
+    theirs = f"the certificate of {server}"
+    if error.verify_code in _UNKNOWN_CA:
+        return f"{theirs} is not signed by the CA in {access.cacert}: give the cluster's CA with --cacert"
+    if error.verify_code == _EXPIRED:
+        return f"{theirs}, or that of its CA, has expired: renew it"
+    if error.verify_code == _NOT_YET_VALID:
+        return f"{theirs}, or that of its CA, is not valid yet: check the clock of this machine"
+    if error.verify_code in (_OTHER_NAME, _OTHER_ADDRESS):
+        return f"{theirs} is not for {host}: use a name or an address that it contains, or add this one to it"
+    return f"{theirs} is not valid: {error.verify_message}"
+
+
+def _refusal(alert: str, server: str, access: Access) -> str:
+    """Return why a server has ended the connection with this alert; empty if it is not about a certificate."""
+    if not access.cert and alert.endswith(("CERTIFICATE_REQUIRED", "BAD_CERTIFICATE", "HANDSHAKE_FAILURE")):
+        return f"{server} demands a certificate of the client: add --cert and --key"
+    if alert.endswith("CERTIFICATE_EXPIRED"):
+        return f"{server} refuses --cert {access.cert}, which has expired or is not valid yet: renew it"
+    if alert.endswith("UNKNOWN_CA"):
+        return f"{server} does not trust the CA that signed --cert {access.cert}: use a certificate of the cluster's CA"
+    if "CERTIFICATE" in alert:
+        return f"{server} refuses --cert {access.cert}: check its dates, its CA, and security.cert-allowed-cn"
+    return ""
+
+
+def _answers_in_plain_text(target: tuple[str, int]) -> bool:
+    with contextlib.suppress(OSError), socket.create_connection(target, TIMEOUT_S) as connection:
+        connection.sendall(b"GET /pd/api/v1/version HTTP/1.0\r\n\r\n")
+        status = connection.recv(64).split()[:2]
+        return len(status) == 2 and status[0].startswith(b"HTTP/") and status[1] != b"400"  # Go's answer if it has TLS
+    return False

@@ -1,0 +1,28 @@
+package main
+
+import (
+	"flag"
+
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/tikv/client-go/v2/config"
+	"github.com/tikv/client-go/v2/txnkv"
+)
+
+// clientOptions choose the keyspace of all clients. Empty in a cluster with API version 1.
+var clientOptions []txnkv.ClientOpt
+
+// useAccess reads the options that say how to connect (cluster/tikv/access.py), and returns the arguments after them.
+func useAccess(arguments []string) []string {
+	var security config.Security
+	flags := flag.NewFlagSet("client-go", flag.ExitOnError)
+	flags.StringVar(&security.ClusterSSLCA, "cacert", "", "file of the CA; without it there is no TLS")
+	flags.StringVar(&security.ClusterSSLCert, "cert", "", "file of the client's certificate")
+	flags.StringVar(&security.ClusterSSLKey, "key", "", "file of its private key")
+	keyspace := flags.String("keyspace", "", "name of a keyspace, for API version 2")
+	flags.Parse(arguments)
+	config.UpdateGlobal(func(all *config.Config) { all.Security = security })
+	if *keyspace != "" {
+		clientOptions = []txnkv.ClientOpt{txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace(*keyspace)}
+	}
+	return flags.Args()
+}

@@ -1,0 +1,40 @@
+"""``doctor --cluster pd://...``: connects to a cluster as a run would, and reads one key."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.access_check import check_access
+from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.pd_api import parse_pd_url
+from quorumquake.cluster.tikv.probe import probe
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.options import ACCESS
+
+
+def try_cluster(typed: Mapping[str, Any]) -> tuple[bool, str]:
+    """Return whether a run could use the cluster, and what was found.
+
+    Raises:
+        UsageError: the URL or a file is wrong.
+    """
+    addresses = parse_pd_url(typed["cluster"])
+    access = Access(**{name: typed[name] for name in ACCESS if name in typed})
+
+    async def read_one_key() -> None:
+        await check_access(addresses, access)
+        store = library.store_opener(library.CLIENT_GO, addresses, access=access)()
+        try:
+            await probe(store, addresses)
+        finally:
+            await store.close()
+
+    try:
+        asyncio.run(read_one_key())
+    except EnvironmentFailure as failure:
+        return False, str(failure)
+    keyspace = f", in the keyspace {access.keyspace}" if access.keyspace else ""
+    return True, f"client-go has read a key {'by TLS' if access.cacert else 'without TLS'}{keyspace}"
