@@ -83,6 +83,7 @@ class StandIn:
         self, binaries: Path, folder: Path, stores: int, access: Access = PLAIN, host: str = "127.0.0.1"
     ) -> None:
         self._access, self._tls = access, access.ssl_context()
+        self.folder = folder
         ports = _free_ports(2 + stores)
         self.pd_address = f"{host}:{ports[0]}"
         self.url = f"pd://{self.pd_address}"
