@@ -17,7 +17,7 @@ from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, 
 from quorumquake.harness.clusters import make_cluster, obstacle
 from quorumquake.harness.core.errors import ExitCode, require_names, unknown_name, worst_code
 from quorumquake.harness.core.given_options import cluster_in
-from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.core.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.deep import STORES, require_depth
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
@@ -57,8 +57,8 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
         specs[each.name] = list(_specs(each, common, typed.get("max-recovery")))
         if reason := _obstacle(specs[each.name]):
             specs[each.name], rows[each.name].verdict, rows[each.name].reason = [], NOT_APPLICABLE, reason
-        for spec in specs[each.name] if "upgrade-to" in common else ():
-            plan_run(spec)  # refuses a time limit that is too short
+        for spec in specs[each.name] if common.keys() & {"upgrade-to", *ACCESS} else ():
+            plan_run(spec)  # refuses a time limit that is too short, and a wrong certificate
     client = next((used_client(found[0]) for found in specs.values() if found), "")
     say(f"testing {count(len(chosen), 'promise')}{client}, seed {seed}")
     outcomes: dict[str, list[RunOutcome]] = {name: [] for name in rows}

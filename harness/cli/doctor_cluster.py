@@ -8,7 +8,7 @@ from typing import Any
 
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import check_access
-from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd_api import parse_pd_url
 from quorumquake.cluster.tikv.probe import probe
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -26,11 +26,11 @@ def try_cluster(typed: Mapping[str, Any]) -> tuple[bool, str]:
 
     async def read_one_key() -> None:
         await check_access(addresses, access)
-        store = library.store_opener(library.CLIENT_GO, addresses, access=access)()
+        stores = GoStores(addresses, access=access)
         try:
-            await probe(store, addresses)
+            await probe(stores.open(), addresses)
         finally:
-            await store.close()
+            await stores.close()
 
     try:
         asyncio.run(read_one_key())

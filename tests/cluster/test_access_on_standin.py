@@ -114,7 +114,7 @@ def test_keyspaces_are_apart_and_pd_gets_their_prefix(secure, access):
             await split_at(api, [b"m"])
             return await api.region_of(b"n")
         finally:
-            await asyncio.gather(api.close(), ours.close(), other.close())
+            await asyncio.gather(api.close(), ours.stores.close(), other.stores.close())
 
     assert asyncio.run(main()).start == encode_key(b"x\x00\x00\x01m")
 

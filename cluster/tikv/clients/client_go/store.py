@@ -6,6 +6,7 @@ optimistic one. So a transaction wakes up the two processes once for each read a
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import itertools
 from collections.abc import Callable, Sequence
@@ -85,6 +86,12 @@ class GoStores:
         if self._process is None or self._process.has_ended:
             self._process = GoProcess(self._program, self.pd_addresses, self._routes, self._access)
         return self._process
+
+    async def close(self) -> None:
+        """End the process now, not together with this one."""
+        while self._process is not None and not self._process.has_ended:
+            self._process.close()
+            await asyncio.sleep(0.01)  # for the event loop to close the socket
 
 
 class GoStore:
