@@ -59,9 +59,9 @@ class FalseFailures:
             (op, library, error), (reader, what) = self.denials[writer], shown[writer]
             denied, read = (int(history.pair[each.index]) for each in (op, reader))
             return [denied, read], (
-                f'{library} reported that the {op.f} by process {op.process} (index {denied}) had failed ("{error}"), '
-                f"but the {reader.f} by process {reader.process} (index {read}) saw its write of {what}. The library "
-                "should have returned ErrResultUndetermined: an application that retries does the work twice."
+                f"the {op.f} by process {op.process} (index {denied}) failed, according to {library}, but the "
+                f"{reader.f} by process {reader.process} (index {read}) saw its write of {what}. An application that "
+                f"retries does the work twice. Instead of ErrResultUndetermined, Commit returned: {error}"
             )
 
         evidence, details = FoundAnomalies(), {"denied": len(self.denials), "shown": len(shown)}

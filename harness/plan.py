@@ -69,7 +69,7 @@ def plan_run(spec: RunSpec) -> Plan:
     workload = make_workload(spec.workload, spec.workload_options, run_id)
     if spec.target and SERVICE not in getattr(workload, "needs", ()):
         raise UsageError(f"--target is for the workload http, not for {spec.workload}")
-    pipelining.check_options(spec)
+    pipelining.check_options(spec, getattr(workload, "usual_locks", ""))
     if spec.uses_library:
         require_access(spec.client, Access.of(spec))
     cluster = make_cluster(spec)

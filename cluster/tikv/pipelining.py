@@ -13,14 +13,16 @@ PIPELINED: Final = "pipelined"
 FIRST_RELEASE: Final = 8  # of TiKV, with the requests Flush and BufferBatchGet
 
 
-def check_options(spec: RunSpec) -> None:
-    """Raise a UsageError if the run asks for pipelined commits, and its other options exclude them."""
+def check_options(spec: RunSpec, usual_locks: str) -> None:
+    """Raise a UsageError if the run asks for pipelined commits, and its other options or its workload exclude them."""
     if spec.commit != PIPELINED:
         return
     if spec.simulated or spec.uses_sql:
         raise UsageError("--commit pipelined needs a real TiKV: use --cluster docker or --cluster pd://HOST:PORT")
     if spec.locks not in (None, "optimistic"):
         raise UsageError(f"--commit pipelined is only for optimistic transactions; omit --locks {spec.locks}")
+    if usual_locks == "pessimistic" and not spec.locks:
+        raise UsageError(f"--commit pipelined is only for optimistic transactions, and {spec.workload} uses others")
 
 
 def check_stores(spec: RunSpec, described: Mapping[str, Any]) -> None:

@@ -1,0 +1,117 @@
+"""Clients lose nodes in the proxy, while others still reach them. The nodes here echo what they get."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any, cast
+
+import msgspec
+import pytest
+
+from quorumquake.cluster.api import CombinedFaults
+from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.tikv import client_links
+from quorumquake.cluster.tikv.client_links import ClientLinks
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.history.run_folder import JournalEntry
+from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.nemesis.effects import Unreachable
+from quorumquake.nemesis.journal_healing import heal_from_journal
+
+
+async def echo(reader, writer):
+    while data := await reader.read(100):
+        writer.write(data)
+    writer.close()
+
+
+def with_links(work):
+    """Call ``work(links, ask)``. ``ask(node)`` sends a word by a new connection, and returns the task that reads."""
+
+    async def main():
+        server = await asyncio.start_server(echo, "127.0.0.1", 0)
+        address, port = server.sockets[0].getsockname()
+        roles = {"kv1": "tikv", "kv2": "tikv", "pd1": "pd"}
+        links, writers = ClientLinks(), []
+        links.proxy = Proxy()
+        hosts: Any = [SimpleNamespace(name=name, role=role, address=address, port=port) for name, role in roles.items()]
+        await links.open(hosts)
+        ports = {name: int(route.rpartition(":")[2]) for name, route in zip(roles, links.routes, strict=True)}
+
+        async def ask(node):
+            reader, writer = await asyncio.open_connection(address, ports.get(node, port))
+            writers.append(writer)
+            writer.write(b"word")
+            return asyncio.create_task(reader.readexactly(4))
+
+        try:
+            async with asyncio.timeout(60):
+                await work(links, ask)
+        finally:
+            for writer in writers:
+                writer.close()
+            await links.close()
+            server.close()
+
+    asyncio.run(main())
+
+
+def test_data_waits_until_the_last_partition_of_its_node_ends(monkeypatch):
+    monkeypatch.setattr(client_links, "TRAFFIC_S", 0)
+
+    async def work(links, ask):
+        await (await ask("kv1"))
+        for nodes in (["kv1"], ["kv1", "pd1"]):
+            assert (await links.cut_off_clients(nodes, on=True)).verified
+        waiting = await ask("kv1")
+        while not links.proxy.routes["kv1"].link.waiting:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        assert (await links.cut_off_clients(["kv1", "pd1"], on=False)).verified
+        for node in ("kv2", "pd1", "directly"):
+            assert await (await ask(node)) == b"word"
+        assert not waiting.done()
+        healed = await links.cut_off_clients(["kv1"], on=False)
+        assert (healed.verified, healed.measured["held_bytes"], await waiting) == (True, 4, b"word")
+
+    with_links(work)
+
+
+def test_a_node_without_clients_is_no_target(monkeypatch):
+    monkeypatch.setattr(client_links, "TRAFFIC_S", 0)
+
+    async def work(links, _):
+        with pytest.raises(EnvironmentFailure, match="no client is connected to kv2"):
+            await links.cut_off_clients(["kv2"], on=True)
+
+    with_links(work)
+
+
+def test_broken_connections_spare_pd():
+    async def work(links, ask):
+        await (await ask("kv1"))
+        links.proxy.requests.hold()
+        assert await (await ask("pd1")) == b"word"
+        assert links.proxy.cut() == 1
+
+    with_links(work)
+
+
+def test_nothing_is_left_to_undo_after_the_harness_has_died():
+    entry = JournalEntry(1, "client-partition", {"effects": msgspec.to_builtins([Unreachable(("kv1",))])})
+    faults = cast("Any", CombinedFaults(ClientLinks()))
+    healing = asyncio.run(heal_from_journal([entry], faults, lambda _: None))
+    assert (healing.undone, healing.failures) == (["clients kv1"], [])
+
+
+@pytest.mark.parametrize(
+    ("nemesis", "options", "reason"),
+    [
+        ("commit-deadline", {}, "a real TiKV with --client client-go"),
+        ("commit-deadline", {"cluster": "pd://127.0.0.1:1", "client": "tikv-client"}, "--client client-go"),
+        ("client-partition", {"cluster": "pd://127.0.0.1:1", "client": "client-go"}, "--cluster docker"),
+    ],
+)
+def test_other_clusters_say_what_the_faults_need(nemesis, options, reason):
+    with pytest.raises(EnvironmentFailure, match=f"is not available here: it needs .*{reason}"):
+        plan_run(make_spec("bank", nemesis=nemesis, **options))
