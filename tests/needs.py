@@ -9,6 +9,7 @@ from typing import NoReturn
 
 import pytest
 
+from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
@@ -34,6 +35,11 @@ def need_program(name: str, package: str = "", path: str | None = None) -> str:
 def need_root() -> None:
     if not is_privileged():
         missing("faults of networks and clocks: run the tests as root on Linux")
+
+
+def need_disks() -> None:
+    if reason := why_no_disks():
+        missing(reason)
 
 
 def need_go() -> str:
