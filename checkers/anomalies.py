@@ -273,6 +273,8 @@ _OF_DATA: Final = {
 _OF_CLUSTER: Final = {
     "server-crash": Description("servers", "Server crashed",
         "A server crashed, although it must survive all faults of this run."),
+    "unreadable-data": Description("servers", "Server cannot start from its data",
+        "After a fault of its disk was healed, a server gave up each start because of its own files."),
     "upgrade-failed": Description("upgrade", "Upgrade failed",
         "A node panics whenever it starts with the new release."),
     "slow-recovery": Description("recovery", "Slow recovery", "The cluster needed too long after the last fault."),

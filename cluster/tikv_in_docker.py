@@ -18,7 +18,9 @@ import msgspec
 
 from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, Evidence, OnStep, ignore_step
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, ServerClocks
+from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import distance
+from quorumquake.cluster.hosts.docker.disk_folders import folder_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.helper import try_commands
 from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec, find_events
@@ -32,10 +34,12 @@ from quorumquake.cluster.hosts.docker.objects import (
 )
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, own_identity, temporary_folder
 from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.process import require_memory
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.layout import CONFIG, FOLDER, PROGRAMS, Layout, NodeSpec, config_of
+from quorumquake.cluster.tikv.disk_size import disk_size
+from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec, config_of
 from quorumquake.cluster.tikv.membership import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
@@ -88,6 +92,12 @@ class DockerCluster(TikvCluster):
         self.clocks = ServerClocks(self.servers, self.witness_skew)
         membership = SimpleNamespace(add_store=self.add_store, remove_store=self.remove_store)
         self.faults = CombinedFaults(*self.faults.parts, self.clocks, membership)
+        if layout.options.disks:
+            self.disks = ServerDisks(
+                self.servers, lambda: {h.name: h.disk for h in self.hosts.values() if h.disk and h.network}
+            )
+            self.clocks.traceable = self.disks.unhindered
+            self.faults = CombinedFaults(*self.faults.parts, self.disks)
         self.upgrades = NodeUpgrades(self, upgrade_to, self._replace) if upgrade_to else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
@@ -96,7 +106,15 @@ class DockerCluster(TikvCluster):
 
     def _host(self, node: NodeSpec, image: str) -> DockerHost:
         spec = HostSpec(node.name, node.role, node.address, node.port, image, self.layout.command(node), FOLDER)
+        if self.layout.options.disks:
+            spec = msgspec.structs.replace(spec, disk=folder_of(self._engine) / self.layout.name / node.name, data=DATA)
         return DockerHost(self._engine, self.layout.name, spec)
+
+    def _why_no_disks(self) -> str:
+        """Return why the nodes have no disks that we can use; empty if they have."""
+        if not self.shares_machine:
+            return "faults of disks need a Docker engine that shares this machine"
+        return why_no_disks() or ("" if self.disks else "its nodes have no disks; create the cluster with --disks")
 
     @staticmethod
     def on(engine: Engine, *arguments: Any) -> DockerCluster:
@@ -150,7 +168,7 @@ class DockerCluster(TikvCluster):
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Placement needs enough stores."""
-        found = dict(super().capabilities())
+        found = dict(super().capabilities()) | disk_capabilities(self._why_no_disks())
         if len(self.servers.of("tikv")) <= ZONES:
             create = "use `quorumquake cluster up` with" if self._origin == "existing" else "add"
             reason = f"placement needs more than {ZONES} stores; {create} --kv {ZONES + 1}"
@@ -163,6 +181,8 @@ class DockerCluster(TikvCluster):
         Raises:
             EnvironmentFailure: the cluster does not start. ``stop`` removes what was created.
         """
+        if self.disks and (reason := self._why_no_disks()):
+            raise EnvironmentFailure(f"cannot use a cluster with --disks: {reason}")
         self.lock()
         if self._origin == "existing":
             await self.find_networks()
@@ -196,7 +216,8 @@ class DockerCluster(TikvCluster):
         self._created = True  # set in this thread, because an interrupted caller does not wait for it
 
     async def _create_host(self, host: DockerHost) -> None:
-        await host.create(CONFIG, config_of(self.layout.options, host.role))
+        config = config_of(self.layout.options, host.role)
+        await host.create(CONFIG, config, disk_size(host.role, config))
 
     async def _image_ids(self, tag: str = "") -> dict[str, str]:
         images = self.layout.images(tag).items()

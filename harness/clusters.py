@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any, Final
 
 from quorumquake.cluster.api import Capability, Cluster
@@ -17,6 +18,7 @@ from quorumquake.harness.core.option_types import ASGI
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.database import session_of
+from quorumquake.harness.history.faults import OF_DISKS
 from quorumquake.nemesis.registry import CLIENT_PARTITION, CONNECTION_CUT
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
@@ -59,7 +61,10 @@ def _in_docker(spec: RunSpec) -> Cluster:
     from quorumquake.cluster.tikv_in_docker import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
 
     if spec.docker is not None:
-        return DockerCluster.new(spec.docker, client=spec.client, upgrade_to=spec.upgrade_to)
+        disks = spec.docker.disks or any(name in OF_DISKS for name in spec.nemesis)
+        return DockerCluster.new(
+            dataclasses.replace(spec.docker, disks=disks), client=spec.client, upgrade_to=spec.upgrade_to
+        )
     return DockerCluster.existing(spec.cluster_choice.place, spec.client)
 
 

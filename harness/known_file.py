@@ -11,7 +11,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import anomaly_names
-from quorumquake.checkers.server_exits import CRASH
+from quorumquake.checkers.server_exits import CRASH, UNREADABLE
 from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly, contains
 from quorumquake.harness.core.toml_file import read_toml, toml_string
@@ -65,7 +65,7 @@ def _entry(table: Mapping[str, Any], where: str) -> KnownAnomaly:
         if not value.strip():
             raise UsageError(f"{where}: {name} is missing; write {_KEYS[name]}")
     _require_name(values["anomaly"], where)
-    is_general = values["anomaly"] == CRASH and contains(_ANY_CRASH, _generalised(values["text"]))
+    is_general = values["anomaly"] in _ANY_EXIT and contains(_ANY_EXIT[values["anomaly"]], _generalised(values["text"]))
     if is_general or not re.search(r"\w{3}", values["text"]):
         raise UsageError(f"{where}: the text {values['text']!r} would cover every such anomaly; write {_KEYS['text']}")
     try:
@@ -113,10 +113,12 @@ def _draft(name: str, text: str, *, finds_all: bool) -> str:
 # What follows the sentence about a crash: the line of the log, here without its time, level and file.
 _LOG_LINE: Final = re.compile(r"\(exit code [^)]*\)[^:]*: (?:\[[\d/]+ [^]]+\] \[FATAL\] \[[^]]*\] )?(.+)", re.DOTALL)
 _NO_PANIC: Final = re.compile(r"\[[\d/]+ [^]]+\] \[(?!FATAL)")  # the last lines of a log that does not say why
-_ANY_CRASH: Final = (  # what the explanations of all crashes say
-    "the server kv* pd* crashed at * s before the first operation (exit code *) and was down until the end; it was "
-    "started again at * s"
-)
+_ANY_EXIT: Final = {  # what the explanations of all such anomalies say
+    CRASH: "the server kv* pd* crashed at * s before the first operation (exit code *) and was down until the end; it "
+    "was started again at * s",
+    UNREADABLE: "the server kv* pd* gave up * times while it started, first at * s (exit code *) and was down until "
+    "the end",
+}
 _LOCATION: Final = re.compile(r"\[location=[^]]+\]")
 # Different panics can have the same message, such as that of ``Option::unwrap``, so their places in the source remain.
 _VARYING: Final = re.compile(
@@ -129,7 +131,7 @@ def general_text(anomaly: Anomaly) -> str:
 
     It is empty for a crash whose reason is not known: the text would cover every other crash.
     """
-    if anomaly.name != CRASH:
+    if anomaly.name not in _ANY_EXIT:
         return _generalised(split_explanation(anomaly)[0])
     line = _LOG_LINE.search(anomaly.explanation)
     if line is None or _NO_PANIC.match(line[1]):

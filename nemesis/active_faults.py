@@ -17,6 +17,7 @@ from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from quorumquake.nemesis.effects import (
     CLOCKS,
+    DISKS,
     Effect,
     Resource,
     Severed,
@@ -30,7 +31,7 @@ from quorumquake.nemesis.effects import (
 )
 from quorumquake.nemesis.strobe import Strobe
 
-_OF_NODES: Final = ("process", *CLOCKS, "membership")  # the kinds of resources that belong to a node
+_OF_NODES: Final = ("process", *CLOCKS, *DISKS, "membership")  # the kinds of resources that belong to a node
 
 
 class ActiveFault(msgspec.Struct):

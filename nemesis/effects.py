@@ -31,10 +31,15 @@ class _NodeEffect(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
 
 
 class Dead(_NodeEffect, frozen=True):
-    """The node's process does not run: killed, or stopped by SIGTERM (``graceful``)."""
+    """The node's process does not run: killed, or stopped by SIGTERM (``graceful``).
+
+    With ``power_loss``, its disk also loses what was not synced; see ``Faults.cut_power`` for ``after_start_ms``.
+    """
 
     acts_on = "process"
     graceful: bool = False
+    power_loss: bool = False
+    after_start_ms: int = 0
 
 
 class Paused(_NodeEffect, frozen=True):
@@ -69,6 +74,26 @@ class Joined(_NodeEffect, frozen=True):
     """A store joined that was not part of the cluster at the start."""
 
     acts_on = "membership"
+
+
+class Stalled(_NodeEffect, frozen=True):
+    """Writes to the node's disk wait."""
+
+    acts_on = "disk-access"
+
+
+class Slowed(_NodeEffect, frozen=True):
+    """The node may write to its disk only so many times a second."""
+
+    acts_on = "disk-speed"
+    iops: int
+
+
+class Filled(_NodeEffect, frozen=True):
+    """The node's disk is full, after ``reserve_ms`` with a part of its reserve left."""
+
+    acts_on = "disk-space"
+    reserve_ms: int
 
 
 class Severed(msgspec.Struct, frozen=True, tag=True):
@@ -116,9 +141,13 @@ class Shuffling(msgspec.Struct, frozen=True, tag=True):
         return ("shuffle", self.what)
 
 
-Effect = Dead | Paused | Skewed | Drifting | Stepped | Severed | Unreachable | Degraded | Joined | Shuffling
+_DiskEffect = Stalled | Slowed | Filled
+Effect = (
+    Dead | Paused | Skewed | Drifting | Stepped | Severed | Unreachable | Degraded | Joined | Shuffling | _DiskEffect
+)
 
 CLOCKS: Final = ("wall", "rate", "monotonic")  # the resources that are clocks of a node
+DISKS: Final = ("disk-access", "disk-speed", "disk-space")  # and those of its disk
 
 _TIMEOUT_S: Final = 60.0
 _MEMBERSHIP_TIMEOUT_S: Final = 240.0  # PD moves every region to a new store, or off one that leaves
@@ -155,6 +184,8 @@ async def reconcile(  # noqa: PLR0911 (one for each kind of resource)
             return await _reconcile_process(faults, node, before, after)
         case ("wall" | "rate" | "monotonic", _):
             return await _reconcile_clock(faults, resource, before, after)
+        case ("disk-access" | "disk-speed" | "disk-space", _):
+            return await _reconcile_disk(faults, resource, after)
         case ("membership", node):
             return await (faults.add_store(node) if after else faults.remove_store(node))
         case ("shuffle", what):
@@ -172,6 +203,8 @@ def is_dead(effects: Sequence[Effect]) -> bool:
 
 
 async def _reconcile_process(faults: Faults, node: str, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
+    if len(after) > len(before) and isinstance(new := after[-1], Dead) and new.power_loss:
+        return await faults.cut_power(node, new.after_start_ms)
     if is_dead(after):
         # Only a running process can react to SIGTERM; a frozen one must be killed.
         graceful = not before and all(isinstance(effect, Dead) and effect.graceful for effect in after)
@@ -192,6 +225,16 @@ async def _reconcile_clock(
     if clock == "rate":
         return await faults.drift(node, last.ppm if isinstance(last, Drifting) else 0)
     return await faults.step_monotonic(node, _total_step_ns(after) - _total_step_ns(before))
+
+
+async def _reconcile_disk(faults: Faults, resource: Resource, after: Sequence[Effect]) -> Evidence:
+    what, node = resource
+    last = after[-1] if after else None
+    if what == "disk-access":
+        return await faults.stall_disk(node, bool(after))
+    if what == "disk-speed":
+        return await faults.slow_disk(node, last.iops if isinstance(last, Slowed) else 0)
+    return await faults.fill_disk(node, bool(after), last.reserve_ms if isinstance(last, Filled) else 0)
 
 
 def _total_step_ns(effects: Sequence[Effect]) -> int:

@@ -16,6 +16,7 @@ import msgspec
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.harness.history.run_folder import JournalEntry
 from quorumquake.nemesis.effects import (
+    DISKS,
     Effect,
     Resource,
     reconcile,
@@ -23,8 +24,8 @@ from quorumquake.nemesis.effects import (
 )
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
-# Servers need the network to start. Clocks can be set only in running processes. Stores leave only if PD serves.
-_ORDER: Final = ("cut", "clients", "network", "process", "wall", "rate", "monotonic", "shuffle", "membership")
+# Servers need network and disk to start. Clocks can be set only in running processes. Stores leave only if PD serves.
+_ORDER: Final = ("cut", "clients", "network", *DISKS, "process", "wall", "rate", "monotonic", "shuffle", "membership")
 
 
 class JournalHealing(msgspec.Struct):

@@ -15,6 +15,7 @@ from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, 
 from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
 from quorumquake.nemesis.connection_faults import LateCommit, LostCommit, LostReply, Stall
+from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow, DiskStall, PowerLoss, StorePowerLoss
 from quorumquake.nemesis.fault import Fault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Partition
@@ -86,6 +87,11 @@ NEMESES: Final[Mapping[str, Nemesis]] = {
         ),
         Nemesis("commit-deadline", "some commits get a deadline of about their own duration", (CommitDeadline(),)),
         Nemesis(CLIENT_PARTITION, "the clients lose one store, or PD", (ClientPartition(),)),
+        Nemesis("power-loss", "processes are killed, and lose what they have not synced", (PowerLoss(),)),
+        Nemesis("store-power-loss", "the same for the stores, but not for PD", (StorePowerLoss(),)),
+        Nemesis("disk-stall", "writes to a disk wait", (DiskStall(),)),
+        Nemesis("disk-slow", "a disk takes only a few writes a second", (DiskSlow(),)),
+        Nemesis("disk-full", "a disk fills into the reserve, then to the end", (DiskFull(),)),
         Nemesis("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", (ClockStep(),)),
         Nemesis("stale-lease", "a leader is cut off, and then its monotonic clock goes back", (StaleLease(),)),
     )

@@ -309,7 +309,7 @@ def _add_availability(page: Page, seen: Overview, leaders: Sequence[LeaderChange
 def _add_exits(page: Page, results: Results) -> None:
     """Add the servers that ended by themselves; if they did not recover, with the end of their logs."""
     for each in exits_in(results):
-        lines = [] if each.recovered else each.lines[:_LOG_LINES]
+        lines = [] if each.recovered else [each.reason] if each.names_damage else each.lines[:_LOG_LINES]
         page.entry("server", f"{printable(each.describe(), _NOTE)}{'; its log:' if lines else ''}")
         for line in lines:
             page.add(printable(line, _LOG_LINE), indent=_MARGIN)

@@ -8,7 +8,7 @@ from typing import Any, Final, Literal, Protocol, TypeVar
 
 import msgspec
 
-from quorumquake.cluster.api.faults import Clocks, Faults, Leaders, Membership, Network, Processes, Regions
+from quorumquake.cluster.api.faults import Clocks, Disks, Faults, Leaders, Membership, Network, Processes, Regions
 from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.server_exits import ServerExit
@@ -49,12 +49,16 @@ INJECTIONS: Final = (
     "merge_region",
     "shuffle",
     "add_store",
+    "cut_power",
+    "stall_disk",
+    "slow_disk",
+    "fill_disk",
 )
 
 # The injections of each ability, by its name: ``processes`` stands for ``kill``, ``stop`` and ``pause``.
 FAULT_ABILITIES: Final = {
     ability.__name__.lower(): tuple(name for name in INJECTIONS if hasattr(ability, name))
-    for ability in (Processes, Network, Clocks, Leaders, Regions, Membership)
+    for ability in (Processes, Network, Clocks, Leaders, Regions, Membership, Disks)
 }
 
 # What ``degrade`` can do. Some clusters support only a part of it.

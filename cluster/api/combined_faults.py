@@ -70,6 +70,10 @@ class CombinedFaults:
     incomplete_regions = _handed_on("incomplete_regions")
     add_store = _handed_on("add_store")
     remove_store = _handed_on("remove_store")
+    cut_power = _handed_on("cut_power")
+    stall_disk = _handed_on("stall_disk")
+    slow_disk = _handed_on("slow_disk")
+    fill_disk = _handed_on("fill_disk")
 
     async def look(self) -> None:
         """Refresh what a part knows about leaders."""

@@ -202,7 +202,30 @@ class Membership(Protocol):
         ...
 
 
-class Faults(Processes, Network, Clocks, Leaders, Regions, Membership, Protocol):
+class Disks(Protocol):
+    """The ability to cut the power of nodes, and to stall, slow and fill their disks."""
+
+    async def cut_power(self, node: str, after_start_ms: int = 0) -> Evidence:
+        """Kill the process, and discard what it has not synced; ``start`` undoes this.
+
+        With ``after_start_ms``, first restart it and wait so long.
+        """
+        ...
+
+    async def stall_disk(self, node: str, on: bool) -> Evidence:
+        """Let all writes wait, or go on."""
+        ...
+
+    async def slow_disk(self, node: str, iops: int) -> Evidence:
+        """Allow so many writes a second; 0 removes the limit."""
+        ...
+
+    async def fill_disk(self, node: str, on: bool, reserve_ms: int = 0) -> Evidence:
+        """Fill the disk, or free it again. For ``reserve_ms``, a part of the server's reserve is left."""
+        ...
+
+
+class Faults(Processes, Network, Clocks, Leaders, Regions, Membership, Disks, Protocol):
     """All faults that the nemesis can inject. A cluster refuses those that it lacks."""
 
     restart_resets_clocks: bool  # of ``Clocks``; a public attribute, and annotations are not inherited

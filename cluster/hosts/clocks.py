@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Final
 
 from quorumquake.cluster.api import Evidence
@@ -21,6 +22,9 @@ class ServerClocks:
     Args:
         servers: the servers.
         witness: gets a node and the offset of its wall clock, and returns further measurements of that skew.
+
+    Attributes:
+        traceable: gets a node, and returns a context within which all threads of its server can be stopped.
     """
 
     restart_resets_clocks = True
@@ -29,6 +33,7 @@ class ServerClocks:
         self._servers = servers
         self._witness = witness
         self._clocks = ProcessClocks()
+        self.traceable: Callable[[str], AbstractAsyncContextManager[None]] = lambda _: nullcontext()
         self.capability = self._clocks.capability
         servers.on_end = self._clocks.forget  # the next process has true time
 
@@ -76,7 +81,8 @@ class ServerClocks:
         if state.status == "dead":
             return Evidence(undone, {"state": "dead"})
         if state.status != "paused":
-            return await change(state.pid)
+            async with self.traceable(node):
+                return await change(state.pid)
         await server.order("resume")
         try:
             evidence = await self._change(node, change, undone=undone)

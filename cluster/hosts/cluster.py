@@ -18,6 +18,7 @@ from quorumquake.cluster.api import (
     ignore_step,
 )
 from quorumquake.cluster.hosts.clocks import TRUE_MS, ServerClocks
+from quorumquake.cluster.hosts.disks import ServerDisks
 from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Host
@@ -42,6 +43,7 @@ class HostCluster:
 
     Attributes:
         clocks: skews the clocks of the servers; None unless these are processes of this machine.
+        disks: injects the faults of disks; None unless the servers have disks of their own.
     """
 
     name = "hosts"
@@ -59,6 +61,7 @@ class HostCluster:
         self.servers = Servers(hosts, habits or Habits(), events)
         self.networks = NodeNetworks(self.reachable, try_commands)
         self.clocks: ServerClocks | None = None
+        self.disks: ServerDisks | None = None
         self.faults = CombinedFaults(self.servers, self.networks)
 
     def reachable(self) -> list[Host]:
@@ -102,7 +105,8 @@ class HostCluster:
         if not self.servers.exits.sees:
             return None
         await self.servers.watch()
-        return self.servers.exits.found(origin_ns)
+        full = await self.disks.overflows(origin_ns) if self.disks else []
+        return sorted([*self.servers.exits.found(origin_ns), *full], key=lambda each: each.time)
 
     async def save_logs(self, folder: Path) -> None:
         """Do nothing: where the logs are depends on the hosts."""
@@ -121,19 +125,20 @@ class HostCluster:
         Raises:
             EnvironmentFailure: the state of a node cannot be read.
         """
-        found = await self.networks.residue()
+        on_disks = await self.disks.residue() if self.disks else []
+        found = [*await self.networks.residue(), *on_disks]
         for server in self.servers:
             state = await server.state()
             if state.status != "running":
                 found.append(f"{server.name} is {state.status}")
-            elif self.clocks is not None:
+            elif self.clocks is not None and not on_disks:  # a server that waits for its disk cannot be traced
                 errors = await self.clocks.errors(state.pid, least_ms)
                 found += [f"the {clock} clock of {server.name} is off by {ms:g} ms" for clock, ms in errors.items()]
         return found
 
     async def heal(self) -> list[str]:
         """Remove all faults, including those of other programs; return one sentence for each failure."""
-        failures = []
+        failures = await self.disks.heal() if self.disks else []
         try:
             await self.networks.clear()
         except EnvironmentFailure as failure:

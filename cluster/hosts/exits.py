@@ -17,12 +17,12 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.server_exits import Cause, ServerExit
+from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS, Cause, ServerExit
 
 # A server that lacks resources may panic, too, but that is no defect of the server.
 _NO_RESOURCES: Final = re.compile(
-    r"out of memory|memory allocation of \d+ bytes failed|Cannot allocate memory|No space left on device"
-    r"|Too many open files|os error (?:12|24|28)\b",
+    r"out of memory|memory allocation of \d+ bytes failed|Cannot allocate memory"
+    rf"|Too many open files|os error (?:12|24)\b|{DISK_FULL.pattern}|{DISK_HANGS.pattern}",
     re.IGNORECASE,
 )
 _CRASHES: Final = frozenset({132, 134, 135, 136, 139})  # SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV
@@ -32,6 +32,7 @@ RESTART_AFTER_NS: Final = SECOND  # between the failed start of a server and the
 # prints some 20 lines for each goroutine, and a busy server has many thousands of them.
 _READ: Final = (10_000, 1_000_000)
 _LINES: Final = 10
+_BEFORE: Final = 50  # in so many lines before those, an error of the disk may explain the exit
 _LENGTH: Final = 600  # characters of a line; a server may log a backtrace, or its whole configuration, on one line
 
 
@@ -137,9 +138,10 @@ class ExitWatch:
             failing.restarted = self._last_start.get(node, failing.time)
 
     def given_up(self) -> set[str]:
-        """Return the servers to start again: those that gave up while they started, or crashed, a moment ago."""
+        """Return the servers to start again: those that crashed, or gave up their start or their disk, just now."""
         latest = time.time_ns() - RESTART_AFTER_NS
-        crashed = [each.node for each in list(self._exits) if each.cause == "crash" and each.restarted is None]
+        down = [each for each in list(self._exits) if each.restarted is None]
+        crashed = [each.node for each in down if each.cause == "crash" or each.blames_disk]
         ended = {node: self._last_exit.get(node, latest) for node in (*self.failing, *crashed)}
         return {node for node, at in ended.items() if self._last_start.get(node, 0) < at < latest}
 
@@ -161,7 +163,7 @@ class ExitWatch:
         if not ordered or code not in _ORDERED:
             log = self._log(event)
             cause, lines = explain_exit(code, log, self._habits)
-            if self.has_served(node) or self._habits.has_served(log):
+            if (self.has_served(node) or self._habits.has_served(log)) and not self._habits.gave_up(log):
                 if not ordered or cause == "crash":
                     self._exits.append(ServerExit(at, node, code, cause, lines))
             elif not ordered:
@@ -169,12 +171,14 @@ class ExitWatch:
         self._last_exit[node] = at
 
     def _count_failed_start(self, latest: ServerExit) -> None:
-        """Count failed starts in a row as one entry, with the log of the latest."""
+        """Count failed starts in a row as one entry, with the log of the latest, or of the latest that found damage."""
         entry = self.failing.setdefault(latest.node, latest)
         if entry is latest:
             self._exits.append(latest)
         else:
             entry.failed_starts += 1
+            if entry.names_damage and not latest.names_damage:
+                return  # this start has ended before it came to the damage, for instance for lack of a quorum
             entry.exit_code, entry.cause, entry.lines = latest.exit_code, latest.cause, latest.lines
 
     def _log(self, event: Event) -> list[str]:
@@ -192,8 +196,11 @@ class ExitWatch:
 def explain_exit(code: int, log: list[str], habits: Habits) -> tuple[Cause, list[str]]:
     """Return whether a server has crashed, and the lines of its log that show why it ended."""
     panic = next((number for number, line in enumerate(log) if habits.panic.search(line)), None)
-    lines = log[-_LINES:] if panic is None else log[panic : panic + _LINES]
+    first = max(0, len(log) - _LINES) if panic is None else panic
+    lines = log[first : first + _LINES]
     crashed = (panic is not None or code in _CRASHES) and not any(_NO_RESOURCES.search(line) for line in lines)
+    if not any(map(DISK_FULL.search, lines)):
+        lines += [line for line in log[max(0, first - _BEFORE) : first] if DISK_FULL.search(line)][-1:]
     return "crash" if crashed else "other", [cut(line) for line in lines]
 
 

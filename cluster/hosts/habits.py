@@ -23,6 +23,16 @@ class Habits:
         del log
         return False
 
+    def gave_up(self, log: Sequence[str]) -> bool:
+        """Return whether the log shows that the server gave up its start, even if it had opened its port."""
+        del log
+        return False
+
+    async def is_up(self, role: str, host_port: str) -> bool:
+        """Return whether a server that accepts connections has completed its start. Asked after failed starts."""
+        del role, host_port
+        return True
+
     async def may_start(self, role: str) -> bool:
         """Return whether the other servers are ready for one of this role to start."""
         del role

@@ -96,7 +96,21 @@ class Servers:
         evidence.measured |= {"answers": answers, "answered_after_ms": round((time.monotonic() - began) * 1000)}
         # An answer is not required, because other faults may prevent it. But the server may have ended meanwhile.
         state = await self[node].state()
-        return Evidence(state.status == "running", {**evidence.measured, "after": _measured(state)})
+        runs = state.status == "running" and not self._is_damaged(node)
+        return Evidence(runs, {**evidence.measured, "after": _measured(state)})
+
+    async def revive(self, node: str) -> None:
+        """Start a server that has ended by itself, or keeps giving up, and wait for it. A fault may hold it down."""
+        await self.watch()
+        ended = node in self.exits.failing or (await self[node].state()).status == "dead"
+        if ended and not self._stops.is_down(node):
+            await self.start(node)
+
+    def _failed_starts(self, node: str) -> int:
+        return self.exits.failing[node].failed_starts if node in self.exits.failing else 0
+
+    def _is_damaged(self, node: str) -> bool:
+        return node in self.exits.failing and self.exits.failing[node].names_damage
 
     async def pause(self, node: str) -> Evidence:
         """Freeze the server."""
@@ -126,17 +140,22 @@ class Servers:
 
     async def _note_service(self, node: Server) -> bool:
         if not self.exits.has_served(node.name) and await node.answers():
-            self.exits.note_service(node.name)
+            is_failing = node.name in self.exits.failing
+            if not is_failing or await self._habits.is_up(node.host.role, node.host_port):
+                self.exits.note_service(node.name)
         return self.exits.has_served(node.name)
 
     async def _wait_for_service(self, name: str) -> bool:
         """Wait until a server that was just started accepts connections; return whether it does.
 
-        It may take longer if it gives up and is started again.
+        It may take longer if it gives up and is started again, unless it keeps finding its files damaged.
         """
         node, began = self[name], time.monotonic()
         await self.watch()  # it may have served before this start
+        failed_before = self._failed_starts(name)
         while not await self._note_service(node):
+            if self._is_damaged(name) and self._failed_starts(name) >= failed_before + 2:
+                return False
             passed = time.monotonic() - began
             if passed > (RESTARTS_S if name in self.exits.failing else ANSWER_S):
                 return False

@@ -24,6 +24,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 
 PROGRAMS: Final = ("mkfs.ext4", "mount", "umount", "dd")
 BLOCK: Final = 4096
+PROBE_BLOCKS: Final = 100  # of the file for trial writes
 
 _FREEZE: Final = 0xC0045877  # FIFREEZE
 _THAW: Final = 0xC0045878  # FITHAW
@@ -69,6 +70,7 @@ class LoopDisk:
         self.image = self.folder / "image"
         self.mount_point = self.folder / "mount"
         self.data = self.mount_point / _DATA
+        self._reserve = self.folder / "reserve"
         self._frozen = self.folder / "frozen"  # a mark, because the kernel answers that only by freezing
 
     # The guard.
@@ -106,16 +108,17 @@ class LoopDisk:
 
     # Its life.
 
-    def create(self, size: int) -> None:
-        """Make an image of so many bytes and mount it. All that it holds is then on the disk."""
+    def create(self, size: int, reserve: int = 0) -> None:
+        """Make an image of so many bytes and mount it. ``reserve`` is the space that its server wants to stay free."""
         self.folder.mkdir(parents=True, mode=0o700)
+        self._reserve.write_text(str(reserve))
         with self.image.open("xb") as file:
             file.truncate(size)
         _run("mkfs.ext4", *_FORMAT, str(self.image))
         self._mount()
         with self.opened(_PROBE, os.O_WRONLY | os.O_CREAT) as probe, self.opened() as root:
             os.mkdir(_DATA, dir_fd=root)
-            os.write(probe, bytes(BLOCK))  # later writes replace this block, so they need no space
+            os.write(probe, bytes(PROBE_BLOCKS * BLOCK))  # later writes replace these blocks, so they need no space
             os.fsync(probe)
             os.fsync(root)
 
@@ -148,7 +151,7 @@ class LoopDisk:
     def remove(self) -> None:
         """Remove the mount, the loop device and the folder, as far as they exist."""
         self._unmount()
-        for file in (self.image, self._frozen):
+        for file in (self.image, self._reserve, self._frozen):
             file.unlink(missing_ok=True)
         with contextlib.suppress(FileNotFoundError):
             self.folder.rmdir()
@@ -175,6 +178,10 @@ class LoopDisk:
         """Whether ``fill`` was called, and ``free`` has not been since."""
         return os.path.exists(self.mount_point / _FILLER)  # noqa: PTH110 (it never raises)
 
+    def reserve(self) -> int:
+        """Return what was given to ``create``."""
+        return int(self._reserve.read_text())
+
     def space(self) -> tuple[int, int]:
         """Return how many bytes are free, and how many there are."""
         with self.opened() as root:
@@ -192,7 +199,7 @@ class LoopDisk:
         return True
 
     def opened_probe(self) -> contextlib.AbstractContextManager[int]:
-        """Open the file for trial writes of one block."""
+        """Open the file for trial writes."""
         return self.opened(_PROBE, os.O_RDWR)
 
     # Faults.
@@ -253,11 +260,11 @@ class LoopDisk:
         with self.opened_probe() as probe:
             try:
                 with _unless(errno.ENOSPC):
-                    os.posix_fallocate(probe, BLOCK, 1 << 20)
+                    os.posix_fallocate(probe, PROBE_BLOCKS * BLOCK, 1 << 20)
                     return True
                 return False
             finally:
-                os.ftruncate(probe, BLOCK)
+                os.ftruncate(probe, PROBE_BLOCKS * BLOCK)
 
 
 @contextlib.contextmanager

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from typing import Final
 
 from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.tikv.pd_api import PdApi
+
+_LAST_LINES: Final = 50  # other threads go on logging for a moment
 
 
 class TikvHabits(Habits):
@@ -27,6 +30,14 @@ class TikvHabits(Habits):
     def has_served(self, log: Sequence[str]) -> bool:
         """TiKV logs these words, and so does PD's etcd."""
         return any("ready to serve" in line for line in log)
+
+    def gave_up(self, log: Sequence[str]) -> bool:
+        """PD opens most of its files only after its etcd serves."""
+        return any("run server failed" in line for line in log[-_LAST_LINES:])
+
+    async def is_up(self, role: str, host_port: str) -> bool:
+        """PD's port is that of its etcd."""
+        return role != "pd" or await self._api.is_up(host_port)
 
     async def may_start(self, role: str) -> bool:
         """TiKV panics if it starts while PD has no leader ("failed to get timestamp from PD")."""

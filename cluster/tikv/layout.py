@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.cluster.tikv.disk_size import with_reserve
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
 from quorumquake.harness.core.options import DockerOptions
@@ -155,7 +156,7 @@ def _plain_config(options: DockerOptions, role: str) -> bytes:
     if role == "pd":
         replicas = REPLICAS if options.kv >= REPLICAS else 1
         content += f"\n[replication]\nmax-replicas = {replicas}\n".encode()
-    return content
+    return with_reserve(content) if options.disks else content
 
 
 def _address(subnet: str, number: int) -> str:

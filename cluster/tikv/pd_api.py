@@ -161,6 +161,14 @@ class PdApi:
         except PdError:
             return None
 
+    async def is_up(self, address: str) -> bool:
+        """Return whether this member has completed its start, with or without a leader. Never raises."""
+        alone = {"PD-Allow-follower-handle": "true"}
+        try:
+            return (await self._client.get(self.access.url(address, "/pd/api/v1/ping"), headers=alone)).is_success
+        except (httpx.HTTPError, ssl.SSLError):
+            return False
+
     async def stores(self) -> list[StoreInfo]:
         """Return all stores that are not tombstones."""
         found = await self._ask("GET", "/stores")

@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+from quorumquake.cluster.hosts.docker.disk_folders import clusters_with_disks
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import FoundCluster, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
@@ -168,7 +169,10 @@ def down(name: str) -> ExitCode:
 def clean(everything: bool) -> ExitCode:
     """Remove what crashed runs left behind, or all clusters."""
     engine = Engine()
-    chosen = [found for found in find_clusters(engine) if everything or is_orphaned(found)]
-    removed = [name for found in chosen for name in remove_cluster(engine, found.name)] + remove_abandoned_folders()
+    with_disks = clusters_with_disks(engine)  # first, because a new cluster has its network before its disks
+    clusters = {found.name: found for found in find_clusters(engine)}
+    chosen = [name for name, found in clusters.items() if everything or is_orphaned(found)]
+    chosen += [name for name in with_disks if name not in clusters]
+    removed = [each for name in chosen for each in remove_cluster(engine, name)] + remove_abandoned_folders()
     say(f"removed {', '.join(removed)}" if removed else "there is nothing to remove")
     return ExitCode.VALID

@@ -165,6 +165,7 @@ class DockerOptions:
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
     deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
+    disks: bool = docker_option(False, FLAG, "A disk for each node, as the faults of disks need it.", off=False)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -15,6 +15,9 @@ from quorumquake.harness.history.foreign_faults import Span, spans_of
 from quorumquake.harness.history.history import History
 
 EXCEEDS_ASSUMPTIONS = frozenset({"clock-step", "stale-lease"})  # kinds that the system does not promise to survive
+FULL_DISK = ("disk-full",)  # the kinds that fill a disk, those under which writes hang or fail, and all of disks
+BAD_DISK = ("disk-stall", "disk-slow", *FULL_DISK)
+OF_DISKS = ("power-loss", "store-power-loss", *BAD_DISK)
 
 
 # The measurement at the removal of a fault that says why it was not in force all the time.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Final, Literal
 
@@ -13,10 +14,22 @@ from quorumquake.harness.history.run_folder import read_regular
 
 # A crash is a failure of the server itself: a panic, or a signal such as SIGSEGV. Anything else may have other reasons.
 # "unwatched" is no exit: the harness could not watch the servers from this time on, so a crash may be missing.
-Cause = Literal["crash", "other", "unwatched"]
+# Nor is "full": the node's disk has filled although no fault had filled it.
+Cause = Literal["crash", "other", "unwatched", "full"]
 
 START_S: Final = 60  # after this time without success, a server counts as unable to start
 KILLED: Final = 137  # the exit code after SIGKILL
+
+# What servers log if they give up because of their disks. TiKV ends itself after a minute without a successful write.
+DISK_FULL: Final = re.compile(r"No space left on device|os error 28\b|\bENOSPC\b", re.IGNORECASE)
+DISK_HANGS: Final = re.compile(r"fail-fast: (?:TiKV self-killed due to disk|disk probe timed out)")
+# What they log if they cannot read their own files.
+_DAMAGE: Final = re.compile(
+    r"corrupt|checksum|crc mismatch|bad magic|truncate required|malformed|invalid database", re.IGNORECASE
+)
+_FATAL: Final = re.compile(r'\[FATAL\]|"level":"(?:FATAL|fatal)"')
+_ROUTINE: Final = re.compile(r'(?:\[|"level":")(?:DEBUG|INFO|WARN)', re.IGNORECASE)
+_TRACE: Final = re.compile(r' \[(?:backtrace|stack)=|,"(?:backtrace|stack)":')
 
 
 class ServerExit(msgspec.Struct):
@@ -56,6 +69,23 @@ class ServerExit(msgspec.Struct):
         """Whether the server gave up while it started, and started in the end."""
         return self.failed_starts > 0 and self.restarted is not None
 
+    @property
+    def reason(self) -> str:
+        """The line of the log that says why it ended: the panic, or the last fatal error, or the last line."""
+        fatal = self.lines[:1] if self.cause == "crash" else [line for line in self.lines if _FATAL.search(line)]
+        return _TRACE.split((fatal or self.lines or [""])[-1])[0]
+
+    @property
+    def names_damage(self) -> bool:
+        """Whether the server ended because it found its files damaged."""
+        is_error = self.exit_code != KILLED and not _ROUTINE.search(self.reason)
+        return is_error and bool(_DAMAGE.search(self.reason)) and not self.blames_disk
+
+    @property
+    def blames_disk(self) -> bool:
+        """Whether its log says that its disk is full or hangs."""
+        return any(DISK_FULL.search(line) or DISK_HANGS.search(line) for line in self.lines)
+
     def describe(self) -> str:
         """Say what happened, in a sentence without a full stop: ``kv2 crashed at 12.3 s (exit code 1)``."""
         when = f"at {self.time / SECOND:.1f} s" if self.time >= 0 else "before the first operation"
@@ -63,6 +93,8 @@ class ServerExit(msgspec.Struct):
             return (
                 f"the harness could not watch the servers after {self.time / SECOND:.1f} s: it may have missed a crash"
             )
+        if self.cause == "full":
+            return f"the disk of {self.node} was full {when}, although no fault had filled it"
         code = f"exit code {self.exit_code}" + (", killed by SIGKILL" if self.exit_code == KILLED else "")
         if self.failed_starts:
             times = f" {self.failed_starts} times" if self.failed_starts > 1 else ""
@@ -72,7 +104,7 @@ class ServerExit(msgspec.Struct):
 
     def describe_end(self) -> str:
         """Say how it went on, as the end of that sentence: `` and was down until the end``."""
-        if self.cause == "unwatched":
+        if self.cause in ("unwatched", "full"):
             return ""
         if self.restarted is None:
             return " and was down until the end"

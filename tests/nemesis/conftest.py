@@ -32,6 +32,7 @@ class DockerLikeFaults(SimFaults):
         super().__init__(*args)
         self.joined: set[str] = set()
         self.shuffled: set[str] = set()
+        self.disks: set[str] = set()  # a sentence for each fault in force
         self.stopped: list[str] = []  # by SIGTERM, in order
 
     async def stop(self, node: str) -> Evidence:
@@ -71,6 +72,22 @@ class DockerLikeFaults(SimFaults):
     async def shuffle(self, what: str, on: bool) -> Evidence:
         (self.shuffled.add if on else self.shuffled.discard)(what)
         return Evidence(verified=True, measured={"scheduler": on})
+
+    async def cut_power(self, node: str, after_start_ms: int = 0) -> Evidence:
+        return await self.kill(node)
+
+    async def stall_disk(self, node: str, on: bool) -> Evidence:
+        return self._disk(f"the disk of {node} is stalled", on)
+
+    async def slow_disk(self, node: str, iops: int) -> Evidence:
+        return self._disk(f"the disk of {node} is slow", bool(iops))
+
+    async def fill_disk(self, node: str, on: bool, reserve_ms: int = 0) -> Evidence:
+        return self._disk(f"the disk of {node} is full", on)
+
+    def _disk(self, fault: str, on: bool) -> Evidence:
+        (self.disks.add if on else self.disks.discard)(fault)
+        return Evidence(verified=True)
 
 
 class Nemesis(NemesisClient):
@@ -123,6 +140,7 @@ class IdleCluster:
                 found.append(f"{name} drifts")
             elif node.clocks.wall_offset(now):
                 found.append(f"{name} is off by {node.clocks.wall_offset(now)}")
+        found += sorted(getattr(self.faults, "disks", ()))
         found += [f"{store} is there" for store in sorted(getattr(self.faults, "joined", ()))]
         return found + [f"{what} is shuffled" for what in sorted(getattr(self.faults, "shuffled", ()))]
 

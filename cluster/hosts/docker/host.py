@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import signal
@@ -21,6 +22,7 @@ from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, 
 from quorumquake.cluster.hosts.docker.labels import CLUSTER, NETWORK_PART, NODE, PART, ROLE, SERVER_PART
 from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
+from quorumquake.cluster.hosts.node_disk import NodeDisk
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.cluster.linux.netns import Namespace, is_privileged
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -35,6 +37,8 @@ class HostSpec(msgspec.Struct, frozen=True):
     Attributes:
         volume: the folder with the files of the server. It outlasts the replacement of the server's container. Docker
             removes it together with the last container that uses it.
+        disk: the folder of this machine with the node's own disk; None if it has none.
+        data: the folder within ``volume`` that is on this disk.
     """
 
     name: str
@@ -44,6 +48,8 @@ class HostSpec(msgspec.Struct, frozen=True):
     image: str
     command: Sequence[str]
     volume: str
+    disk: Path | None = None
+    data: str = ""
 
 
 class DockerHost:
@@ -51,12 +57,14 @@ class DockerHost:
 
     Attributes:
         image: the current image of the server.
+        disk: the node's own disk, if it has one.
         network: the node's network, once ``find_network`` has found it.
     """
 
     def __init__(self, engine: Engine, cluster: str, spec: HostSpec) -> None:
         self.name, self.role, self.address, self.port = spec.name, spec.role, spec.address, spec.port
         self.image = spec.image
+        self.disk = NodeDisk(spec.disk, self.state) if spec.disk else None
         self.network: Namespace | HelpedNamespace | None = None
         self._engine = engine
         self._cluster = cluster
@@ -86,6 +94,12 @@ class DockerHost:
 
     async def order(self, order: Order) -> None:
         """Give the order to the engine. Without root, a frozen server runs for a moment before it is killed."""
+        async with self.disk.unhindered() if self.disk else contextlib.nullcontext():
+            if self.disk and order == "start":
+                await self.disk.call(self.disk.files.repair)
+            await self._order(order)
+
+    async def _order(self, order: Order) -> None:
         api, call = self._engine.api, self._engine.call
         match order:
             case "start":
@@ -110,12 +124,16 @@ class DockerHost:
         with contextlib.suppress(EnvironmentFailure):  # it has just ended
             await self._engine.call(self._engine.api.kill, self._server, "SIGKILL")
 
-    async def create(self, path: str, content: bytes) -> None:
+    async def create(self, path: str, content: bytes, disk_size: tuple[int, int] = (0, 0)) -> None:
         """Create both containers, give the server this file, and start the pause container.
+
+        If the node has a disk, create that first, with this size and this reserve.
 
         Raises:
             EnvironmentFailure: Docker refuses.
         """
+        if self.disk:
+            await asyncio.to_thread(self.disk.create, *disk_size)  # an interrupted run waits for this thread
         await self._engine.call(self._create, path, content)
         await self.find_network()
 
@@ -150,6 +168,8 @@ class DockerHost:
                 network_mode=f"container:{self._pause}",
                 log_config=docker.types.LogConfig(type="json-file", config=_LOG_OPTIONS),
                 volumes_from=[predecessor] if predecessor else None,
+                # Unlike a bind, this fails if the disk is not mounted: the server would start without its data.
+                mounts=[docker.types.Mount(self._spec.data, str(self.disk.files.data), "bind")] if self.disk else None,
             ),
         )
 
@@ -200,10 +220,12 @@ class DockerHost:
             await self.network.close()
 
     async def remove(self) -> None:
-        """Remove all containers."""
+        """Remove all containers, and the disk."""
         await self.close()
         await self._engine.call(remove_container, self._engine, self._server)
         await self._engine.call(remove_container, self._engine, self._pause)
+        if self.disk:
+            await self.disk.call(self.disk.files.remove)
 
     async def save_log(self, path: Path, since: float) -> None:
         """Append the server's log since a time (s since 1970; 0: all) to a file. Lines start with the true time."""

@@ -11,6 +11,7 @@ import docker.errors
 import docker.types
 import msgspec
 
+from quorumquake.cluster.hosts.docker.disk_folders import removing_disks
 from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
 from quorumquake.cluster.hosts.docker.labels import (
     CLUSTER,
@@ -136,6 +137,16 @@ def remove_cluster(engine: Engine, name: str) -> list[str]:
         EnvironmentFailure: the first object that cannot be removed, after all others were.
     """
     ours = {"label": f"{CLUSTER}={name}"}
+    with removing_disks(engine, name) as disks:  # after a failure the network stays, whose labels describe the cluster
+        removed = _remove_containers(engine, ours) + disks
+    for network in engine.call_blocking(engine.api.networks, filters=ours):
+        with contextlib.suppress(docker.errors.NotFound):
+            engine.call_blocking(engine.api.remove_network, network["Id"])
+        removed.append(network["Name"])
+    return removed
+
+
+def _remove_containers(engine: Engine, ours: dict[str, Any]) -> list[str]:
     removed = []
     failures = []
     # Remove the servers first, because they use the network of the pause containers.
@@ -148,9 +159,5 @@ def remove_cluster(engine: Engine, name: str) -> list[str]:
         else:
             removed.append(container["Names"][0].lstrip("/"))
     if failures:
-        raise failures[0]  # keep the network, whose labels describe the cluster
-    for network in engine.call_blocking(engine.api.networks, filters=ours):
-        with contextlib.suppress(docker.errors.NotFound):
-            engine.call_blocking(engine.api.remove_network, network["Id"])
-        removed.append(network["Name"])
+        raise failures[0]
     return removed

@@ -47,11 +47,11 @@ def test_no_fault_reaches_the_file_system_that_is_there_instead(make_disk, mount
     ours.mount_point.mkdir(parents=True)
     if mounted:
         ours.mount_point = other.mount_point
-    before = sorted(os.listdir(ours.mount_point))
+    before = sorted(ours.mount_point.iterdir())
     for fault in (ours.freeze, ours.shut_down, ours.free, ours.has_room, lambda: ours.fill(0)):
         with pytest.raises(NotOurDisk):
             fault()
-    assert sorted(os.listdir(ours.mount_point)) == before
+    assert sorted(ours.mount_point.iterdir()) == before
     subprocess.run(["touch", other.data / "still-works"], check=True, timeout=60)
     assert other.takes_writes()
 

@@ -64,6 +64,10 @@ def test_unsupported_faults_are_refused_with_the_reason():
         "transfer_region",
         "shuffle",
         "add_store",
+        "cut_power",
+        "stall_disk",
+        "slow_disk",
+        "fill_disk",
     }
     for name in unsupported & injections:
         with pytest.raises(UsageError, match=capabilities[name].reason):

@@ -28,11 +28,11 @@ func openStore(opts options, client pd.Client, now uint64) (*tikv.Server, error)
 		}
 	}
 	safePoint := &tikv.SafePoint{}
-	kv, err := openKV(dirs["kv"], safePoint)
+	kv, err := openKV(dirs["kv"], safePoint, !opts.unsynced)
 	if err != nil {
 		return nil, err
 	}
-	raft, err := openRaft(dirs["raft"])
+	raft, err := openRaft(dirs["raft"], !opts.unsynced)
 	if err != nil {
 		return nil, err
 	}
@@ -78,25 +78,25 @@ func join(
 	return tikv.NewServer(regions, data, inner), nil
 }
 
-func openKV(dir string, safePoint *tikv.SafePoint) (*badger.DB, error) {
-	settings := smallDB(dir)
+func openKV(dir string, safePoint *tikv.SafePoint, sync bool) (*badger.DB, error) {
+	settings := smallDB(dir, sync)
 	settings.ManagedTxns = true
 	settings.CompactionFilterFactory = safePoint.CreateCompactionFilter
 	return badger.Open(settings)
 }
 
-func openRaft(dir string) (*badger.DB, error) {
-	settings := smallDB(dir)
+func openRaft(dir string, sync bool) (*badger.DB, error) {
+	settings := smallDB(dir, sync)
 	settings.ValueThreshold = 0
 	settings.CompactionFilterFactory = raftstore.CreateRaftLogCompactionFilter
-	settings.SyncWrites = true // an acknowledged write must survive a kill of the machine too
 	return badger.Open(settings)
 }
 
-func smallDB(dir string) badger.Options {
+func smallDB(dir string, sync bool) badger.Options {
 	settings := badger.DefaultOptions
 	settings.Dir = dir
 	settings.ValueDir = dir
+	settings.SyncWrites = sync // an acknowledged write must survive a power loss too
 	settings.ValueLogFileSize = valueLog
 	settings.MaxMemTableSize = 16 << 20
 	settings.NumCompactors = 1

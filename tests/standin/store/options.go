@@ -24,6 +24,8 @@ type options struct {
 	lease     time.Duration
 	// failedStarts are the numbers of the starts that fail, from 1.
 	failedStarts []int
+	// unsynced is a planted mistake: both databases are written, but never synced.
+	unsynced     bool
 	printVersion bool
 }
 
@@ -39,6 +41,7 @@ type fileOptions struct {
 	Security security.Files
 	Standin  struct {
 		FailedStarts []int `toml:"failed-starts"`
+		SyncWrites   *bool `toml:"sync-writes"`
 		StaleCommits int   `toml:"stale-commits"`
 		LostAnswers  int   `toml:"lost-answers"`
 	}
@@ -76,6 +79,7 @@ func readOptions() (options, error) {
 		}
 	}
 	opts.failedStarts = found.Standin.FailedStarts
+	opts.unsynced = found.Standin.SyncWrites != nil && !*found.Standin.SyncWrites
 	spoiled = commitAnswers{found.Standin.StaleCommits, found.Standin.LostAnswers}
 	apiVersion = found.Storage.APIVersion
 	err := security.Use(found.Security)

@@ -1,0 +1,101 @@
+"""The ability ``Disks`` for servers of this machine that have disks of their own."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Mapping
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.api import FAULT_ABILITIES, Capability, Evidence
+from quorumquake.cluster.hosts.node_disk import NodeDisk
+from quorumquake.cluster.hosts.servers import Servers
+from quorumquake.cluster.linux.write_limit import why_no_write_limit
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.history.server_exits import ServerExit
+
+
+def disk_capabilities(obstacle: str) -> dict[str, Capability]:
+    """Return which faults of disks work; ``obstacle`` is the reason why none does, or empty."""
+    reasons = dict.fromkeys(FAULT_ABILITIES["disks"], obstacle) | {"slow_disk": obstacle or why_no_write_limit()}
+    return {name: Capability(not reason, reason) for name, reason in reasons.items()}
+
+
+class ServerDisks:
+    """Injects the faults of disks.
+
+    Args:
+        servers: the servers.
+        disks: returns the disks that exist now, by node.
+    """
+
+    def __init__(self, servers: Servers, disks: Callable[[], Mapping[str, NodeDisk]]) -> None:
+        self._servers = servers
+        self._disks = disks
+        self._overflows: dict[str, ServerExit] = {}  # by node, with times since 1970
+
+    async def cut_power(self, node: str, after_start_ms: int = 0) -> Evidence:
+        """Kill the server, then discard what it has not synced; verified by the loss of such a write.
+
+        The kill comes first, because a server that outlived its disk would see errors that no power loss causes.
+        """
+        disk, server = self._disks()[node], self._servers[node]
+        async with disk.unhindered():
+            if after_start_ms:
+                await self._servers.kill(node)
+                await server.order("start")
+                await asyncio.sleep(after_start_ms / 1000)
+            killed = await self._servers.kill(node)
+            lost = killed.verified and await server.alone(lambda: disk.call(disk.files.lose_power))
+        return Evidence(lost, {**killed.measured, "unsynced_write_lost": lost})
+
+    async def stall_disk(self, node: str, on: bool) -> Evidence:
+        """Freeze the file system, or thaw it."""
+        evidence = await self._disks()[node].stall(on)
+        if not on:
+            await self._servers.revive(node)
+        return evidence
+
+    async def slow_disk(self, node: str, iops: int) -> Evidence:
+        """Limit the writes of the server's control group."""
+        return await self._disks()[node].slow(iops)
+
+    async def fill_disk(self, node: str, on: bool, reserve_ms: int = 0) -> Evidence:
+        """Fill the disk with a file, or remove it. A server that has given up meanwhile then starts again."""
+        if on:
+            return await self._disks()[node].fill(reserve_ms / 1000)
+        evidence = await self._disks()[node].free()
+        await self._servers.revive(node)
+        return evidence
+
+    def unhindered(self, node: str) -> contextlib.AbstractAsyncContextManager[None]:
+        """See ``NodeDisk.unhindered``."""
+        return self._disks()[node].unhindered()
+
+    async def overflows(self, origin_ns: int) -> list[ServerExit]:
+        """Return an entry for each disk that was ever found full without a fault, with times since ``origin_ns``."""
+        for node, disk in self._disks().items():
+            if node not in self._overflows and (reason := await disk.call(disk.why_full)):
+                self._overflows[node] = ServerExit(time.time_ns(), node, 0, "full", [reason])
+        return [replace(each, time=each.time - origin_ns) for each in self._overflows.values()]
+
+    async def residue(self) -> list[str]:
+        """Return one sentence for each fault in force."""
+        return [
+            f"the disk of {node} is {word}" for node, disk in self._disks().items() for word in await disk.residue()
+        ]
+
+    async def heal(self) -> list[str]:
+        """Remove all faults, also those of another process; return one sentence for each failure."""
+        failures = []
+        for node, disk in self._disks().items():
+            try:
+                await disk.stall(on=False)
+                await disk.free()
+                if "slow" in await disk.residue():
+                    await disk.slow(0)
+            except EnvironmentFailure as failure:
+                failures.append(f"{node}: {failure}")
+        return failures

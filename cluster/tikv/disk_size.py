@@ -1,0 +1,49 @@
+"""How large the disk of a server is, and how much of it the server keeps in reserve. Its configuration decides."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import tomllib
+from typing import Any, Final, NamedTuple
+
+_GB: Final = 1 << 30
+_ROOM: Final = 8 * _GB  # for data; also PD's default quota. Images are sparse, so unused room costs nothing.
+_SMALLEST: Final = _GB // 4
+_DEFAULT_RESERVE: Final = 5 * _GB  # TiKV's
+_OUR_RESERVE: Final = b'reserve-space = "256MB"'
+_NO_RESERVE: Final = re.compile(rb'^reserve-space = "0MB"', re.MULTILINE)
+_SIZE: Final = re.compile(r"(\d+(?:\.\d+)?) *(?:([KMGTP])i?)?B?")
+
+
+class DiskSize(NamedTuple):
+    """Both in bytes. With less free space than its reserve, TiKV refuses writes."""
+
+    size: int
+    reserve: int
+
+
+def with_reserve(config: bytes) -> bytes:
+    """Give a reserve to our configuration of TiKV, which has none to spare the machine's disk."""
+    return _NO_RESERVE.sub(_OUR_RESERVE, config)
+
+
+def disk_size(role: str, config: bytes) -> DiskSize:
+    """The disk for a server with this configuration. What cannot be read has its default: the server reports it."""
+    settings: dict[str, Any] = {}
+    with contextlib.suppress(ValueError):
+        settings = tomllib.loads(config.decode())
+    if role == "pd":
+        return DiskSize((_bytes_at(settings, "quota-backend-bytes") or _ROOM) + _GB, 0)  # and etcd's log
+    reserve = _bytes_at(settings, "storage", "reserve-space")
+    reserve = _DEFAULT_RESERVE if reserve is None else reserve
+    size = max(_bytes_at(settings, "raftstore", "capacity") or _ROOM + 2 * reserve, 2 * reserve, _SMALLEST)
+    return DiskSize(size, reserve and max(reserve, size // 20))  # TiKV reserves at least 5 %, or nothing
+
+
+def _bytes_at(settings: Any, *path: str) -> int | None:
+    """Read a size as TiKV and PD do: ``GB`` and ``GiB`` are both 2 to the 30th."""
+    for name in path:
+        settings = settings.get(name) if isinstance(settings, dict) else None
+    found = _SIZE.fullmatch(str(settings))
+    return found and int(float(found[1]) * 1024 ** " KMGTP".index(found[2] or " "))
