@@ -16,8 +16,9 @@ from typing import Any, Final, Literal, TypeVar
 
 import msgspec
 
-from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, Evidence, OnStep, ignore_step
-from quorumquake.cluster.hosts.clocks import HARMLESS_MS, ServerClocks
+from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, Evidence, Node, OnStep, ignore_step
+from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import distance
 from quorumquake.cluster.hosts.docker.disk_folders import folder_of
@@ -34,6 +35,7 @@ from quorumquake.cluster.hosts.docker.objects import (
 )
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, own_identity, temporary_folder
 from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.process import require_memory
 from quorumquake.cluster.tikv.clients import library
@@ -44,6 +46,7 @@ from quorumquake.cluster.tikv.membership import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags
+from quorumquake.cluster.tikv.zones import ZonedCluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.options import DockerOptions
 
@@ -98,6 +101,10 @@ class DockerCluster(TikvCluster):
             )
             self.clocks.traceable = self.disks.unhindered
             self.faults = CombinedFaults(*self.faults.parts, self.disks)
+        self.delays = Delays(self.networks, self.reachable)
+        self.zoned: ZonedCluster | None = None
+        delaying = SimpleNamespace(degrade=self.delays.degrade)
+        self.faults = CombinedFaults(delaying, *self.faults.parts)
         self.upgrades = NodeUpgrades(self, upgrade_to, self._replace) if upgrade_to else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
@@ -152,6 +159,16 @@ class DockerCluster(TikvCluster):
             raise UsageError(f"the cluster {name!r} is incomplete: remove it with `quorumquake cluster down {name}`")
         return DockerCluster.on(engine, layout, "existing", client)
 
+    def in_zones(self, zones: Zones | None) -> DockerCluster:
+        """Return this cluster, whose ``start`` will put the nodes into these zones. Raises UsageError."""
+        self.zoned = zones and ZonedCluster(self, self.delays, zones)
+        return self
+
+    @property
+    def nodes(self) -> tuple[Node, ...]:
+        """The servers, with their zones."""
+        return self.zoned.locate(super().nodes) if self.zoned else super().nodes
+
     def reachable(self) -> list[Host]:
         """Leave out a store whose containers are just being created."""
         return [host for host in self.hosts.values() if host.network]
@@ -173,6 +190,8 @@ class DockerCluster(TikvCluster):
             create = "use `quorumquake cluster up` with" if self._origin == "existing" else "add"
             reason = f"placement needs more than {ZONES} stores; {create} --kv {ZONES + 1}"
             found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
+        if self.zoned and len(self.zoned.zones.names) != ZONES:
+            found[PLACE_REPLICAS] = Capability(available=False, reason=f"placement needs {ZONES} zones")
         return found
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
@@ -195,6 +214,8 @@ class DockerCluster(TikvCluster):
         self._logs_since = time.time()
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
         self.facts |= await self._image_ids()
+        if self.zoned:
+            self.facts |= await self.zoned.begin(on_step)
 
     async def _create(self, on_step: OnStep) -> None:
         layout, count = self.layout, len(self.hosts)
@@ -225,9 +246,12 @@ class DockerCluster(TikvCluster):
 
     async def stop(self) -> None:
         """Remove the cluster if it was created for this run; otherwise only close the connections."""
-        if self._origin == "for a run":
-            await self.undo_start()
-        await self.close()
+        try:
+            await (self.zoned.end() if self.zoned else self.delays.end())
+        finally:
+            if self._origin == "for a run":
+                await self.undo_start()
+            await self.close()
 
     async def undo_start(self) -> None:
         """Remove everything that ``start`` has created."""
@@ -237,6 +261,7 @@ class DockerCluster(TikvCluster):
     async def close(self) -> None:
         """Close the connections and release the lock. The cluster does not change."""
         await super().stop()
+        await self.delays.close()
         await asyncio.gather(*(host.close() for host in self.hosts.values()))
         self._engine.close()
         if self._lock is not None:
@@ -259,6 +284,14 @@ class DockerCluster(TikvCluster):
         """
         await asyncio.gather(*(host.find_network() for host in self.hosts.values()))
 
+    async def residue(self, least_ms: float = TRUE_MS) -> list[str]:
+        """Add the rules that delay packets."""
+        return await super().residue(least_ms) + (await self.delays.residue() if self.shares_machine else [])
+
+    async def heal(self) -> list[str]:
+        """Also remove the rules that delay packets."""
+        return (await self.delays.heal() if self.shares_machine else []) + await super().heal()
+
     async def add_store(self, node: str) -> Evidence:
         """Create and start a store, and wait until it serves a region."""
         if node not in self.hosts:
@@ -270,7 +303,10 @@ class DockerCluster(TikvCluster):
             self.layout = msgspec.structs.replace(self.layout, nodes=(*self.layout.nodes, spec))
             await self._create_host(host)
         await self.servers[node].order("start")
-        return await wait_for_store(self.api, self.servers[node].host_port)
+        evidence = await wait_for_store(self.api, self.servers[node].host_port)
+        if self.zoned:
+            await self.zoned.admit(node)
+        return evidence
 
     async def remove_store(self, node: str) -> Evidence:
         """Drain a store and remove it, if it exists."""

@@ -6,6 +6,7 @@ import dataclasses
 from typing import Any, Final
 
 from quorumquake.cluster.api import Capability, Cluster
+from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import RemoteService, ServiceCluster
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
@@ -42,13 +43,16 @@ def make_cluster(spec: RunSpec) -> Cluster:
 
 
 def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
+    zones = Zones.of(spec.zones, spec.round_trips, spec.client_zone)
+    if zones and spec.cluster_choice.kind not in ("sim", "docker"):
+        raise UsageError("--zones needs --cluster sim or --cluster docker")
     match spec.cluster_choice.kind:
         case "sim":
             bugs = frozenset({spec.bug} if spec.bug else ())
             streams = Streams(spec.seed).below("cluster", *(["timing", spec.timing] if spec.timing else []))
-            return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency, deep=spec.deep)
+            return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency, deep=spec.deep, zones=zones)
         case "docker":
-            return _in_docker(spec)
+            return _in_docker(spec).in_zones(zones)
         case "sql":
             return SqlCluster(session_of(spec), proxy)
         case "pd" | "unknown":  # it refuses all URLs but its own
@@ -57,7 +61,7 @@ def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
             return ExternalCluster("", spec.client, proxy)
 
 
-def _in_docker(spec: RunSpec) -> Cluster:
+def _in_docker(spec: RunSpec) -> Any:
     from quorumquake.cluster.tikv_in_docker import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
 
     if spec.docker is not None:

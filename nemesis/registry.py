@@ -16,6 +16,7 @@ from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
 from quorumquake.nemesis.connection_faults import LateCommit, LostCommit, LostReply, Stall
 from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow, DiskStall, PowerLoss, StorePowerLoss
+from quorumquake.nemesis.distance_faults import Delay, ZoneLoss
 from quorumquake.nemesis.fault import Fault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Partition
@@ -92,6 +93,8 @@ NEMESES: Final[Mapping[str, Nemesis]] = {
         Nemesis("disk-stall", "writes to a disk wait", (DiskStall(),)),
         Nemesis("disk-slow", "a disk takes only a few writes a second", (DiskSlow(),)),
         Nemesis("disk-full", "a disk fills into the reserve, then to the end", (DiskFull(),)),
+        Nemesis("delay", "messages are late, also on a kernel without netem", (Delay(),)),
+        Nemesis("zone-loss", "all servers of a zone are killed or cut off; needs --zones", (ZoneLoss(),)),
         Nemesis("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", (ClockStep(),)),
         Nemesis("stale-lease", "a leader is cut off, and then its monotonic clock goes back", (StaleLease(),)),
     )
@@ -174,7 +177,8 @@ def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Nod
         for fault in nemesis.faults:
             if not reasons[fault.kind]:
                 kinds.append(fault.kind)
-                reasons |= {f"{fault.kind} by {need}": _why_missing(need, capabilities) for need in fault.needs_one_of}
+                ways = fault.needs_one_of if set(fault.needs_one_of) <= set(ASPECTS) else ()  # others do the same
+                reasons |= {f"{fault.kind} by {need}": _why_missing(need, capabilities) for need in ways}
         skipped |= {what: reason for what, reason in reasons.items() if reason}
     aspects = tuple(aspect for aspect in ASPECTS if not _why_missing(aspect, capabilities))
     return Selection(tuple(kinds), aspects, skipped)

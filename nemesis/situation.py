@@ -27,6 +27,7 @@ class Topology(msgspec.Struct, frozen=True):
         boundaries: the numbers of the keys at which regions start from the beginning.
         aspects: those of ``cluster.api.ASPECTS`` in which the network can be degraded.
         others: the nodes with other roles than ``pd`` and ``tikv``.
+        zones: the nodes of each zone.
     """
 
     pds: tuple[str, ...]
@@ -35,6 +36,7 @@ class Topology(msgspec.Struct, frozen=True):
     boundaries: tuple[int, ...] = ()
     aspects: tuple[str, ...] = BASIC_ASPECTS
     others: tuple[Node, ...] = ()
+    zones: Mapping[str, tuple[str, ...]] = {}
 
     @property
     def servers(self) -> tuple[str, ...]:
@@ -62,6 +64,7 @@ class Topology(msgspec.Struct, frozen=True):
     ) -> Topology:
         """The topology of a cluster's nodes and a workload's keys."""
         starts = frozenset(split_keys)
+        zones = sorted({node.zone for node in nodes if node.zone})
         return Topology(
             pds=tuple(node.name for node in nodes if node.role == PD),
             stores=tuple(node.name for node in nodes if node.role == TIKV),
@@ -69,6 +72,7 @@ class Topology(msgspec.Struct, frozen=True):
             boundaries=tuple(number for number, key in enumerate(keys) if key in starts),
             aspects=tuple(aspects),
             others=tuple(node for node in nodes if node.role not in {PD, TIKV}),
+            zones={zone: tuple(node.name for node in nodes if node.zone == zone) for zone in zones},
         )
 
 

@@ -23,6 +23,7 @@ class Node(msgspec.Struct, frozen=True):
 
     name: str
     role: str
+    zone: str = ""
 
 
 class Capability(msgspec.Struct, frozen=True):
@@ -63,6 +64,8 @@ FAULT_ABILITIES: Final = {
 
 # What ``degrade`` can do. Some clusters support only a part of it.
 ASPECTS: Final = ("loss", "delay", "duplicate", "reorder", "rate")
+# It can also delay by queues of the packet filter. Only faults that ask for this use it, so old seeds keep theirs.
+QUEUED_DELAY: Final = "queued_delay"
 
 # The harness can kill its own clients, if they run in processes of their own.
 KILL_CLIENT: Final = "kill_client"

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import product
 from typing import Any, ClassVar, Final
 
-from quorumquake.cluster.api import ASPECTS, Capability, Cut, Degradation, Evidence
+from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability, Cut, Degradation, Evidence
 from quorumquake.cluster.linux import netfilter, shaping
 from quorumquake.cluster.linux.links import CUT_S, Link, LinkResult, flood_links, probe_links, share_sockets
 from quorumquake.cluster.linux.machine import NOT_INSTALLED, CommandResult, Machine
@@ -41,6 +41,7 @@ _NEEDED: Final[Mapping[str, tuple[Sequence[Sequence[str]], str]]] = {
     "duplicate": (_NETEM, "netem"),
     "reorder": (_NETEM, "netem"),
     "rate": (((*_QDISC, "tbf", "rate", "1mbit", "burst", "4kb", "latency", "1ms"),), "tbf"),
+    QUEUED_DELAY: ((("iptables", "-t", "mangle", "-A", "INPUT", "-j", "NFQUEUE", "--queue-bypass"),), "NFQUEUE"),
 }
 
 
@@ -78,11 +79,11 @@ class NodeNetworks:
         try:
             tried = self._try_commands(commands) if self._try_commands else [CommandResult(0, "", "")] * len(commands)
         except EnvironmentFailure as failure:
-            return dict.fromkeys(("partition", "degrade", *ASPECTS), Capability(False, str(failure)))
+            return dict.fromkeys(("degrade", *_NEEDED), Capability(False, str(failure)))
         results = dict(zip(commands, tried, strict=True))
         reasons = {name: _why_unavailable(needed, feature, results) for name, (needed, feature) in _NEEDED.items()}
         if not share_sockets(self._nodes()):
-            reasons |= dict.fromkeys(ASPECTS, "the harness cannot measure it on these nodes")
+            reasons |= dict.fromkeys((*ASPECTS, QUEUED_DELAY), "the harness cannot measure it on these nodes")
         aspects = [reasons[aspect] for aspect in ASPECTS]
         reasons["degrade"] = "" if "" in aspects else "; ".join(dict.fromkeys(aspects))
         return {name: Capability(not reason, reason) for name, reason in reasons.items()}

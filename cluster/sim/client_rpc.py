@@ -292,6 +292,7 @@ class Connection:
 
     Attributes:
         reached: see ``Network``.
+        near: the machines in the zone of the client; empty without zones.
         silent_replicas: servers that did not serve a follower or stale read, each with the time until which the client
             asks others.
     """
@@ -300,6 +301,7 @@ class Connection:
         self.loop = network.loop
         self.reached = network.reached
         self.deadlocks = network.deadlocks
+        self.near = {each for each, zone in network.zone_of.items() if zone == network.zone_of.get(name)}
         self.stream = network.streams("client", name)
         self._rpc = Rpc(name, network)
         self.pd = PdClient(self._rpc, pd_members)

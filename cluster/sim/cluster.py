@@ -20,6 +20,7 @@ from quorumquake.cluster.api import (
     OnStep,
     ignore_step,
 )
+from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
@@ -51,6 +52,7 @@ class SimCluster:
         bugs: names of planted bugs (``cluster.sim.bugs.catalogue``).
         latency: the multiple of the usual latency of the network.
         deep: whether regions elect their leaders within 2 to 4 s, and keep short logs.
+        zones: where servers and clients are.
     """
 
     name = "sim"
@@ -65,6 +67,7 @@ class SimCluster:
         latency: int = 1,
         *,
         deep: bool = False,
+        zones: Zones | None = None,
     ) -> None:
         if nodes < REPLICAS:
             raise UsageError(f"the simulated cluster needs at least {REPLICAS} nodes, not {nodes}")
@@ -74,11 +77,14 @@ class SimCluster:
         self._streams = streams
         self._bugs = bugs
         self.clock = self._loop = VirtualLoop()
-        self._network = network = Network(self._loop, streams, latency)
+        self._network = network = Network(self._loop, streams, latency, zones)
         self._pd = [PdMember(name, network, PD_NAMES) for name in PD_NAMES]
         names = [f"kv{i + 1}" for i in range(nodes)]
         self._tikv = [TikvServer(name, network, PD_NAMES, deep=deep) for name in names]
         self.nodes = (*(Node(name, "pd") for name in PD_NAMES), *(Node(name, "tikv") for name in names))
+        if zones:
+            self.nodes = zones.place(self.nodes)
+            network.zone_of |= {node.name: node.zone for node in self.nodes}
         self.faults = SimFaults(network, [*self._pd, *self._tikv])
 
     @property
@@ -115,6 +121,11 @@ class SimCluster:
     def _region(self, index: int, start: bytes, end: bytes) -> wire.Region:
         names = [server.name for server in self._tikv]
         peers = tuple(names[(index + i) % len(names)] for i in range(REPLICAS))
+        if zones := self._network.zones:  # as PD's placement rules would: from each of three zones, its stores in turn
+            count = len(zones.names)
+            stores = [names[first::count] for first in range(count)]
+            zone_of = [(index + i) % count if count >= REPLICAS else i % count for i in range(REPLICAS)]
+            peers = tuple(stores[zone][(index + i // count) % len(stores[zone])] for i, zone in enumerate(zone_of))
         return wire.Region(index + 1, start, end, wire.Epoch(1, 1), peers)
 
     def _serves(self, regions: Sequence[wire.Region]) -> bool:
@@ -128,6 +139,8 @@ class SimCluster:
 
     def store(self, client: str) -> SimStore:
         """Return a new client. It replaces a client of the same name, which should be closed."""
+        if self._network.zones:
+            self._network.zone_of[client] = self._network.zones.clients
         connection = Connection(client, self._network, PD_NAMES)
         self.faults.add_client(client)
         return SimStore(connection)
@@ -156,4 +169,5 @@ class SimCluster:
             "lock TTL of a pessimistic transaction (ms)": PESSIMISTIC_TTL_MS,
             "request timeout (ms)": RPC_TIMEOUT_NS // MILLISECOND,
             "client's time for a call, with retries (ms)": CALL_BUDGET_NS // MILLISECOND,
+            **({"zones": {node.name: node.zone for node in self.nodes}} if self._network.zones else {}),
         }

@@ -28,17 +28,18 @@ class Probes:
         self._longest_ns = _MAX_LATENCY_NS * network.latency
 
     async def times(self, links: Sequence[Link], each: int = 1) -> dict[Link, list[int]]:
-        """Send ``each`` messages over each link; return how many nanoseconds those that arrived took."""
+        """Send ``each`` messages over each link; return the nanoseconds of those that arrived, less the distance."""
         took: dict[Link, list[int]] = {link: [] for link in links}
         began = self._loop.now()
 
         def arrived(link: Link) -> None:
-            took[link].append(self._loop.now() - began)
+            took[link].append(self._loop.now() - began - self._network.distance(*link))
 
         for link in took:
             for _ in range(each):
                 self._network.probe(*link, arrived, link)
-        slowest = max((self._network.degradation(*link)[1] for link in took), default=0)
+        network = self._network
+        slowest = max((network.degradation(*link)[1] + network.distance(*link) for link in took), default=0)
         await self._loop.sleep_until(began + self._longest_ns + slowest)
         return took
 

@@ -12,9 +12,11 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim.deadlocks import DeadlockDetector
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.harness.core.rng import Stream, Streams
+from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 
 # 64 equally likely one-way latencies in nanoseconds: log-normal as in a data centre, median 0.25 ms, 99 % below 1 ms.
@@ -46,9 +48,10 @@ _TIMEOUT: Final = RpcError("timeout")
 
 
 class _Link:
-    __slots__ = ("bits", "cuts", "delay", "free_at", "loss_ppm", "losses")
+    __slots__ = ("bits", "cuts", "delay", "distance", "free_at", "loss_ppm", "losses")
 
-    def __init__(self, latencies: Stream) -> None:
+    def __init__(self, latencies: Stream, distance: int) -> None:
+        self.distance = distance  # between the zones of its ends, in nanoseconds
         self.bits = latencies.bits
         self.losses: Stream | None = None  # separate from the latencies, so that a loss does not change their draws
         self.free_at = 0  # when the last message arrives; later ones must not overtake it
@@ -67,9 +70,13 @@ class Network:
         leading: how many members of each Raft group consider themselves leader.
         reached: how often the cluster has reached each of ``cluster.sim.states.STATES``.
         deadlocks: the detector that all clients ask.
+        zones: how far apart the zones are; None without zones.
+        zone_of: the zone of each server and client. Other machines are near to all.
     """
 
-    def __init__(self, loop: VirtualLoop, streams: Streams, latency: int = 1) -> None:
+    def __init__(self, loop: VirtualLoop, streams: Streams, latency: int = 1, zones: Zones | None = None) -> None:
+        self.zones = zones
+        self.zone_of: dict[str, str] = {}
         self.loop = loop
         self.latency = latency
         self.streams = streams
@@ -89,6 +96,12 @@ class Network:
         """Return the node with this name."""
         return self._nodes[name]
 
+    def distance(self, src: str, dst: str) -> int:
+        """Return the nanoseconds that a message needs from the zone of ``src`` to that of ``dst``."""
+        if self.zones is None:
+            return 0
+        return self.zones.one_way_ms(self.zone_of.get(src, ""), self.zone_of.get(dst, "")) * MILLISECOND
+
     # Messages.
 
     def send(self, src: str, dst: str, fn: Callable[..., object], *args: Any) -> None:
@@ -104,7 +117,7 @@ class Network:
         if link.cuts or (link.loss_ppm and link.losses is not None and link.losses.below(_MILLION) < link.loss_ppm):
             return
         loop = self.loop
-        arrival = loop.instant + LATENCY_NS[link.bits(6)] * self.latency + link.delay
+        arrival = loop.instant + LATENCY_NS[link.bits(6)] * self.latency + link.delay + link.distance
         if arrival <= link.free_at:
             arrival = link.free_at + 1
         link.free_at = arrival
@@ -187,5 +200,5 @@ class Network:
     def _link(self, src: str, dst: str) -> _Link:
         link = self._links.get((src, dst))
         if link is None:
-            link = self._links[src, dst] = _Link(self.streams("link", src, dst))
+            link = self._links[src, dst] = _Link(self.streams("link", src, dst), self.distance(src, dst))
         return link

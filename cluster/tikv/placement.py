@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -34,13 +34,30 @@ def _zone(number: int) -> str:
 
 
 async def spread_over_zones(api: PdApi) -> None:
-    """Give each store a zone, and order PD to keep one replica of every region in each zone. Raises PdError."""
-    for number, store in enumerate(sorted(await api.stores(), key=lambda store: store.id)):
-        await api.set_zone(store.id, _zone(number))
-    await api.change_rules([_rule(number) for number in range(ZONES)])
+    """Order PD to keep one replica of every region in each zone. Raises PdError.
+
+    The stores get zones, unless all of them are in three zones already, as with ``--zones``.
+    """
+    stores = sorted(await api.stores(), key=lambda store: store.id)
+    zones = sorted({store.zone for store in stores})
+    if len(zones) != ZONES or "" in zones:
+        zones = [_zone(number) for number in range(ZONES)]
+        for number, store in enumerate(stores):
+            await api.set_zone(store.id, _zone(number))
+    await keep_apart(api, zones)
 
 
-def _rule(number: int) -> dict[str, Any]:
+async def keep_apart(api: PdApi, zones: Sequence[str]) -> None:
+    """Order PD to keep the three replicas of every region in as many of these zones as possible. Raises PdError."""
+    if len(zones) <= ZONES:
+        rules = [_rule(number, [zones[number % len(zones)]]) for number in range(ZONES)]
+    else:
+        rules = [_rule(0, zones) | {"count": ZONES, "location_labels": ["zone"], "isolation_level": "zone"}]
+    unused = [{"action": "del", "group_id": _GROUP, "id": f"{_PREFIX}{number}"} for number in range(len(rules), ZONES)]
+    await api.change_rules([*rules, *unused])
+
+
+def _rule(number: int, zones: Sequence[str]) -> dict[str, Any]:
     return {
         "action": "add",
         "group_id": _GROUP,
@@ -51,7 +68,7 @@ def _rule(number: int) -> dict[str, Any]:
         "end_key": "",
         "role": "voter",
         "count": 1,
-        "label_constraints": [{"key": "zone", "op": "in", "values": [_zone(number)]}],
+        "label_constraints": [{"key": "zone", "op": "in", "values": list(zones)}],
     }
 
 
@@ -69,9 +86,9 @@ async def find_replicas(api: PdApi) -> list[Placed]:
     ]
 
 
-def is_spread(regions: Iterable[Placed]) -> bool:
-    """Return whether each region has a replica in each zone, and none elsewhere."""
-    return all(len(set(region.zones)) == ZONES and "" not in region.zones for region in regions)
+def is_spread(regions: Iterable[Placed], zones: int = ZONES) -> bool:
+    """Return whether each region has replicas in so many zones, and none elsewhere."""
+    return all(len(set(region.zones)) == zones and "" not in region.zones for region in regions)
 
 
 async def move_to_other_zone(api: PdApi) -> None:

@@ -119,6 +119,35 @@ def _trace_url(value: Any) -> str:
     return value
 
 
+_ZONE: Final = "[a-z][a-z0-9]{0,19}"
+_MOST_ZONES: Final = 9
+_LONGEST_ROUND_TRIP_MS: Final = 500  # twice around the earth
+
+
+def _zones(value: Any) -> str:
+    names = _names(value) if value else ()
+    if value and not (2 <= len(names) <= _MOST_ZONES and all(re.fullmatch(_ZONE, name) for name in names)):
+        raise ValueError
+    return ",".join(names)
+
+
+def round_trips_ms(value: str) -> dict[frozenset[str], int]:
+    """Read ``60ms,east-west=10ms``. The time without zones is under the empty set. Raises ValueError."""
+    found = {}
+    for part in value.split(",") if value else ():
+        match = re.fullmatch(rf"(?:({_ZONE})-({_ZONE})=)?(\d+)ms", part.strip())
+        if match is None or (match[1] and match[1] == match[2]) or int(match[3]) > _LONGEST_ROUND_TRIP_MS:
+            raise ValueError
+        found[frozenset(filter(None, match.group(1, 2)))] = int(match[3])
+    return found
+
+
+def _round_trips(value: Any) -> str:
+    joined = value if isinstance(value, str) else ",".join(value)
+    round_trips_ms(joined)
+    return joined
+
+
 def _scheduler(value: str) -> str:
     if value and not re.fullmatch(r"(tcp|tls)://[^/\s]+:\d{1,5}", value):
         raise ValueError
@@ -228,6 +257,12 @@ SUBNET: Final = OptionType(
 DATABASE: Final = OptionType("URL", DATABASE_URLS, take_password, is_secret=True)
 READER: Final = OptionType("URL", DATABASE_URLS, lambda url: url and take_password(url), is_secret=True)
 CLUSTER: Final = OptionType("sim|docker[:NAME]|URL", CLUSTER_FORMS, checked_cluster, is_secret=True)
+ZONES: Final = OptionType(
+    "a,b,c", f"2 to {_MOST_ZONES} names of small letters and digits, as in edge,east,west", _zones
+)
+ROUND_TRIPS: Final = OptionType(
+    "60ms,a-b=10ms", f"times of at most {_LONGEST_ROUND_TRIP_MS}ms, such as 60ms or 60ms,east-west=10ms", _round_trips
+)
 SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler)
 TRACE_URL: Final = OptionType("TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url)
 TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)

@@ -33,12 +33,14 @@ from quorumquake.harness.core.option_types import (
     NONE,
     PAIRS,
     READER,
+    ROUND_TRIPS,
     SCHEDULER,
     SUBNET,
     TARGET,
     TRACE_URL,
     VALUE,
     VALUE_SIZE,
+    ZONES,
     OptionType,
     choice,
     number,
@@ -214,6 +216,9 @@ class RunSpec:
     latency: int = cluster_option(
         1, whole_number(1, 100), "Latency of the simulated network, as a multiple of 0.3 ms.", needs=SIM, off=1
     )
+    zones: str = cluster_option("", ZONES, "Zones for the nodes, simulated or in Docker; see docs/zones.md.", off="")
+    round_trips: str = cluster_option("", ROUND_TRIPS, "Round trips between the zones. [default: 60ms]", off="")
+    client_zone: str = cluster_option("", text("ZONE"), "Zone of the clients. [default: the first]", off="")
     bug: str | None = fault_option(
         None,
         text("NAME"),

@@ -21,11 +21,14 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import complete_schedule, draw_schedule
 from quorumquake.nemesis.situation import Topology
 from tests.needs import need_root
+from tests.nemesis.any_cluster import ZONES
 from tests.properties import examples
 
 LIMIT = 100 * SECOND
 STORES = tuple(f"kv{number}" for number in range(1, 6))
-TOPOLOGY = Topology(("pd1", "pd2", "pd3"), STORES, 16, (4, 8, 12), ("loss", "delay", "duplicate", "reorder", "rate"))
+TOPOLOGY = Topology(
+    ("pd1", "pd2", "pd3"), STORES, 16, (4, 8, 12), ("loss", "delay", "duplicate", "reorder", "rate"), zones=ZONES
+)
 
 JSON = st.recursive(
     st.none() | st.integers(-9, 9) | st.text("ab'\"\\é\n", max_size=4), lambda inner: st.lists(inner, max_size=3)

@@ -17,6 +17,8 @@ from quorumquake.nemesis.registry import select
 from quorumquake.nemesis.schedule import Schedule, draw_schedule
 from quorumquake.nemesis.situation import Topology
 
+ZONES = {"a": ("pd1", "kv1", "kv4"), "b": ("pd2", "kv2", "kv5"), "c": ("pd3", "kv3")}  # for the usual nodes
+
 
 def draw_for(cluster: Cluster, names: Sequence[str], seed: int, limit_s: int, interval_s: int = 3) -> Schedule:
     """Draw the schedule that ``--nemesis NAMES`` gives on this cluster."""

@@ -17,6 +17,7 @@ from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.situation import Topology
+from tests.nemesis.any_cluster import ZONES
 from tests.properties import examples
 
 LASTING = [kind for kind, fault in FAULTS.items() if isinstance(fault, LastingFault)]
@@ -24,7 +25,7 @@ MODELLED = [name for name, each in SimCluster(Streams(0)).capabilities().items()
 SIMULATED = [kind for kind in LASTING if set(FAULTS[kind].needs) <= set(MODELLED)]
 PDS = ("pd1", "pd2", "pd3")
 STORES = ("kv1", "kv2", "kv3", "kv4", "kv5")
-TOPOLOGY = Topology(PDS, STORES, 8, (2, 4, 6))
+TOPOLOGY = Topology(PDS, STORES, 8, (2, 4, 6), zones=ZONES)
 
 
 def faults_of(seed: int, kinds: list[str] = SIMULATED, count: int = 12):

@@ -17,8 +17,9 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule, draw_schedule
 from quorumquake.nemesis.schedule_builder import REPEAT_AFTER_NS, REST_NS
 from quorumquake.nemesis.situation import Topology
+from tests.nemesis.any_cluster import ZONES
 
-TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6))
+TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6), zones=ZONES)
 
 seeds = st.integers(0, 2**32)
 kind_sets = st.lists(st.sampled_from(list(FAULTS)), min_size=1, unique=True)
@@ -189,6 +190,7 @@ small_topologies = st.builds(
 @settings(deadline=None)
 @given(seeds, kind_sets, small_topologies)
 def test_every_plan_has_a_target_in_the_smallest_cluster(seed, kinds, topology):
+    kinds = [kind for kind in kinds if kind != "zone-loss"]  # zones need three stores
     schedule = draw_schedule(kinds, topology, Streams(seed), interval_ns=2 * SECOND, limit_ns=60 * SECOND)
     for fault in schedule.faults:
         if "on" in fault.plan:

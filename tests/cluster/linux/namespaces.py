@@ -41,6 +41,19 @@ def inside(pid, work):
     return results[0]
 
 
+def delay_processes(nodes):
+    """The processes that delay packets in these nodes."""
+    namespaces = {Path(f"/proc/{node.pid}/ns/net").stat().st_ino for node in nodes}
+    found = []
+    for folder in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if (folder / "ns/net").stat().st_ino in namespaces and b"quorumquake-delay" in (
+                folder / "cmdline"
+            ).read_bytes():
+                found.append(int(folder.name))
+    return found
+
+
 def _datagram_socket(address):
     bound = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     bound.bind((address, 0))

@@ -194,7 +194,7 @@ def test_tc_detects_a_wrong_command():
 
 def test_capabilities_agree_with_the_kernel(lab, networks):
     capabilities = networks.capabilities()
-    assert set(capabilities) == {"partition", "degrade", *ASPECTS}
+    assert set(capabilities) == {"partition", "degrade", "queued_delay", *ASPECTS}
     disciplines = {"netem": "netem delay 1ms", "tbf": "tbf rate 1mbit burst 2kb latency 1ms"}
     commands = [["tc", "qdisc", "add", "dev", "lo", "root", *words.split()] for words in disciplines.values()]
     tried = {name: try_commands([command])[0].status == 0 for name, command in zip(disciplines, commands, strict=True)}

@@ -1,0 +1,195 @@
+"""Distance between real nodes: the round trips between zones, and the delay of a fault where netem is missing.
+
+Each node delays what arrives (``delay_queue.py``). The network of the clients is this machine's, which gets no rule. So
+a request of a client waits at the node for its whole round trip, and the answer returns at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, cast
+
+import msgspec
+
+from quorumquake.cluster.api import QUEUED_DELAY, Degradation, Evidence
+from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.linux.delay_queue import OTHERS, DelayProcess, read_table, write_table
+from quorumquake.cluster.linux.links import Link
+from quorumquake.cluster.linux.machine import Machine, SharesSockets
+from quorumquake.cluster.linux.network import PEERS, NodeNetworks
+from quorumquake.harness.core.aio import all_of
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.time import MILLISECOND
+
+CLIENTS: Final = "clients"  # as the source of a link
+ATTEMPTS: Final = 3  # to measure a round trip; the fastest counts
+_LATE_S: Final = 0.3  # how much longer than planned the first attempt may take; each further one gets twice as much
+
+
+class Delays:
+    """Adds delay by queues to ``degrade`` of ``networks``, and keeps zones apart.
+
+    Args:
+        networks: carries out everything else.
+        nodes: returns the current nodes.
+        client_socket: makes a socket in the network of the clients.
+    """
+
+    def __init__(
+        self,
+        networks: NodeNetworks,
+        nodes: Callable[[], Sequence[Machine]],
+        client_socket: Callable[[], socket.socket] = socket.socket,
+    ) -> None:
+        self._networks = networks
+        self._nodes = nodes
+        self._client_socket = client_socket
+        self._zones: Zones | None = None
+        self._zone_of: Mapping[str, str] = {}
+        self._slow_ms: dict[str, int] = {}  # what a fault adds to the messages from a node
+        self._processes: dict[str, DelayProcess] = {}
+        self._lock = asyncio.Lock()
+
+    async def place(self, zones: Zones, zone_of: Mapping[str, str]) -> None:
+        """Delay the packets between nodes in different zones. Raises EnvironmentFailure."""
+        async with self._lock:
+            self._zones, self._zone_of = zones, {**zone_of, CLIENTS: zones.clients}
+            await self._apply()
+
+    async def degrade(self, nodes: Sequence[str], how: Degradation) -> Evidence:
+        """See ``NodeNetworks.degrade``. With queues, the evidence also has what ``measure`` returns.
+
+        Raises:
+            EnvironmentFailure: this machine does not support it.
+        """
+        capabilities = self._networks.capabilities()
+        queued = capabilities[QUEUED_DELAY].available and not capabilities["delay"].available
+        if not queued or not (how.delay_ns or self._slow_ms.keys() & set(nodes)):
+            return await self._networks.degrade(nodes, how)
+        async with self._lock:
+            self._slow_ms |= dict.fromkeys(nodes, -(-how.delay_ns // MILLISECOND))
+            await self._apply()
+            self._slow_ms = {name: ms for name, ms in self._slow_ms.items() if ms}
+            present = [node.name for node in self._nodes()]
+            others = [CLIENTS, *[name for name in present if name not in nodes][:PEERS]]
+            delayed = await self.measure([(other, name) for name in nodes if name in present for other in others])
+        rest = msgspec.structs.replace(how, delay_ns=0)
+        evidence = await self._networks.degrade(nodes, rest)
+        if rest == Degradation() and how.delay_ns:  # its datagrams do not wait for a delay that it does not know
+            return delayed
+        return Evidence(evidence.verified and delayed.verified, evidence.measured | delayed.measured)
+
+    def _planned_ms(self, source: str, target: str) -> int:
+        """Return the round trip of a link."""
+        zones, zone_of = self._zones, self._zone_of
+        distance = zones.round_trip_ms(zone_of.get(source, ""), zone_of.get(target, "")) if zones else 0
+        return distance + self._slow_ms.get(source, 0) + self._slow_ms.get(target, 0)
+
+    def _table(self, target: str, nodes: Sequence[Machine]) -> dict[str, int]:
+        """Return the delays of the packets that arrive at a node; empty if there are none."""
+        zones, zone_of = self._zones, self._zone_of
+        table = {OTHERS: self._planned_ms(CLIENTS, target)}
+        for node in nodes:
+            if node.name != target:
+                distance = zones.one_way_ms(zone_of.get(node.name, ""), zone_of.get(target, "")) if zones else 0
+                table[node.address] = distance + self._slow_ms.get(node.name, 0)
+        return table if any(table.values()) else {}
+
+    async def _apply(self) -> None:
+        nodes = self._nodes()
+        for name in self._processes.keys() - {node.name for node in nodes}:
+            await self._processes.pop(name).close()
+
+        async def apply(node: Machine) -> None:
+            table = self._table(node.name, nodes)
+            if node.name not in self._processes:
+                self._processes[node.name] = DelayProcess(cast("SharesSockets", node))
+            await self._processes[node.name].serve(table)  # it stays without a table: packets may still wait
+            await write_table(node, table)
+
+        await all_of(map(apply, nodes))
+
+    async def measure(self, links: Sequence[Link]) -> Evidence:
+        """Measure round trips by connection attempts, which the kernel answers also for a dead or frozen server.
+
+        The evidence has ``round_trip_ms`` and ``planned_ms`` for each link that answered, and ``silent`` for the
+        others, which a partition may cut. It is verified if some answered, and none too early.
+        """
+        nodes = {node.name: node for node in self._nodes()}
+        found = await all_of(self._round_trip_ms(nodes.get(a), nodes[b], self._planned_ms(a, b)) for a, b in links)
+        answered = {link: ms for link, ms in zip(links, found, strict=True) if ms is not None}
+        measured: dict[str, object] = {
+            f"{a}>{b}": {"round_trip_ms": round(ms, 1), "planned_ms": self._planned_ms(a, b)}
+            for (a, b), ms in answered.items()
+        }
+        if silent := [f"{a}>{b}" for a, b in links if (a, b) not in answered]:
+            measured["silent"] = silent
+        early = any(ms < self._planned_ms(*link) for link, ms in answered.items())
+        return Evidence(bool(answered) and not early, measured)
+
+    async def _round_trip_ms(self, source: Machine | None, target: Machine, planned_ms: int) -> float | None:
+        """Return the fastest round trip from a node, or from the clients; None if there is no answer."""
+        if source is None:
+            sockets = [self._client_socket() for _ in range(ATTEMPTS)]
+        else:
+            sockets = await cast("SharesSockets", source).open_sockets(ATTEMPTS)
+        times = []
+        try:
+            for attempt, stream in enumerate(sockets[-ATTEMPTS:]):
+                stream.setblocking(False)
+                began = time.monotonic()
+                with contextlib.suppress(OSError):  # also the timeout
+                    async with asyncio.timeout(planned_ms / 1000 + _LATE_S * 2**attempt):
+                        with contextlib.suppress(ConnectionRefusedError):
+                            await asyncio.get_running_loop().sock_connect(stream, (target.address, target.port))
+                    times.append(1000 * (time.monotonic() - began))
+        finally:
+            for each in sockets:
+                each.close()
+        return min(times, default=None)
+
+    def failures(self) -> list[str]:
+        """Return one sentence for each node whose delay has ended by itself."""
+        return [process.failure for process in self._processes.values() if process.failure]
+
+    async def end(self) -> None:
+        """Remove the delays that this object has made.
+
+        Raises:
+            EnvironmentFailure: one had ended by itself, so the latencies of the run are too good; or a rule stays.
+        """
+        failures = self.failures()
+        failures += await self.heal() if self._processes else []
+        if failures:
+            raise EnvironmentFailure(failures[0])
+
+    async def heal(self) -> list[str]:
+        """Remove all delays, also the rules of another harness; return a sentence if that fails."""
+        async with self._lock:
+            self._zones, self._slow_ms = None, {}
+            try:
+                await all_of(write_table(node, {}) for node in self._nodes())
+            except EnvironmentFailure as failure:
+                return [str(failure)]
+            finally:
+                await self.close()
+        return []
+
+    async def close(self) -> None:
+        """End the programs, which ends the delays. The rules stay."""
+        while self._processes:
+            await self._processes.popitem()[1].close()
+
+    async def residue(self) -> list[str]:
+        """Return one sentence for each node that has our rules. Raises EnvironmentFailure."""
+        nodes = self._nodes()
+        tables = await all_of(map(read_table, nodes))
+        return [
+            f"{node.name} has rules that delay packets by up to {max(table.values(), default=0)} ms"
+            for node, table in zip(nodes, tables, strict=True)
+            if table is not None
+        ]

@@ -1,0 +1,98 @@
+"""Puts a real cluster into zones: labels and placement rules in PD, and measured round trips between the nodes."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from functools import partial
+from itertools import combinations
+from typing import Any, Final
+
+from quorumquake.cluster.api import QUEUED_DELAY, Node, OnStep
+from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.linux.delays import CLIENTS, Delays
+from quorumquake.cluster.tikv.cluster import TikvCluster
+from quorumquake.cluster.tikv.pd_api import PdError, until
+from quorumquake.cluster.tikv.placement import ZONES, find_replicas, is_spread, keep_apart, remove_rules
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+SPREAD_S: Final = 120.0  # for PD to move the replicas into their zones
+_MEASUREMENTS: Final = 5  # on a busy machine, all attempts of one may be too late
+
+
+class ZonedCluster:
+    """The zones of a cluster.
+
+    Raises:
+        UsageError: it has too few stores.
+        EnvironmentFailure: this machine cannot delay packets.
+    """
+
+    def __init__(self, cluster: TikvCluster, delays: Delays, zones: Zones) -> None:
+        self._cluster = cluster
+        self._delays = delays
+        self.zones = zones
+        self._zone_of = {node.name: node.zone for node in zones.place(cluster.nodes)}
+        self._has_rules = False
+        if not (queues := cluster.capabilities()[QUEUED_DELAY]).available:
+            raise EnvironmentFailure(f"--zones is not available here: {queues.reason}")
+
+    def locate(self, nodes: Sequence[Node]) -> tuple[Node, ...]:
+        """Return the nodes with their zones."""
+        return tuple(Node(node.name, node.role, self._zone_of.get(node.name, "")) for node in nodes)
+
+    async def begin(self, on_step: OnStep) -> dict[str, Any]:
+        """Put a cluster that serves into its zones; return facts for the report. Raises EnvironmentFailure."""
+        on_step("spreading the replicas over the zones")
+        await self._spread()
+        on_step("measuring the round trips between the zones")
+        return {"zones": dict(self._zone_of), "round_trips_ms": await self._separate()}
+
+    async def _spread(self) -> None:
+        """Label the stores, and wait until PD has the replicas of each region in different zones.
+
+        Raises:
+            EnvironmentFailure: it does not get there.
+        """
+        api, names = self._cluster.api, self.zones.names
+
+        async def label() -> bool:
+            for store in await api.stores():
+                if zone := self._zone_of.get(self._cluster.servers.name_at(store.address)):
+                    await api.set_zone(store.id, zone)
+            self._has_rules = True
+            await keep_apart(api, names)
+            return True
+
+        is_done = partial(is_spread, zones=min(len(names), ZONES))
+        regions = await until(label, bool, SPREAD_S) and await until(partial(find_replicas, api), is_done, SPREAD_S)
+        if not regions or not is_done(regions):
+            raise EnvironmentFailure(f"PD did not spread the replicas over the zones within {SPREAD_S:g} s")
+
+    async def _separate(self) -> dict[str, float]:
+        """Delay the packets between zones. Return the measured round trips in ms, as ``kv1>kv2`` or ``clients>kv1``.
+
+        Raises:
+            EnvironmentFailure: a link is faster than it should be, or does not answer.
+        """
+        await self._delays.place(self.zones, self._zone_of)
+        last_store = {node.zone: node.name for node in self.locate(self._cluster.nodes) if node.role == "tikv"}
+        links = [*((CLIENTS, node) for node in self._zone_of), *combinations(last_store.values(), 2)]
+        for _ in range(_MEASUREMENTS):
+            evidence = await self._delays.measure(links)
+            if evidence.verified and "silent" not in evidence.measured:
+                return {link: found["round_trip_ms"] for link, found in evidence.measured.items()}
+        raise EnvironmentFailure(f"the round trips between the zones are not as planned: {evidence.measured}")
+
+    async def admit(self, node: str) -> None:
+        """Put a store that has joined into the zone of its label. Raises PdError and EnvironmentFailure."""
+        zones = {store.address: store.zone for store in await self._cluster.api.stores()}
+        self._zone_of[node] = zones.get(self._cluster.servers[node].host_port, "")
+        await self._delays.place(self.zones, self._zone_of)
+
+    async def end(self) -> None:
+        """Return to PD's default rule, and end the delays as ``Delays.end`` does. The labels alone have no effect."""
+        if self._has_rules:
+            with contextlib.suppress(PdError):
+                await remove_rules(self._cluster.api)
+        await self._delays.end()

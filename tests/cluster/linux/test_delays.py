@@ -1,0 +1,145 @@
+"""Delay by queues, between network namespaces. A busy machine makes packets later, so only lower limits are tested."""
+
+import asyncio
+import os
+import signal
+import socket
+import time
+
+import pytest
+
+from quorumquake.cluster.api import QUEUED_DELAY, Cut, Degradation
+from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.linux import delay_queue
+from quorumquake.cluster.linux.delays import CLIENTS, Delays
+from quorumquake.cluster.linux.netns import Namespace, try_commands
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.time import MILLISECOND
+from tests.cluster.linux.namespaces import delay_processes, inside
+from tests.needs import missing
+
+pytestmark = pytest.mark.long
+
+ZONES = Zones.of("edge,east,west", "61ms,east-west=20ms")
+ZONE_OF = {"n1": "edge", "n2": "east", "n3": "west", "n4": "edge", "n5": "east"}
+
+
+@pytest.fixture
+def networks(lab):
+    made = NodeNetworks(lambda: lab.nodes, try_commands)
+    if not (queues := made.capabilities()[QUEUED_DELAY]).available:
+        missing(f"delay by queues: {queues.reason}")
+    return made
+
+
+@pytest.fixture
+def play(lab, networks):
+    """Run a coroutine function with the delays of the lab; nothing may be left afterwards."""
+    delays = Delays(networks, lambda: lab.nodes, lambda: inside(lab.gateway, socket.socket))
+
+    async def main(body):
+        try:
+            await body(delays)
+        finally:
+            assert await delays.heal() == []
+        assert await delays.residue() == []
+        await until(lambda: not delay_processes(lab.nodes))
+
+    yield lambda body: asyncio.run(main(body))
+    assert not any("QUORUMQUAKE-DELAY" in lab.run(node, "iptables-save") for node in lab.nodes)
+
+
+async def until(condition):
+    async with asyncio.timeout(60):
+        while not condition():  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+
+
+def round_trip_ms(lab, pid, to):
+    """This does not use the code under test."""
+    stream = inside(pid, socket.socket)
+    with stream:
+        stream.settimeout(30)
+        began = time.monotonic()
+        stream.connect((to.address, to.port))
+        return 1000 * (time.monotonic() - began)
+
+
+def test_zones_are_as_far_apart_as_planned_and_only_nodes_have_rules(lab, play):
+    n1, n2, n3, n4, n5 = lab.nodes
+
+    async def body(delays):
+        await delays.place(ZONES, ZONE_OF)
+        for source, target, least in ((n1.pid, n2, 61), (n3.pid, n4, 61), (n2.pid, n3, 20), (lab.gateway, n5, 61)):
+            assert round_trip_ms(lab, source, target) >= least
+        table = {n2.address: 31, n3.address: 30, n4.address: 0, n5.address: 31, "": 0}
+        assert await delay_queue.read_table(n1) == table
+        assert (await delays.measure([(CLIENTS, "n2"), ("n2", "n3"), ("n1", "n4")])).verified
+        assert "QUORUMQUAKE" not in lab.run(Namespace("gateway", "", lab.gateway, 0), "iptables-save")
+        assert "n3 has rules that delay packets by up to 61 ms" in await delays.residue()
+
+    play(body)
+
+
+def test_a_stream_arrives_whole_and_a_cut_still_cuts(lab, networks, play):
+    n1, n2 = lab.nodes[:2]
+    data = os.urandom(1 << 20)
+
+    async def body(delays):
+        await delays.place(ZONES, ZONE_OF)
+        stream = lab.connect(n1.pid, n2, timeout=60)
+        with lab.accepted(n2, stream) as end, end.makefile("rb") as arriving:
+            sending = asyncio.create_task(asyncio.to_thread(stream.sendall, data))
+            assert await asyncio.to_thread(arriving.read, len(data)) == data
+            await sending
+        await networks.partition(Cut.between(["n1"], ["n2"]))
+        assert lab.heard([(n1, n2), (n2, n1)], timeout=0.2) == set()
+
+    play(body)
+
+
+def test_a_fault_adds_to_the_distance_and_its_end_leaves_the_distance(lab, networks, play):
+    if networks.capabilities()["delay"].available:
+        return  # netem does it
+    n1, n2 = lab.nodes[:2]
+
+    async def body(delays):
+        await delays.place(ZONES, ZONE_OF)
+        before = await delay_queue.read_table(n1)
+        evidence = await delays.degrade(["n2"], Degradation(delay_ns=100 * MILLISECOND))
+        assert evidence.verified
+        assert {each["planned_ms"] for link, each in evidence.measured.items() if link != "silent"} <= {100, 120, 161}
+        assert min(round_trip_ms(lab, n1.pid, n2), round_trip_ms(lab, lab.gateway, n2)) >= 161
+        await delays.degrade(["n2"], Degradation())
+        assert await delay_queue.read_table(n1) == before
+
+    play(body)
+
+
+def test_a_delay_that_is_missing_is_not_verified(lab, play):
+    async def body(delays):
+        await delays.place(Zones.of("edge,east", "500ms"), {"n2": "east"})
+        await delay_queue.write_table(lab.nodes[1], {})
+        assert not (await delays.measure([(CLIENTS, "n2")])).verified
+
+    play(body)
+
+
+def test_a_program_that_ends_is_started_again_or_else_the_run_fails(lab, play, monkeypatch):
+    n2 = lab.nodes[1]
+
+    async def body(delays):
+        await delays.place(Zones.of("edge,east", "200ms"), {"n2": "east"})
+        (first,) = delay_processes([n2])
+        os.kill(first, signal.SIGKILL)
+        await until(lambda: set(delay_processes([n2])) - {first})
+        await delays.place(Zones.of("edge,east", "200ms"), {"n2": "east"})  # waits until the new one has answered
+        assert round_trip_ms(lab, lab.gateway, n2) >= 200
+        monkeypatch.setattr("sys._base_executable", "/no/such/python")
+        os.kill(*delay_processes([n2]), signal.SIGKILL)
+        await until(delays.failures)
+        with pytest.raises(EnvironmentFailure, match="the delay at n2 ended: /no/such/python"):
+            await delays.end()
+
+    play(body)
