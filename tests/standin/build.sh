@@ -36,11 +36,18 @@ grep -rl --include='*.go' 'grpc.WithInsecure()' "$out/library" | while read -r f
     sed -i -e 's|grpc.WithInsecure()|security.Dial()|' \
         -e 's|^package .*|&; import "quorumquake.invalid/standin/store/security"|' "$file"
 done
+# Replicas must be able to move with their data: README.md explains these changes.
+raftstore=$out/library/tikv/raftstore
+cp raftstore/snapshot_data.go "$raftstore"
+sed -i 's|^func (b \*snapBuilder) build(|func (b *snapBuilder) unused(|' "$raftstore/snap_builder.go"
+sed -i 's|^func (s \*Snap) Apply(|func (s *Snap) unused(|' "$raftstore/snap.go"
+sed -i 's|:= deleteKeysInBatch(db, keys,|:= deleteKeysInBatch(db, nil,|' "$raftstore/engine.go"
+sed -i 's|if cnt >= n {|if cnt > n {|' "$raftstore/worker.go"
 echo "module $library" >"$out/library/go.mod" # it has none
 cp go.mod "$out/store.mod"
 cp go.sum "$out/store.sum"
 go mod edit -replace "$library=$out/library" "$out/store.mod"
 # Old modules reach into Go's runtime by linkname, which the linker refuses by default now.
-nice -n 10 go build -modfile "$out/store.mod" -ldflags '-checklinkname=0 -s -w' -o "$out/tikv-server" .
+nice -n 10 go build -tags standin -modfile "$out/store.mod" -ldflags '-checklinkname=0 -s -w' -o "$out/tikv-server" .
 rm -r "$out/library"
 printf '%s\n' "$sources" >"$out/sources"
