@@ -41,6 +41,9 @@ class Client:
     async def echo(self, value):
         return value
 
+    async def snapshot(self, ts):
+        await self.store.snapshot(ts)
+
     async def pid(self, _value):
         return os.getpid()
 
