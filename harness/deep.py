@@ -31,7 +31,7 @@ def deep_defaults(workload: str, *, new_servers: bool) -> dict[str, Any]:
 
 def require_depth(spec: RunSpec) -> None:
     """Raise a UsageError if the run cannot be deep, or cannot pad its values. This asks no server."""
-    option = "--deep" if spec.deep else "--value-size" if spec.value_size else ""
+    option = "--deep" if spec.deep else "--value-size" if spec.padded_to else ""
     if option and spec.target:
         raise UsageError(f"{option} does not work with --target: the service has transactions of its own")
     if option and spec.uses_sql:

@@ -176,7 +176,7 @@ class LiveRun:
                 REAL_DEADLINE_NS,
                 folder.clients,
                 client=spec.client,
-                value_size=spec.value_size,
+                value_size=spec.padded_to,
                 bounds_of=self._bounds_of,
             )
         self._nemesis = None
@@ -262,7 +262,7 @@ class LiveRun:
         await self._cluster.start(splits)
         store = self._cluster.store("setup")
         try:
-            await self._workload.setup(padded(store, self._spec.value_size))
+            await self._workload.setup(padded(store, self._spec.padded_to))
         finally:
             await store.close()
 
@@ -303,7 +303,7 @@ class LiveRun:
         return sequenced(self.recorder, self.pool.complete_until)
 
     async def _open_client(self, process: int) -> Client:
-        store = padded(self._cluster.store(f"client-{process}"), self._spec.value_size)
+        store = padded(self._cluster.store(f"client-{process}"), self._spec.padded_to)
         if self._safe_point is not None:
             store = bounded(store, partial(self._safe_point.bounds_of, process))
         return self._workload.client(store)

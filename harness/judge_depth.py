@@ -20,7 +20,7 @@ from quorumquake.workloads.parts.modes import Modes
 
 def value_checkers(spec: RunSpec, workload: Workload, history: History) -> list[Checker]:
     """Return the checker of long values, if the run has padded its values, or has lost one without that."""
-    if not spec.value_size and not ((spec.uses_library or spec.deep) and failed_at_values(history)):
+    if not spec.padded_to and not ((spec.uses_library or spec.deep) and failed_at_values(history)):
         return []
     return [Invariant(NAME, partial(find_wrong_values, partial(_may_be_collected, spec, workload)))]
 

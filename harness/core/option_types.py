@@ -201,9 +201,9 @@ _LONGEST_VALUE: Final = 1 << 20
 
 
 def _value_size(value: Any) -> str:
-    """Return ``mixed``, a number of bytes, or nothing for values as they are."""
+    """Return a number of bytes, or the word that was given."""
     if value in (MIXED, NONE, ""):
-        return "" if value == NONE else value
+        return value
     match = re.fullmatch(r"(\d+)\s*([km]?)b?", str(value).strip().lower())
     return str(_within(int(match[1]) * 1024 ** " km".index(match[2] or " ") if match else 0, 1, _LONGEST_VALUE))
 

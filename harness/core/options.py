@@ -331,6 +331,11 @@ class RunSpec:
         return round(self.nemesis_interval_s * SECOND)
 
     @property
+    def padded_to(self) -> str:
+        """The size of values, in bytes or ``mixed``; empty if they are not padded."""
+        return "" if self.value_size == NONE else self.value_size
+
+    @property
     def cluster_choice(self) -> ClusterChoice:
         """What the text in ``cluster`` means."""
         return parse_cluster(self.cluster)

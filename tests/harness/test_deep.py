@@ -28,7 +28,7 @@ def test_deep_is_a_set_of_defaults():
     spec = make_spec("bank", deep=True, **DOCKER)
     assert (spec.locks, spec.commit, spec.read_from, spec.value_size, spec.docker.kv) == (*["mixed"] * 4, 4)
     own = make_spec("bank", deep=True, commit="two-phase", value_size="none", kv=3, **DOCKER)
-    assert (own.commit, own.value_size, own.docker.kv) == ("two-phase", "", 3)
+    assert (own.commit, own.padded_to, own.docker.kv) == ("two-phase", "", 3)
     assert [parse(each.command_line()) for each in (spec, own)] == [spec, own]
     plan_run(make_spec("tso", deep=True))  # it has no transactions
 
@@ -67,7 +67,9 @@ def test_the_deep_settings_lie_over_ours_and_over_those_of_the_user(tmp_path):
         return tomllib.loads(config_of(make_spec("bank", **DOCKER, **options).docker, role).decode())
 
     ours, theirs = config(deep=True), config(deep=True, kv_config=file)
-    assert ours["rocksdb"]["writecf"]["write-buffer-size"] == theirs["rocksdb"]["writecf"]["write-buffer-size"] == "64KB"
+    assert (
+        ours["rocksdb"]["writecf"]["write-buffer-size"] == theirs["rocksdb"]["writecf"]["write-buffer-size"] == "64KB"
+    )
     assert (ours["log"], ours["storage"]["reserve-space"]) == (config()["log"], config()["storage"]["reserve-space"])
     assert (theirs["gc"], theirs["rocksdb"]["writecf"]["compression-per-level"]) == ({"x": 1.5}, ["no"])
     assert config("pd", deep=True) == config("pd")
@@ -78,7 +80,9 @@ def test_the_deep_settings_lie_over_ours_and_over_those_of_the_user(tmp_path):
 
 def test_faults_at_a_leader_outlast_an_election():
     def shortest(**options):
-        plans = [plan_run(make_spec("bank", nemesis="partition,kill,pause", seed=seed, **options)) for seed in range(20)]
+        plans = [
+            plan_run(make_spec("bank", nemesis="partition,kill,pause", seed=seed, **options)) for seed in range(20)
+        ]
         faults = [each for plan in plans for each in plan.schedule.faults if each.stop < 59 * SECOND]
         aims = ("region-leader", "pd-leader", "one")
         return [min(each.duration for each in faults if each.plan["on"] == aim) // SECOND for aim in aims]

@@ -99,6 +99,13 @@ def planned(tmp_path, monkeypatch, capsys):
     return call
 
 
+def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planned):
+    assert "deletions" not in planned()[0]
+    rows, specs, _ = planned(deep=True)
+    assert (len(rows), specs["deletions 0"].workload) == (len(GUARANTEES) + 1, "scans")
+    assert {(spec.deep, spec.docker.deep, spec.docker.kv) for spec in specs.values()} == {(True, True, 4)}
+
+
 @pytest.mark.parametrize(("given", "stores"), [({}, 4), ({"kv": 1}, 4), ({"kv": 5}, 5)])
 def test_a_cluster_in_docker_has_as_many_stores_as_the_promise_needs(planned, given, stores):
     rows, specs, messages = planned(only=("placement", "transfers"), **given)

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import COLLECT
 from quorumquake.harness.history.history import History
 from tests.cluster.docker.shell import SMALLEST
+
+pytestmark = pytest.mark.long
 
 
 def test_a_deep_run_collects_garbage_and_names_what_the_stand_in_lacks(shell):

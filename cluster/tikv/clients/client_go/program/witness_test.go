@@ -176,6 +176,7 @@ func TestDescribeGivesTheWordsOfTheHarness(t *testing.T) {
 		"unavailable":  context.DeadlineExceeded,
 		"rolled-back":  errors.New("txn 7 not found"),
 		"aborted":      &tikverr.ErrGCTooEarly{},
+		"lost-value":   tikverr.ExtractKeyErr(&kvrpcpb.KeyError{Abort: "Error(Mvcc(Error(DefaultNotFound { key: [97] })))"}),
 	} {
 		if word, _ := describe(err, nil); word != want {
 			t.Errorf("%v: %s", err, word)
