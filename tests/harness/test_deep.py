@@ -107,6 +107,7 @@ def test_a_short_deep_run_is_valid_and_names_what_it_missed():
     assert results.valid == "unknown"
 
 
+@pytest.mark.long
 def test_the_padding_stays_out_of_the_history():
     plain, long = (simulate_and_judge(make_spec("append", value_size=size, **CALM))[0] for size in ("", "2KB"))
     assert (long.valid, long.history_sha256) == (True, plain.history_sha256)

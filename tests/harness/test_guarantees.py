@@ -99,6 +99,7 @@ def planned(tmp_path, monkeypatch, capsys):
     return call
 
 
+@pytest.mark.long
 def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planned):
     assert "deletions" not in planned()[0]
     rows, specs, _ = planned(deep=True)

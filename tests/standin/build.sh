@@ -43,6 +43,8 @@ sed -i 's|^func (b \*snapBuilder) build(|func (b *snapBuilder) unused(|' "$rafts
 sed -i 's|^func (s \*Snap) Apply(|func (s *Snap) unused(|' "$raftstore/snap.go"
 sed -i 's|:= deleteKeysInBatch(db, keys,|:= deleteKeysInBatch(db, nil,|' "$raftstore/engine.go"
 sed -i 's|if cnt >= n {|if cnt > n {|' "$raftstore/worker.go"
+sed -i 's|peerState := rw.getPeerState(|if rw.pr.get(msg.RegionID) == nil { continue }; &|' "$raftstore/peer_worker.go"
+sed -i 's|y.Assert(res.destroyPeerID == d.peerID())|if res.destroyPeerID != d.peerID() { return }|' "$raftstore/fsm_peer.go"
 echo "module $library" >"$out/library/go.mod" # it has none
 cp go.mod "$out/store.mod"
 cp go.sum "$out/store.sum"
