@@ -36,7 +36,7 @@ grep -rl --include='*.go' 'grpc.WithInsecure()' "$out/library" | while read -r f
     sed -i -e 's|grpc.WithInsecure()|security.Dial()|' \
         -e 's|^package .*|&; import "quorumquake.invalid/standin/store/security"|' "$file"
 done
-# Replicas must be able to move with their data: README.md explains these changes.
+# README.md explains these corrections.
 raftstore=$out/library/tikv/raftstore
 cp raftstore/snapshot_data.go "$raftstore"
 sed -i 's|^func (b \*snapBuilder) build(|func (b *snapBuilder) unused(|' "$raftstore/snap_builder.go"
@@ -45,6 +45,7 @@ sed -i 's|:= deleteKeysInBatch(db, keys,|:= deleteKeysInBatch(db, nil,|' "$rafts
 sed -i 's|if cnt >= n {|if cnt > n {|' "$raftstore/worker.go"
 sed -i 's|peerState := rw.getPeerState(|if rw.pr.get(msg.RegionID) == nil { continue }; &|' "$raftstore/peer_worker.go"
 sed -i 's|y.Assert(res.destroyPeerID == d.peerID())|if res.destroyPeerID != d.peerID() { return }|' "$raftstore/fsm_peer.go"
+sed -i 's|iter := r.getReverseIter()|r.txn.SetReadTS(startTS); &|' "$out/library/tikv/dbreader/db_reader.go"
 echo "module $library" >"$out/library/go.mod" # it has none
 cp go.mod "$out/store.mod"
 cp go.sum "$out/store.sum"
