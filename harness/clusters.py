@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.api import Capability, Cluster
 from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.hosts.listed.file import read_hosts
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import RemoteService, ServiceCluster
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
@@ -14,13 +17,15 @@ from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sql.cluster import SqlCluster
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.core.errors import UsageError, unknown_name
-from quorumquake.harness.core.option_types import ASGI
-from quorumquake.harness.core.options import RunSpec
+from quorumquake.cluster.with_hosts import ClusterWithHosts
+from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
+from quorumquake.harness.core.option_types import ASGI, NONE
+from quorumquake.harness.core.options import RUNNING, UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.database import session_of
 from quorumquake.harness.history.faults import OF_DISKS
-from quorumquake.nemesis.registry import CLIENT_PARTITION, CONNECTION_CUT
+from quorumquake.nemesis.own_faults import OWN
+from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, NEMESES
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
 
@@ -42,7 +47,18 @@ def make_cluster(spec: RunSpec) -> Cluster:
     return cluster
 
 
-def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
+def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Any:
+    cluster = _without_hosts(spec, proxy)
+    if not spec.hosts:
+        return cluster
+    if spec.hosts == UNNAMED_HOSTS:
+        raise UsageError("this run had a hosts file, which a run folder cannot name: give --hosts again")
+    if not isinstance(cluster, ExternalCluster):
+        raise UsageError(f"--hosts needs {RUNNING}")
+    return ClusterWithHosts(cluster, Path(spec.hosts))
+
+
+def _without_hosts(spec: RunSpec, proxy: Proxy | None) -> Cluster:
     zones = Zones.of(spec.zones, spec.round_trips, spec.client_zone)
     if zones and spec.cluster_choice.kind not in ("sim", "docker"):
         raise UsageError("--zones needs --cluster sim or --cluster docker")
@@ -87,6 +103,22 @@ def _with_service(spec: RunSpec, proxy: Proxy | None) -> Any:
 
     streams = Streams(spec.seed).below("service")
     return ServiceCluster(spec.target, SimService(spec.target.removeprefix(ASGI), cluster, streams), cluster)
+
+
+def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
+    """Return the nemeses that ``--nemesis`` names, with the own faults of a hosts file as the nemesis calls them.
+
+    Raises:
+        UsageError: the file is wrong, or the faults are not named one by one.
+    """
+    own = read_hosts(Path(path)).faults
+    if taken := [name for name in own if name in (*NEMESES, ALL, NONE)]:
+        raise UsageError(f"{path}: [faults.{taken[0]}] has the name of one of quorumquake's faults: choose another")
+    if names is None or ALL in names:
+        some = ",".join(own or ("partition", "kill", "pause"))
+        raise UsageError(f"with --hosts, name each fault that you allow, such as --nemesis {some}")
+    require_names("nemesis", [name for name in names if name not in NEMESES], [*own, *NEMESES])
+    return tuple(OWN + name if name in own else name for name in names)
 
 
 def obstacle(workload: Any, cluster: Cluster) -> str:

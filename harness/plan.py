@@ -16,7 +16,7 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import LibraryChoice, choose_library, describe_library, require_access
-from quorumquake.harness.clusters import make_cluster, obstacle
+from quorumquake.harness.clusters import faults_on_hosts, make_cluster, obstacle
 from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
 from quorumquake.harness.core.given_options import cluster_in, read_options, run_fields, use_replacements
@@ -32,11 +32,13 @@ from quorumquake.harness.known_file import read_known
 from quorumquake.harness.registry import APPLICATION, make_workload, mistake_option, options_in_file
 from quorumquake.harness.registry import workload_options as resolve_options
 from quorumquake.nemesis.clock_faults import StaleLease
-from quorumquake.nemesis.registry import ALL, Selection, expand, select
+from quorumquake.nemesis.registry import ALL, FAULTS, Selection, expand, select
+from quorumquake.nemesis.restraint import narrow, require_allowed
 from quorumquake.nemesis.schedule import Schedule, complete_schedule, draw_schedule, shortest_limit_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.upgrade import UpgradePlan
 from quorumquake.workloads.http import Http
+from quorumquake.workloads.parts.client import Keyspace
 from quorumquake.workloads.parts.modes import Modes
 
 MODES: Final = ("locks", "commit", "read-from", "staleness")  # the options about transactions
@@ -92,6 +94,8 @@ def plan_run(spec: RunSpec) -> Plan:
     selection = select(spec.nemesis, cluster.capabilities(), cluster.nodes)
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
     schedule = _schedule_of(spec, selection, topology)
+    if spec.hosts:
+        schedule = _on_hosts(spec, schedule, cluster, Keyspace(workload.name, run_id))
     if spec.upgrade_to and spec.docker:
         upgrade = UpgradePlan.of(spec.docker.version, spec.upgrade_to, topology, spec.time_limit_ns)
         schedule = msgspec.structs.replace(schedule, upgrade=upgrade)
@@ -139,6 +143,17 @@ def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology) -> Sch
         if fault.kind in selection.skipped:
             raise EnvironmentFailure(f"the fault {fault.kind} is not available here: {selection.skipped[fault.kind]}")
     return complete_schedule(spec.faults, topology, spec.time_limit_ns)
+
+
+def _on_hosts(spec: RunSpec, schedule: Schedule, cluster: Any, keys: Keyspace) -> Schedule:
+    """Keep the faults within what the hosts file allows, and tell the cluster what they will need."""
+    if spec.faults is None:
+        schedule = narrow(schedule, cluster.hosts_file, spec.interval_ns)
+    else:
+        require_allowed(schedule, cluster.hosts_file)
+    needs = {need for fault in schedule.faults for need in FAULTS[fault.kind].needs}
+    cluster.expect(needs, (keys.start, keys.end) if spec.uses_library else (b"", b""))
+    return schedule
 
 
 def _require_time(spec: RunSpec, kinds: Sequence[str], topology: Topology) -> None:
@@ -209,6 +224,8 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
     cluster, bug, names = parse_cluster(fields["cluster"]), fields["bug"], fields["nemesis"]
     if bug is not None and bug not in BUGS:
         raise unknown_name("bug", bug, BUGS)
+    if fields["hosts"]:
+        names = faults_on_hosts(fields["hosts"], names)
     if names is None:
         names = BUGS[bug].needs if bug else (ALL,) if cluster.owned else ()
     if fields["client"] is None:

@@ -78,10 +78,15 @@ def _note_failure(results: Results, failure: Exception | None) -> None:
 
 def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
     """An error if the cluster goes on running, and the journal has faults that may still be in force."""
-    left = open_entries(folder.journal) if spec.cluster_choice.kept else []
+    left = open_entries(folder.journal) if spec.cluster_choice.kept or spec.hosts else []
     if not left:
         return None
     kinds = ", ".join(dict.fromkeys(entry.fault for entry in left))
+    if spec.hosts:
+        heal = f"`quorumquake cluster heal --hosts {spec.hosts}`"
+        return EnvironmentFailure(
+            f"these faults were not seen to end: {kinds}. Their leases end them; to be sure, run {heal}"
+        )
     return EnvironmentFailure(
         f"these faults may still be in force on {spec.cluster}: {kinds}. Run `quorumquake cluster heal {folder.path}`"
     )

@@ -11,7 +11,7 @@ import msgspec
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.options import RunSpec
+from quorumquake.harness.core.options import UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.core.version import own_version
@@ -33,7 +33,7 @@ def read_spec(folder: RunFolder) -> RunSpec:
         _refuse_newer(content, folder.spec)
         if workload_folder := content.get("workload_folder"):
             use_source_folder(str(workload_folder))
-        return RunSpec.of(content)
+        return RunSpec.of({**content, "hosts": UNNAMED_HOSTS} if content.get("hosts") else content)
     except OSError as error:
         raise UsageError(f"cannot read {folder.spec}: {error.strerror}") from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

@@ -113,6 +113,8 @@ class ActiveFaults:
         evidence = await _all_evidence([(label(effect), self._remove(fault, effect)) for effect in effects])
         self.by_id.pop(fault.id, None)
         errors = [self._strobe_errors.pop(effect) for effect in effects if effect in self._strobe_errors]
+        parts = evidence.measured.values() if len(effects) > 1 else ()
+        errors += [part[ERROR_IN_FORCE] for part in parts if ERROR_IN_FORCE in part]
         return Evidence(evidence.verified, {**evidence.measured, ERROR_IN_FORCE: errors[0]}) if errors else evidence
 
     async def undo_again(self, effects: Sequence[Effect]) -> Evidence:

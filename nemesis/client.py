@@ -26,6 +26,7 @@ from quorumquake.nemesis.effects import Dead, Effect, merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.requests import answer
+from quorumquake.nemesis.restraint import Restrained, admit
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import PD, TIKV, ClientProcesses, NotApplicable, Situation, Topology
@@ -88,6 +89,7 @@ class NemesisClient:
         self._journal = journal
         self._clients = clients
         self._proxy = getattr(cluster, "proxy", None)
+        self._hosts = cast("Restrained", cluster) if hasattr(cluster, "hosts_file") else None
         self._real = not cluster.deterministic
         self._timeout_factor = REAL_TIMEOUT_FACTOR if self._real else 1.0
         self._active = ActiveFaults(cluster.faults)
@@ -103,7 +105,7 @@ class NemesisClient:
 
     def generator(self) -> Generator:
         """The operations of the main phase. It must also receive those of the clients."""
-        faults = ScheduleGenerator(self._schedule, real=self._real)
+        faults = ScheduleGenerator(self._schedule, real=self._real, one_at_a_time=self._hosts is not None)
         if self._schedule.upgrade is None or self.upgrade is None:
             return faults
         return UpgradeGenerator(faults, self._schedule.upgrade, self.upgrade, self._faults.pd_leader)
@@ -111,7 +113,7 @@ class NemesisClient:
     def further(self, schedule: Schedule) -> Generator:
         """The operations of another schedule, for a main phase that goes on. It has the same kinds of faults."""
         self._longer_ns += round(schedule.limit_ns)
-        return ScheduleGenerator(schedule, real=self._real)
+        return ScheduleGenerator(schedule, real=self._real, one_at_a_time=self._hosts is not None)
 
     def healing(self) -> Generator:
         """The single operation that ends all faults."""
@@ -222,6 +224,10 @@ class NemesisClient:
         """Inject a lasting fault."""
         active = await self._begin(fault, plan["id"])
         injection = fault.resolve(plan, await self._situation(active))
+        if self._hosts is not None:
+            for leftover in self.in_force():  # of an attempt that failed
+                await self._undo(leftover)
+            await admit(fault.kind, injection, self._hosts)
         active.targets = injection.targets
         self._write_to_journal(active, [*injection.effects, *injection.then])
         evidence = await self._active.inject(active, injection.effects)

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Final, cast
 import msgspec
 
 from quorumquake.cluster.api import ClientNetwork, Cut, Degradation, Evidence, Faults
+from quorumquake.cluster.api.faults import OwnFaults
 
 Resource = tuple[str, ...]  # the kind of resource, then what identifies it
 
@@ -141,9 +142,31 @@ class Shuffling(msgspec.Struct, frozen=True, tag=True):
         return ("shuffle", self.what)
 
 
+class Commanded(msgspec.Struct, frozen=True, tag=True):
+    """One of the user's own faults is in force."""
+
+    name: str
+
+    @property
+    def resource(self) -> Resource:
+        """Whatever its commands change."""
+        return ("own", self.name)
+
+
 _DiskEffect = Stalled | Slowed | Filled
 Effect = (
-    Dead | Paused | Skewed | Drifting | Stepped | Severed | Unreachable | Degraded | Joined | Shuffling | _DiskEffect
+    Dead
+    | Paused
+    | Skewed
+    | Drifting
+    | Stepped
+    | Severed
+    | Unreachable
+    | Degraded
+    | Joined
+    | Shuffling
+    | _DiskEffect
+    | Commanded
 )
 
 CLOCKS: Final = ("wall", "rate", "monotonic")  # the resources that are clocks of a node
@@ -164,6 +187,8 @@ def label(effect: Effect) -> str:
     match effect:
         case Severed():
             return word
+        case Commanded():
+            return effect.name
         case Shuffling():
             return f"{word} {effect.what}"
         case Degraded() | Unreachable():
@@ -188,6 +213,8 @@ async def reconcile(  # noqa: PLR0911 (one for each kind of resource)
             return await _reconcile_disk(faults, resource, after)
         case ("membership", node):
             return await (faults.add_store(node) if after else faults.remove_store(node))
+        case ("own", name):
+            return await cast("OwnFaults", faults).own_fault(name, on=bool(after))
         case ("shuffle", what):
             return await faults.shuffle(what, on=bool(after))
         case ("clients", *nodes):

@@ -105,6 +105,7 @@ class Fault(ABC):
         aims_at: how ``draw`` chooses the targets, each way with its weight; empty if the fault has no targets to draw.
         beyond_assumptions: whether it exceeds what TiKV promises to survive.
         in_all: whether ``--nemesis all`` includes it, unless it is beyond the assumptions. False: only its name does.
+        tried_again: whether an attempt that failed is followed by another one.
         needs_majority: whether it starts and stops only while a majority of each role is connected.
         real_ms: how long a real cluster may need to inject it and to undo it. It starts only if there is time for that.
         recovery_ms: how long the cluster may recover before the next disruptive fault; the schedule draws one of
@@ -122,6 +123,7 @@ class Fault(ABC):
     aims_at: ClassVar[Aims] = ()
     beyond_assumptions: ClassVar[bool] = False
     in_all: ClassVar[bool] = True
+    tried_again: ClassVar[bool] = True
     needs_majority: ClassVar[bool] = False
     real_ms: ClassVar[int] = 5_000
     recovery_ms: ClassVar[tuple[int, ...]] = ()

@@ -25,7 +25,19 @@ from quorumquake.nemesis.effects import (
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
 # Servers need network and disk to start. Clocks can be set only in running processes. Stores leave only if PD serves.
-_ORDER: Final = ("cut", "clients", "network", *DISKS, "process", "wall", "rate", "monotonic", "shuffle", "membership")
+_ORDER: Final = (
+    "cut",
+    "clients",
+    "network",
+    *DISKS,
+    "process",
+    "wall",
+    "rate",
+    "monotonic",
+    "shuffle",
+    "membership",
+    "own",
+)
 
 
 class JournalHealing(msgspec.Struct):

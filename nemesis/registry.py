@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -20,9 +20,12 @@ from quorumquake.nemesis.distance_faults import Delay, ZoneLoss
 from quorumquake.nemesis.fault import Fault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Partition
+from quorumquake.nemesis.own_faults import Own, is_own
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.upgrade import UPGRADE, UPGRADE_WORDING
+
+T = TypeVar("T")
 
 ALL: Final = "all"
 CONNECTION_CUT: Final = "connection-cut"
@@ -60,7 +63,26 @@ class Nemesis(msgspec.Struct, frozen=True):
         return not self.beyond_assumptions and all(fault.in_all for fault in self.faults)
 
 
-NEMESES: Final[Mapping[str, Nemesis]] = {
+class _WithOwn(dict[str, T]):
+    """A table that also has the user's own faults, of which it knows only the names. It does not list them."""
+
+    def __init__(self, make: Callable[[str], T], entries: Mapping[str, T]) -> None:
+        super().__init__(entries)
+        self._make = make
+
+    def __missing__(self, name: str) -> T:
+        if is_own(name):
+            return self._make(name)
+        raise KeyError(name)
+
+    def __contains__(self, name: object) -> bool:
+        return super().__contains__(name) or is_own(name)
+
+    def get(self, name: str, default: Any = None) -> Any:  # pyright: ignore[reportIncompatibleMethodOverride]
+        return self[name] if name in self else default  # noqa: SIM401
+
+
+_BUILT_IN: Final = {
     nemesis.name: nemesis
     for nemesis in (
         Nemesis("partition", "servers cannot reach each other; clients reach all of them", (Partition(),)),
@@ -99,7 +121,8 @@ NEMESES: Final[Mapping[str, Nemesis]] = {
         Nemesis("stale-lease", "a leader is cut off, and then its monotonic clock goes back", (StaleLease(),)),
     )
 }
-FAULTS: Final[Mapping[str, Fault]] = {fault.kind: fault for nemesis in NEMESES.values() for fault in nemesis.faults}
+NEMESES: Final[Mapping[str, Nemesis]] = _WithOwn(lambda name: Nemesis(name, "", (Own(name),)), _BUILT_IN)
+FAULTS: Final[Mapping[str, Fault]] = _WithOwn(Own, {f.kind: f for nemesis in NEMESES.values() for f in nemesis.faults})
 
 
 class Selection(msgspec.Struct, frozen=True):
@@ -127,7 +150,8 @@ class Selection(msgspec.Struct, frozen=True):
 def names_of(kinds: Iterable[str]) -> tuple[str, ...]:
     """Return the nemeses that the faults of these kinds belong to."""
     wanted = set(kinds)
-    return tuple(name for name, nemesis in NEMESES.items() if wanted & set(nemesis.kinds))
+    own = sorted(filter(is_own, wanted))
+    return (*(name for name, nemesis in NEMESES.items() if wanted & set(nemesis.kinds)), *own)
 
 
 def expand(names: Iterable[str], capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> tuple[str, ...]:
@@ -150,7 +174,7 @@ def expand(names: Iterable[str], capabilities: Capabilities, nodes: Sequence[Nod
             requested.add(name)
         else:
             raise unknown_name("nemesis", name, [*NEMESES, ALL, NONE])
-    return tuple(name for name in NEMESES if name in requested)
+    return (*(name for name in NEMESES if name in requested), *sorted(filter(is_own, requested)))
 
 
 def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> Selection:
@@ -166,7 +190,8 @@ def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Nod
     everything = bool(requested) and _available(capabilities, nodes) <= set(requested)
     kinds: list[str] = []
     skipped: dict[str, str] = {}
-    for name, nemesis in NEMESES.items():
+    for name in (*NEMESES, *filter(is_own, requested)):
+        nemesis = NEMESES[name]
         if name not in requested and not (nemesis.in_all and everything):
             continue
         reasons = {fault.kind: _why_unavailable(fault, capabilities, nodes) for fault in nemesis.faults}

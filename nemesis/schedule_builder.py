@@ -49,7 +49,7 @@ class ScheduleBuilder:
         elections: Elections | None = None,
     ) -> None:
         self.faults: list[PlannedFault] = []
-        self._kinds = sorted(kinds, key=list(FAULTS).index)
+        self._kinds = sorted(kinds, key=list(dict.fromkeys([*FAULTS, *kinds])).index)
         self._topology = topology
         self._streams = streams
         self._limit = limit_ns

@@ -32,7 +32,8 @@ class ScheduleGenerator:
     starts so late that it cannot end within the main phase.
 
     On a real cluster, elections take long. There a disruptive fault waits until all clients have recovered from the
-    last one, and then lasts as long as planned.
+    last one, and then lasts as long as planned. With ``one_at_a_time``, a lasting fault also waits until no other
+    one is in force.
 
     Times count from the first call of ``next``.
 
@@ -40,7 +41,8 @@ class ScheduleGenerator:
         held: no fault starts while this is set.
     """
 
-    def __init__(self, schedule: Schedule, *, real: bool = False) -> None:
+    def __init__(self, schedule: Schedule, *, real: bool = False, one_at_a_time: bool = False) -> None:
+        self._one_at_a_time = one_at_a_time
         self.held = False
         self._faults = {fault.id: fault for fault in schedule.faults}
         self._limit = schedule.limit_ns
@@ -118,9 +120,10 @@ class ScheduleGenerator:
         if _is_stop(op):
             return False
         starting = [other for other, _ in self._open.values() if not _is_stop(other)]
-        if self.held or any(_is_exclusive(other) for other in starting) or (starting and _is_exclusive(op)):
-            return True
         fault = self._faults[op.value["id"]]
+        is_held = self.held or (self._one_at_a_time and fault.duration > 0 and not self.is_quiet)
+        if is_held or any(_is_exclusive(other) for other in starting) or (starting and _is_exclusive(op)):
+            return True
         if not self._real or not FAULTS[fault.kind].recovery_ms:
             return False
         if fault.kind not in self._verified and not self._fits(fault, now + POLL_NS):
@@ -167,6 +170,8 @@ class ScheduleGenerator:
 
     def _may_retry(self, fault: PlannedFault, when: int) -> bool:
         attempts = self._attempts[fault.id] = self._attempts.get(fault.id, 0) + 1
+        if not FAULTS[fault.kind].tried_again:
+            return False
         if fault.kind not in self._verified:
             return attempts < MAX_ATTEMPTS_UNVERIFIED
         return attempts < MAX_ATTEMPTS and (not fault.duration or when < fault.stop)

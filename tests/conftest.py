@@ -15,13 +15,28 @@ from quorumquake.harness.judge_run import judge_run
 from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.stored_run import write_spec
 
-pytest_plugins = ["tests.needs", "tests.properties", "tests.standin.fixtures", "tests.sql.fixtures"]
+pytest_plugins = [
+    "tests.needs",
+    "tests.properties",
+    "tests.standin.fixtures",
+    "tests.sql.fixtures",
+    "tests.hosts.fixtures",
+]
 
 # Shells start background jobs with SIGINT ignored, and the programs that the tests interrupt would inherit this.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-SERVERS = {"docker_engine", "standin_binaries", "fake_cluster", "shared_lab", "sql_server", "postgresql", "mariadb"}
+SERVERS = {
+    "bed",
+    "docker_engine",
+    "standin_binaries",
+    "fake_cluster",
+    "shared_lab",
+    "sql_server",
+    "postgresql",
+    "mariadb",
+}
 
 
 @pytest.hookimpl(tryfirst=True)

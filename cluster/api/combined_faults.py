@@ -74,6 +74,7 @@ class CombinedFaults:
     stall_disk = _handed_on("stall_disk")
     slow_disk = _handed_on("slow_disk")
     fill_disk = _handed_on("fill_disk")
+    own_fault = _handed_on("own_fault")
 
     async def look(self) -> None:
         """Refresh what a part knows about leaders."""

@@ -202,6 +202,14 @@ class Membership(Protocol):
         ...
 
 
+class OwnFaults(Protocol):
+    """The ability to run the commands of a hosts file. Only a cluster with such a file has it."""
+
+    async def own_fault(self, name: str, on: bool) -> Evidence:
+        """Start or stop the fault ``[faults.NAME]``."""
+        ...
+
+
 class Disks(Protocol):
     """The ability to cut the power of nodes, and to stall, slow and fill their disks."""
 

@@ -163,7 +163,8 @@ class ExitWatch:
         if not ordered or code not in _ORDERED:
             log = self._log(event)
             cause, lines = explain_exit(code, log, self._habits)
-            if (self.has_served(node) or self._habits.has_served(log)) and not self._habits.gave_up(log):
+            had_served = self.has_served(node) and self._last_service[node] <= at  # a later one is of its next start
+            if (had_served or self._habits.has_served(log)) and not self._habits.gave_up(log):
                 if not ordered or cause == "crash":
                     self._exits.append(ServerExit(at, node, code, cause, lines))
             elif not ordered:

@@ -62,7 +62,7 @@ class ExternalCluster:
         self.routes: list[str] = []  # STORE=PROXY
         self.pd_addresses = parse_pd_url(url) if url else ()
         self.clock = RealClock()
-        self.faults = CombinedFaults(reason=f"{REASON}: use --nemesis none")
+        self.faults = CombinedFaults(reason=f"{REASON}: use --nemesis none, or --hosts")
         self._client = client
         self._open_store: library.OpenStore | None = None
         self._stores: list[Store] = []

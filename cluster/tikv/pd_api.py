@@ -182,7 +182,7 @@ class PdApi:
         """Return all regions in the order of their keys."""
         await self.key_prefix()
         found = await self._ask("GET", "/regions")
-        return sorted((_region(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
+        return sorted((region_from(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
 
     async def region_of(self, key: bytes) -> Region | None:
         """Return the region of a key."""
@@ -341,7 +341,8 @@ def _store(entry: dict[str, Any]) -> StoreInfo:
     )
 
 
-def _region(entry: dict[str, Any]) -> Region:
+def region_from(entry: dict[str, Any]) -> Region:
+    """Convert a region in an answer of PD."""
     leader = (entry.get("leader") or {}).get("store_id", 0)
     epoch = entry.get("epoch") or {}
     return Region(

@@ -146,7 +146,7 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
     """Make a run of each combination."""
     common = read_options(gate.options, RUN | SERVERS)
     common |= read_options({"known": gate.known}, KNOWN) if gate.known else {}
-    common |= {name: typed[name] for name in ("out", "known", "trace-url", "deep", *ACCESS) if name in typed}
+    common |= {name: typed[name] for name in ("out", "known", "hosts", "trace-url", "deep", *ACCESS) if name in typed}
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:
         clusters.append({"version": gate.versions[0], "upgrade-to": gate.versions[-1]})

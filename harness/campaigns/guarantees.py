@@ -15,7 +15,7 @@ from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.clusters import make_cluster, obstacle
-from quorumquake.harness.core.errors import ExitCode, require_names, unknown_name, worst_code
+from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
 from quorumquake.harness.core.given_options import cluster_in
 from quorumquake.harness.core.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
@@ -48,6 +48,8 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     chosen = _choose(typed.get("only", ()), deep=typed.get("deep", False))
     if (bug := typed.get("bug", "")).startswith(APPLICATION) and bug not in mistakes():
         raise unknown_name("application mistake", bug, mistakes())
+    if "nemesis" in typed and not typed.get("hosts"):
+        raise UsageError("--nemesis needs --hosts here: on other clusters, each promise has its own faults")
     seed = typed.get("seed", secrets.randbits(32))
     folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "guarantees", f"seed{seed}").path
     common = {name: value for name, value in typed.items() if name not in OWN} | {"seed": seed, "out": str(folder)}
@@ -118,8 +120,12 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
         seed = Streams(common["seed"])(guarantee.name, number).below(2**32)  # other faults for each run
         spec = spec_of(workload, {**given, **servers, **faults, "seed": seed, "workload-opt": own}, {})
         require_depth(spec)
-        names = tuple(name for name in spec.nemesis if possible is None or name in possible)
-        yield dataclasses.replace(spec, nemesis=names, extends=not cluster.simulated)
+        names = tuple(
+            name
+            for name in spec.nemesis
+            if possible is None or name in possible or (spec.hosts and not guarantee.nemesis)
+        )
+        yield dataclasses.replace(spec, nemesis=names, extends=not cluster.simulated and not spec.hosts)
 
 
 def _obstacle(specs: Sequence[RunSpec]) -> str:
@@ -146,7 +152,7 @@ def _update(row: Row, guarantee: Guarantee, outcomes: Sequence[RunOutcome], runs
         row.verdict = NOT_TESTED
         row.reason = (
             f"No {missing} was verified, and the promise needs one: "
-            "use --cluster docker, or choose the other promises with --only."
+            "use --cluster docker or --hosts, or choose the other promises with --only."
         )
 
 

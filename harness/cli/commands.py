@@ -178,6 +178,7 @@ def replay(target: str, typed: dict[str, Any]) -> ExitCode:
         if not RUN["cacert"].applies(spec.cluster_choice):
             raise UsageError(f"--{next(iter(files))} is for a run with {RUN['cacert'].needs}")
         spec = dataclasses.replace(spec, **files)
+    spec = dataclasses.replace(spec, hosts=typed.get("hosts", spec.hosts))
     if file := typed.get("known"):
         spec = dataclasses.replace(spec, known=file, accepted=read_known(Path(file)))
     else:

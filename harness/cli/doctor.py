@@ -54,7 +54,7 @@ class Diagnosis(msgspec.Struct, frozen=True):
 
 def doctor(typed: dict[str, Any]) -> ExitCode:
     """Print what works on this machine, one line for each finding."""
-    findings = [*_cluster(typed), *examine()]
+    findings = [*_cluster(typed), *(_examine_hosts(Path(typed["hosts"])) if typed.get("hosts") else examine())]
     if typed.get("format") == "json":
         # The first release had "says" in place of "text".
         show(as_json([{**msgspec.to_builtins(each), "says": each.text} for each in findings]))
@@ -64,6 +64,12 @@ def doctor(typed: dict[str, Any]) -> ExitCode:
             mark = "WRONG" if finding.state == "wrong" else finding.state
             show(f"{mark:<7}  {finding.subject:<{width}}  {finding.text}")
     return ExitCode.ENVIRONMENT if any(finding.state == "wrong" for finding in findings) else ExitCode.VALID
+
+
+def _examine_hosts(path: Path) -> list[Diagnosis]:
+    from quorumquake.harness.cli.hosts_commands import examine_nodes  # noqa: PLC0415 (slow)
+
+    return [Diagnosis(*finding) for finding in examine_nodes(path)]
 
 
 def examine() -> list[Diagnosis]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import importlib
 import os
 from dataclasses import replace
@@ -22,6 +23,7 @@ from quorumquake.harness.core.options import (
     EXPLORE,
     GUARANTEES,
     HISTORY,
+    HOSTS,
     ISOLATION,
     KNOWN,
     OF_TABLES,
@@ -126,7 +128,7 @@ def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
 
 @cli.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@takes({"deep": RUN["deep"]}, ACCESS, KNOWN, OUT, TRACES, OUTPUT)
+@takes({"deep": RUN["deep"]}, ACCESS, HOSTS, KNOWN, OUT, TRACES, OUTPUT)
 @_JUNIT
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
@@ -158,6 +160,8 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
         for name in ("cluster", "client", "time-limit", "seed", "bug", "known", "out", "upgrade-to", "deep")
     },
     ACCESS,
+    HOSTS,
+    {"nemesis": dataclasses.replace(RUN["nemesis"], help="With --hosts: the faults that you allow.")},
     GUARANTEES,
     SERVERS,
 )
@@ -224,6 +228,7 @@ def report(**options: Any) -> ExitCode:
 @takes(
     {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")},
     {name: option.with_default("that of the run") for name, option in CERTIFICATES.items()},
+    HOSTS,
     _TRACES_OF_RUN,
     OUTPUT,
 )
@@ -319,13 +324,24 @@ def new_examples() -> ExitCode:
 
 
 @cli.command()
-@takes(_TRIED, ACCESS, OUTPUT)
+@takes(_TRIED, ACCESS, HOSTS, OUTPUT)
 def doctor(**options: Any) -> ExitCode:
     """Examine what works on this machine.
 
-    With --cluster it also connects to that cluster, and reads one key.
+    With --cluster it also connects to that cluster, and reads one key. With --hosts it examines those nodes instead of
+    this machine.
     """
     return _load("cli.doctor").doctor(**options)
+
+
+@cli.command()
+@click.argument("url", metavar="[pd://HOST:PORT]", default="")
+@click.option("--ssh", metavar="USER", help="The nodes are hosts with TiUP's units; log in as this user.")
+@click.option("--compose", metavar="PROJECT", help="The nodes are the containers of this project.")
+@takes({name: RUN[name] for name in ("cacert", "cert", "key")})
+def hosts(**options: Any) -> ExitCode:
+    """Draft the file for --hosts from a running cluster, and print it."""
+    return _load("cli.hosts_commands").draft(**options)
 
 
 @cli.group()
@@ -352,9 +368,14 @@ def status(**options: Any) -> ExitCode:
 
 @cluster.command()
 @click.argument("target", metavar="[NAME|RUN]", default=DEFAULT_NAME)
-def heal(**options: Any) -> ExitCode:
-    """Remove all faults from a cluster, or from the cluster of a run."""
-    return _load("cli.cluster_commands").heal(**options)
+@takes(HOSTS)
+def heal(target: str, typed: dict[str, Any]) -> ExitCode:
+    """Remove all faults from a cluster, from the cluster of a run, or from the nodes of a hosts file."""
+    if not typed.get("hosts"):
+        return _load("cli.cluster_commands").heal(target)
+    if target != DEFAULT_NAME:
+        raise UsageError(f"--hosts does not go together with {target}: the file says which nodes to heal")
+    return _load("cli.hosts_commands").heal(Path(typed["hosts"]))
 
 
 @cluster.command()

@@ -63,6 +63,8 @@ def read_file(explicit: Path | None, folder: Path) -> dict[str, Any]:
         content = content.get("tool", {}).get("quorumquake", {})
         if not isinstance(content, dict):
             raise UsageError(f"{path}: [tool.quorumquake] must be a table")
+    if explicit is None and "hosts" in content:
+        raise UsageError(f"{path}: hosts cannot come from a file that was found automatically; give --hosts FILE")
     return read_options(content, IN_FILE, f"{path}: ", "key")
 
 

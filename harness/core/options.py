@@ -55,6 +55,7 @@ SIM: Final = "--cluster sim"
 DOCKER: Final = "--cluster docker"
 REAL: Final = "a real cluster (--cluster docker or pd://HOST:PORT)"
 PD: Final = "--cluster pd://HOST:PORT"
+RUNNING: Final = "a cluster that runs already (--cluster pd://, postgresql:// or mysql://, or --target URL)"
 SQL: Final = "an SQL database (--cluster postgresql://... or mysql://...)"
 
 
@@ -94,6 +95,7 @@ class Option:
         """Whether the option has an effect on this cluster."""
         has = {SIM: cluster.simulated, DOCKER: cluster.new_servers, REAL: cluster.real_tikv, SQL: cluster.sql}
         has[PD] = cluster.kind == "pd"
+        has[RUNNING] = not cluster.owned
         return not self.needs or has[self.needs]
 
     def words(self, value: Any) -> list[str]:
@@ -198,6 +200,9 @@ class RunSpec:
     )
     nemesis: tuple[str, ...] = fault_option(
         None, NAMES, "Faults to inject, or all, or none. [default: all; at a URL none; with --bug what it needs]"
+    )
+    hosts: str = fault_option(
+        "", FILE, "Nodes of a running cluster that faults may touch; see docs/hosts.md.", needs=RUNNING, off=""
     )
     nemesis_interval_s: float = fault_option("5s", DURATION, "Mean time between faults.")
     lease_step_s: float = fault_option(
@@ -448,6 +453,8 @@ HISTORY: Final = options_of(HistoryOptions)
 OF_TABLES: Final = {"columns": HISTORY["columns"]}
 OUT: Final = {"out": RUN["out"]}
 TRACES: Final = {"trace-url": RUN["trace-url"]}
+HOSTS: Final = {"hosts": RUN["hosts"]}
+UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file
 KNOWN: Final = {"known": RUN["known"]}
 CERTIFICATES: Final = {name: RUN[name] for name in ("cacert", "cert", "key")}
 ACCESS: Final = {**CERTIFICATES, "keyspace": RUN["keyspace"]}

@@ -40,7 +40,7 @@ LIFETIME_S: Final = 600
 _REPLACE_AFTER_S: Final = LIFETIME_S - 60
 
 _FOLDER: Final = "/quorumquake"  # where the helper sees the folder for sockets
-_HOST_PATHS: Final = ("/usr", "/lib", "/lib32", "/lib64", "/sbin", "/bin", "/etc/alternatives", "/etc/ld.so.cache")
+HOST_PATHS: Final = ("/usr", "/lib", "/lib32", "/lib64", "/sbin", "/bin", "/etc/alternatives", "/etc/ld.so.cache")
 _WITH_INPUT: Final = 'printf %s "$1" | { shift; "$@"; }'
 _SOCKETS_PER_MESSAGE: Final = 100  # the kernel accepts 253
 _SEND_SOCKETS: Final = f"""
@@ -78,7 +78,7 @@ class HelperContainer:
     def __init__(self, engine: Engine, network_mode: str, labels: dict[str, str], folder: Path) -> None:
         self._engine = engine
         self._folder = folder
-        paths = [path for path in _HOST_PATHS if Path(path).exists()]  # Docker would create a missing one
+        paths = [path for path in HOST_PATHS if Path(path).exists()]  # Docker would create a missing one
         if not sys.base_prefix.startswith("/usr"):
             paths.append(sys.base_prefix)
         host_config = engine.api.create_host_config(

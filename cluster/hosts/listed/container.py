@@ -1,0 +1,242 @@
+"""A server in a container that others have started, for instance by Compose.
+
+A job is a helper container. One that changes the network joins the server's; one that controls the server gets the
+engine's socket. The engine starts the latter again if it is killed or the machine restarts, and then it only undoes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import secrets
+import shlex
+from collections.abc import Callable, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final
+
+import docker.errors
+from docker.types import Mount
+
+from quorumquake.cluster.hosts.docker.distance import shares_machine
+from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.helper import HOST_PATHS
+from quorumquake.cluster.hosts.docker.helper_image import VARIABLE, ensure_helper_image
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
+from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
+from quorumquake.cluster.hosts.listed.file import ListedNode
+from quorumquake.cluster.hosts.listed.lease import APPLY_S, Job, JobExists, Lease
+from quorumquake.cluster.hosts.listed.node import LOG_BYTES, UNKNOWN_EXIT, Life, ListedHost
+from quorumquake.cluster.linux.machine import CommandResult
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+JOB: Final = "quorumquake.job"  # the label of a helper; its value is the server's container
+_SOCKET: Final = "/var/run/docker.sock"
+_CURL: Final = f"curl -fsS --max-time {APPLY_S:g} --unix-socket /engine.sock"
+_PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+class ContainerHost(ListedHost):
+    """A node with ``reach = "docker:"``. Its ``address`` follows the container's, which may change at a start."""
+
+    def __init__(self, name: str, listed: ListedNode, engine: Callable[[], Engine]) -> None:
+        super().__init__(name, listed)
+        self._engine = engine
+        self._container = listed.container
+        self._url = f"http://engine/containers/{listed.container}"
+        self._inspected: dict[str, Any] = {}
+        self._log_time = 0.0
+        self._tools: tuple[Lease, str] | None = None  # a helper for commands, and the start whose network it has
+        self._finding_tools = asyncio.Lock()
+
+    async def _call(self, method: str, *arguments: Any, **options: Any) -> Any:
+        engine = self._engine()
+        return await engine.call(getattr(engine.api, method), *arguments, **options)
+
+    async def _life(self) -> Life:
+        try:
+            self._inspected = found = await self._call("inspect_container", self._container)
+        except docker.errors.NotFound:
+            raise EnvironmentFailure(f"the engine has no container {self._container} for {self.name}") from None
+        addresses = [each["IPAddress"] for each in found["NetworkSettings"]["Networks"].values() if each["IPAddress"]]
+        if len(addresses) == 1:
+            self.address = addresses[0]
+        state = found["State"]
+        runs = state["Running"] and not state["Restarting"]
+        status: Status = "paused" if state["Paused"] else "running" if runs else "dead"
+        return Life(ServerState(status, state["Pid"] if runs else 0, state["ExitCode"]), state["StartedAt"])
+
+    async def _new_log(self, *, skip: bool) -> bytes:
+        """All times are the engine's, whose clock may differ from ours."""
+        until = _seconds((await self._call("info"))["SystemTime"])
+        since, self._log_time = self._log_time, until
+        log = b"" if skip else await self._call("logs", self._container, timestamps=True, since=since, until=until)
+        return log[-LOG_BYTES:]
+
+    async def _earlier_exit_code(self, log: bytes) -> int:
+        del log
+        engine, state = self._engine(), self._inspected["State"]
+        period = (int(_seconds(state["FinishedAt"])) - 1, f"{_seconds(state['StartedAt']):.6f}")
+        filters, api = {"container": self._container, "event": "die"}, engine.api
+        ends = await engine.call(lambda: list(api.events(*period, filters, decode=True)))  # pyright: ignore[reportArgumentType]
+        return int(ends[-1]["Actor"]["Attributes"]["exitCode"]) if ends else UNKNOWN_EXIT
+
+    def job_for(self, order: Order) -> Job:
+        """The engine does not apply its restart policy to a container that it was told to kill or stop."""
+        post = f"{_CURL} -X POST {self._url}"
+        start, resume = f"{post}/start", f"{post}/unpause || {_CURL} {self._url}/json | grep -q '\"Paused\":false'"
+        apply, undo = {
+            "kill": (f"{post}/kill", start),
+            "stop": (f"{post}/stop?t={STOP_S}", start),
+            "pause": (f"{post}/pause", resume),
+        }[order]
+        is_gone = f"{_CURL} {self._url}/json 2>&1 | grep -q 'error: 404'"
+        return Job(self.job_prefix + order, apply, f"{undo} || {is_gone}", "server")
+
+    def own_job(self, name: str, start: str, stop: str) -> Job:
+        """The commands run in the server's container, as its user."""
+        return Job(f"{self.job_prefix}own-{name}", self._in_server(start), self._in_server(stop), "commands")
+
+    def _in_server(self, command: str) -> str:
+        post = f"{_CURL} -H 'Content-Type: application/json' -d"
+        order = shlex.quote(json.dumps({"Cmd": ["sh", "-c", command], "AttachStdout": True, "Tty": True}))
+        return f"""
+run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-9a-f]*\\)".*/\\1/')
+{post} '{{"Tty":true}}' "$run/start" && {_CURL} "$run/json" | grep -q '"ExitCode":0'
+"""
+
+    async def run_own(self, command: str) -> CommandResult:
+        """It runs in the server's container, as its user."""
+        return await self._execute(self._container, ["sh", "-c", command])
+
+    async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
+        """Run a program of a helper in the server's network."""
+        assert not stdin
+        async with self._finding_tools:
+            began = self._inspected["State"]["StartedAt"]
+            if self._tools is None or self._tools[0].lapse or self._tools[1] != began:
+                await self._end_tools()
+                job = Job(f"{self.job_prefix}tools-{secrets.token_hex(3)}", controls="network")
+                self._tools = (Lease(self, job), began)
+                await self._tools[0].begin()
+            helper = self._tools[0].job.name
+        return await self._execute(helper, ["timeout", "15", *command])
+
+    async def _end_tools(self) -> None:
+        tools, self._tools = self._tools, None
+        if tools is not None:
+            tools[0].abandon()
+            await self._engine().call(remove_container, self._engine(), tools[0].job.name)
+
+    async def _execute(self, container: str, command: Sequence[str]) -> CommandResult:
+        try:
+            run = (await self._call("exec_create", container, list(command)))["Id"]
+            out, err = (each or b"" for each in await self._call("exec_start", run, demux=True))
+            status = (await self._call("exec_inspect", run))["ExitCode"]
+        except docker.errors.NotFound:
+            raise EnvironmentFailure(f"the container {container} is gone") from None
+        return CommandResult(status, out.decode(errors="replace"), err.decode(errors="replace"))
+
+    async def obstacles(self) -> dict[str, str]:
+        """Try a helper with the engine's socket."""
+        name = f"{self.job_prefix}tools-{secrets.token_hex(3)}"
+        lease, reason = Lease(self, Job(name, f"{_CURL} {self._url}/json >/dev/null", controls="commands")), ""
+        try:
+            await lease.begin()
+        except EnvironmentFailure as failure:
+            reason = f"its helper container needs curl and the engine's socket: {failure}"
+        finally:
+            await lease.end()
+        removed = self._inspected["HostConfig"].get("AutoRemove") and "the container would be removed when it ends"
+        return {"kill": reason or removed or "", "stop": reason or removed or "", "pause": reason}
+
+    async def jobs(self) -> list[str]:
+        """Helpers for commands do not count."""
+        found = await self._call("containers", all=True, filters={"label": f"{JOB}={self._container}"})
+        names = [each["Names"][0].removeprefix("/") for each in found if each["Names"]]
+        return [name for name in names if not name.startswith(f"{self.job_prefix}tools-")]
+
+    async def start_job(self, job: Job) -> None:
+        """Create and start a helper."""
+        await self._engine().call(self._start_job, self._engine(), job)
+
+    def _start_job(self, engine: Engine, job: Job) -> None:
+        api, is_near = engine.api, shares_machine(engine)
+        borrows = is_near and not os.environ.get(VARIABLE)
+        if borrows:
+            ensure_pause_image(engine)
+        mounts = [Mount(path, path, "bind", read_only=True) for path in HOST_PATHS if borrows and Path(path).exists()]
+        if job.controls in ("server", "commands"):
+            socket = getattr(api.get_adapter(api.base_url), "socket_path", "") if is_near else ""
+            mounts.append(Mount("/engine.sock", socket or _SOCKET, "bind"))
+        stays = job.controls == "server"
+        script = f'{job.script()}wait "$applying"\n'
+        if stays:
+            removal = f"{_CURL} -X DELETE http://engine/containers/{job.name}?force=1"
+            script = f'if mkdir /begun; then {script}fi\nsh -c "$UNDO" && {removal}'
+        host_config = api.create_host_config(
+            network_mode=f"container:{self._container}" if job.controls == "network" else "none",
+            mounts=mounts,
+            tmpfs={"/run": ""},  # for the lock of iptables
+            init=False,
+            auto_remove=not stays,
+            restart_policy={"Name": "always"} if stays else None,
+            cap_drop=["ALL"],
+            cap_add=["NET_ADMIN", "NET_RAW"] if job.controls == "network" else ["DAC_OVERRIDE"],
+            security_opt=["no-new-privileges", "label=disable"],
+            log_config={"Type": "json-file"},
+        )
+        try:
+            api.create_container(
+                PAUSE_IMAGE if borrows else ensure_helper_image(engine),
+                name=job.name,
+                entrypoint=["/bin/sh", "-c", script if stays else f'{script}sh -c "$UNDO"'],
+                environment=[_PATH, f"UNDO={job.undo}"],
+                labels={JOB: self._container},
+                stop_signal="SIGTERM",  # else the engine takes each renewal for an order to stop
+                host_config=host_config,
+            )
+        except docker.errors.APIError as error:
+            if error.status_code == 409:
+                raise JobExists(f"the job {job.name} exists already") from None
+            raise
+        api.start(job.name)
+
+    async def job_output(self, name: str) -> str:
+        """Return the last lines of the helper."""
+        with contextlib.suppress(docker.errors.NotFound):
+            return (await self._call("logs", name, tail=20)).decode(errors="replace")
+        return ""
+
+    async def renew_job(self, name: str) -> bool:
+        """A helper that was started again has lost its lease."""
+        try:
+            found = await self._call("inspect_container", name)
+            if not found["State"]["Running"] or found["RestartCount"]:
+                return False
+            await self._call("kill", name, "SIGUSR1")
+        except docker.errors.NotFound:
+            return False
+        return True
+
+    async def end_job(self, name: str) -> None:
+        """Undo it from here, which shows the result. A helper that has ended has done that itself."""
+        with contextlib.suppress(docker.errors.NotFound):
+            found = await self._call("inspect_container", name)
+            if found["State"]["Running"] and "UNDO=:" not in found["Config"]["Env"]:
+                result = await self._execute(name, ["sh", "-c", 'eval "$UNDO"'])
+                if result.status:
+                    raise EnvironmentFailure(f"{name} cannot be undone: {result.complaint}")
+        await self._engine().call(remove_container, self._engine(), name)
+
+    async def close(self) -> None:
+        """Also remove the helper for commands."""
+        await super().close()
+        with contextlib.suppress(EnvironmentFailure):  # it ends by itself
+            await self._end_tools()
+
+
+def _seconds(time: str) -> float:
+    return datetime.fromisoformat(time).timestamp()

@@ -1,0 +1,149 @@
+"""The lease of a fault. One job on the node applies the fault, waits while the harness renews it, and undoes it.
+
+A renewal is the signal USR1. The job counts seconds by sleeping, so it needs neither a clock nor a connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import shlex
+import time
+from typing import Final, Literal, Protocol
+
+import msgspec
+
+from quorumquake.cluster.linux.machine import CommandResult
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+LEASE_S: Final = 15
+RENEW_S: Final = 3.0
+APPLY_S: Final = 50.0  # a server may take 40 s to stop, and the nemesis waits for 60
+
+_APPLIED: Final = "quorumquake applied it:"
+
+
+class Job(msgspec.Struct, frozen=True):
+    """What a job does, in commands for ``sh``.
+
+    Attributes:
+        name: a node has at most one job with this name.
+        undo: is harmless if the fault is not in force.
+        controls: what the commands change.
+    """
+
+    name: str
+    apply: str = ":"
+    undo: str = ":"
+    controls: Literal["nothing", "network", "server", "commands"] = "nothing"
+
+    def script(self) -> str:
+        """Return commands that begin ``apply`` as the process ``$applying``, and end with the lease or at SIGTERM."""
+        return f"""
+left={LEASE_S + 1} over=
+trap 'left={LEASE_S + 1}' USR1
+trap 'over=1' TERM
+{{ sh -c {shlex.quote(self.apply)} </dev/null 2>&1; printf '\\n{_APPLIED} %s\\n' "$?"; }} &
+applying=$!
+while [ -z "$over" ] && [ "$left" -gt 0 ]; do sleep 1 & wait "$!"; left=$((left - 1)); done
+"""
+
+
+class JobExists(EnvironmentFailure):
+    """The node has a job with this name already."""
+
+
+class RunsJobs(Protocol):
+    """A node that keeps jobs running without the harness. Each method raises an EnvironmentFailure if it fails."""
+
+    name: str
+
+    async def start_job(self, job: Job) -> None:
+        """Start ``job.script``, so that ``job.undo`` follows however it ends. Raises ``JobExists``, too."""
+        ...
+
+    async def job_output(self, name: str) -> str:
+        """Return what a job has printed."""
+        ...
+
+    async def renew_job(self, name: str) -> bool:
+        """Send the signal USR1 to a job; return False if it does not run."""
+        ...
+
+    async def end_job(self, name: str) -> None:
+        """Undo the fault of a job and remove it, if it exists."""
+        ...
+
+
+class Lease:
+    """Keeps a job running."""
+
+    def __init__(self, node: RunsJobs, job: Job) -> None:
+        self.node = node
+        self.job = job
+        self._began = self._renewed = time.monotonic()  # when the last renewal was sent that arrived in time
+        self._lost = False
+        self._renewing: asyncio.Task[None] | None = None
+
+    async def begin(self) -> None:
+        """Start the job, and wait until it has applied the fault. Call ``end`` even if this fails.
+
+        Raises:
+            EnvironmentFailure: the job does not start, or its command fails.
+        """
+        self._began = self._renewed = time.monotonic()
+        await self.node.start_job(self.job)
+        self._renewing = asyncio.create_task(self._keep(), name=f"lease on {self.node.name}")
+        while self.job.controls != "nothing":
+            output = await self.node.job_output(self.job.name)
+            if found := re.search(rf"^{_APPLIED} (\d+)$", output, re.MULTILINE):
+                result = CommandResult(int(found[1]), output[: found.start()], "")
+                if not result.status:
+                    return
+                raise EnvironmentFailure(f"{self.job.name} fails on {self.node.name}: {result.complaint}")
+            if self.lapse or time.monotonic() > self._began + APPLY_S:
+                raise EnvironmentFailure(f"{self.job.name} did not come about on {self.node.name}")
+            await asyncio.sleep(0.1)
+
+    @property
+    def lapse(self) -> str:
+        """A sentence if the job may have ended by itself; else empty."""
+        if not self._lost and time.monotonic() - self._renewed < LEASE_S:
+            return ""
+        return (
+            f"the lease on {self.node.name} has ended, so the fault is unverified from its last renewal, "
+            f"{self._renewed - self._began:.1f} s after its start"
+        )
+
+    async def _keep(self) -> None:
+        while not self.lapse:
+            await asyncio.sleep(RENEW_S)
+            with contextlib.suppress(EnvironmentFailure):  # the next attempt may be in time
+                await self._renew()
+
+    async def _renew(self) -> None:
+        sent = time.monotonic()
+        if self.lapse or not await self.node.renew_job(self.job.name) or self.lapse:
+            self._lost = True
+        else:
+            self._renewed = sent
+
+    def abandon(self) -> None:
+        """Renew it no more, so that the job ends by itself."""
+        if self._renewing is not None:
+            self._renewing.cancel()
+
+    async def end(self) -> str:
+        """Undo the fault; return ``lapse`` as it was just before. If this fails, the lease runs out.
+
+        Raises:
+            EnvironmentFailure: the node cannot be reached, or the command fails.
+        """
+        self.abandon()
+        if self.job.controls != "nothing":
+            await self._renew()  # shows that the job has run until now
+        lapse = self.lapse
+        if not lapse or self.job.controls != "nothing":  # else it may be the job of another run by now
+            await self.node.end_job(self.job.name)
+        return lapse

@@ -1,0 +1,175 @@
+"""What all listed nodes have in common: orders are jobs with a lease, and exits are found by asking for the state."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import tempfile
+import time
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Sequence
+from pathlib import Path
+from typing import IO, Final, NamedTuple
+
+from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.host import Order, ServerState
+from quorumquake.cluster.hosts.listed.file import ListedNode
+from quorumquake.cluster.hosts.listed.lease import Job, Lease
+from quorumquake.cluster.linux.machine import CommandResult
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+UNKNOWN_EXIT: Final = -1  # the server has started again, and nothing says how it had ended
+LOG_BYTES: Final = 50_000_000  # of each log, at one time
+_TIME: Final = re.compile(rb"^\d{4}-\d\d-\d\dT\S+ ", re.MULTILINE)
+
+
+class Life(NamedTuple):
+    """The state of a server. ``began`` is different for each of its starts."""
+
+    state: ServerState
+    began: str
+
+    @property
+    def runs(self) -> bool:
+        """Whether it has a process."""
+        return self.state.status in ("running", "paused")
+
+
+class ListedHost(ABC):
+    """Implements ``Host`` and ``RunsJobs``. A subclass says how to reach the node.
+
+    Attributes:
+        events: the starts and exits that ``state`` has found; their reader removes them.
+        job_prefix: begins the names of the jobs of this server on its machine.
+    """
+
+    def __init__(self, name: str, listed: ListedNode) -> None:
+        self.name, self.role, self.address, self.port = name, listed.role, listed.address, listed.ports[0]
+        self.listed = listed
+        self.events: deque[Event] = deque()
+        server = listed.container or listed.unit.removesuffix(".service")
+        self.job_prefix = f"quorumquake.{re.sub(r'[^A-Za-z0-9_-]', '_', server)}."
+        self._lease: Lease | None = None
+        self._lapse = ""
+        self._last: Life | None = None
+        self._log: IO[bytes] | None = None
+
+    async def state(self) -> ServerState:
+        """Ask for the state of the server, and note whether it has ended or started since the last call."""
+        life, at = await self._life(), time.time_ns()
+        last = self._last or life
+        is_new = life.began != last.began
+        if self._last is None:
+            await self._new_log(skip=True)
+        if last.runs and (is_new or not life.runs):
+            await self._note_exit(at, life if not is_new else None)
+        if is_new and (life.runs or life.began):
+            self.events.append(Event(at + 1, self.name, None, lambda *_: b""))
+            if not life.runs:
+                await self._note_exit(at + 2, life)
+        self._last = life
+        return life.state
+
+    async def _note_exit(self, at: int, ended: Life | None) -> None:
+        log = await self._keep_log()
+        code = ended.state.exit_code if ended else await self._earlier_exit_code(log)
+        text = _TIME.sub(b"", log)
+        self.events.append(Event(at, self.name, code, lambda *_: text))
+
+    async def _keep_log(self) -> bytes:
+        log = await self._new_log(skip=False)
+        self._log = self._log or tempfile.TemporaryFile()  # noqa: SIM115 (``close`` closes it)
+        self._log.write(log)
+        return log
+
+    async def save_log(self, path: Path) -> None:
+        """Write what the server has logged since the first call of ``state``, as far as it can be had."""
+        try:
+            if self._last is not None:
+                await self._keep_log()
+        finally:
+            if self._log is not None:
+                self._log.seek(0)
+                with path.open("wb") as file:
+                    shutil.copyfileobj(self._log, file)
+
+    async def order(self, order: Order) -> None:
+        """Begin a job that holds the server down, or end it. A server that ended by itself is left to its own host."""
+        if order in ("start", "resume"):
+            await self._end_order()
+            return
+        if self._lease is not None:
+            raise EnvironmentFailure(f"another fault holds {self.name} down")
+        self._lease, self._lapse = Lease(self, self.job_for(order)), ""
+        await self._lease.begin()
+
+    async def _end_order(self) -> None:
+        if self._lease is not None:
+            self._lapse = await self._lease.end()
+            self._lease = None
+
+    async def release(self) -> str:
+        """End the job of the last order if it still exists; return a sentence if it had ended by itself."""
+        await self._end_order()
+        lapse, self._lapse = self._lapse, ""
+        return lapse
+
+    async def close(self) -> None:
+        """Close the connection. Jobs that are left end by themselves."""
+        if self._lease is not None:
+            self._lease.abandon()
+        if self._log is not None:
+            self._log.close()
+
+    @abstractmethod
+    async def _life(self) -> Life:
+        """Ask for the state of the server."""
+
+    @abstractmethod
+    async def _new_log(self, *, skip: bool) -> bytes:
+        """Return the lines that were logged since the last call, each after its time; with ``skip`` none."""
+
+    @abstractmethod
+    async def _earlier_exit_code(self, log: bytes) -> int:
+        """Return how the server had ended before it started again; ``log`` is that of ``_new_log``."""
+
+    @abstractmethod
+    def job_for(self, order: Order) -> Job:
+        """Return the job for ``kill``, ``stop`` or ``pause``."""
+
+    @abstractmethod
+    def own_job(self, name: str, start: str, stop: str) -> Job:
+        """Return the job for commands of the user."""
+
+    @abstractmethod
+    async def run_own(self, command: str) -> CommandResult:
+        """Run a command of the user where the server runs."""
+
+    @abstractmethod
+    async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
+        """Run a program in the node's network, as root."""
+
+    @abstractmethod
+    async def obstacles(self) -> dict[str, str]:
+        """Return for ``kill``, ``stop`` and ``pause`` what is missing; empty texts if they work."""
+
+    @abstractmethod
+    async def jobs(self) -> list[str]:
+        """Return the names of the jobs of this server, also those of other runs."""
+
+    @abstractmethod
+    async def start_job(self, job: Job) -> None:
+        """See ``RunsJobs``."""
+
+    @abstractmethod
+    async def job_output(self, name: str) -> str:
+        """See ``RunsJobs``."""
+
+    @abstractmethod
+    async def renew_job(self, name: str) -> bool:
+        """See ``RunsJobs``."""
+
+    @abstractmethod
+    async def end_job(self, name: str) -> None:
+        """See ``RunsJobs``."""

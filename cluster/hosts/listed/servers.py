@@ -1,0 +1,138 @@
+"""Kills, stops and pauses of listed servers, and the user's own faults."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import subprocess
+import tempfile
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.listed.file import HostsFile
+from quorumquake.cluster.hosts.listed.lease import APPLY_S, Lease
+from quorumquake.cluster.hosts.listed.node import ListedHost
+from quorumquake.cluster.hosts.servers import Servers
+from quorumquake.cluster.linux.machine import CommandResult
+from quorumquake.harness.core.aio import all_of
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.history.faults import ERROR_IN_FORCE
+
+VERIFY_S: Final = 30.0  # for the command ``verify`` to succeed
+
+
+class ListedServers(Servers):
+    """Implements ``Processes`` and ``OwnFaults``. It starts no server that it has not stopped itself.
+
+    Args:
+        hosts: the nodes.
+        habits: what is known about their servers.
+        file: has the user's own faults.
+        folder: where those run that have no node.
+    """
+
+    def __init__(self, hosts: Mapping[str, ListedHost], habits: Habits, file: HostsFile, folder: Path) -> None:
+        super().__init__(list(hosts.values()), habits, self._new_events)
+        self._hosts = hosts
+        self._file = file
+        self._folder = folder
+        self._leases: dict[str, Lease] = {}  # of own faults
+
+    def _new_events(self, _since: int, _until: int) -> list[Event]:
+        found = [host.events.popleft() for host in self._hosts.values() for _ in range(len(host.events))]
+        return sorted(found, key=lambda event: event.at)
+
+    async def watch(self) -> None:
+        """Take note of new exits, and of servers that serve."""
+        await all_of(server.state() for server in self)
+        await self.exits.look()
+        await all_of(self._note_service(server) for server in self)
+
+    async def start(self, node: str) -> Evidence:
+        """End the job that holds the server down, and wait until it accepts connections."""
+        return await self._released(node, "dead", super().start)
+
+    async def resume(self, node: str) -> Evidence:
+        """End the job that has frozen the server."""
+        return await self._released(node, "paused", super().resume)
+
+    async def _released(self, node: str, held: str, undo: Callable[[str], Awaitable[Evidence]]) -> Evidence:
+        evidence = await undo(node)
+        lapse, found = await self[node].alone(self._hosts[node].release), evidence.measured["before"]["state"]
+        if lapse or found != held:
+            evidence.measured[ERROR_IN_FORCE] = lapse or f"{node} was {found} before the fault had ended"
+        return evidence
+
+    async def own_fault(self, name: str, on: bool) -> Evidence:
+        """Start one of the user's own faults and verify it, or stop it."""
+        return await (self._start_own(name) if on else self._stop_own(name))
+
+    async def _start_own(self, name: str) -> Evidence:
+        fault, began = self._file.faults[name], time.monotonic()
+        for node in fault.stops:
+            self._stops.begin(node)
+        if fault.on and fault.stop:
+            host = self._hosts[fault.on]
+            self._leases[name] = Lease(host, host.own_job(name, fault.start, fault.stop))
+            await self._leases[name].begin()
+        else:
+            await self.run_own(name, "start")
+        deadline = min(time.monotonic() + VERIFY_S, began + APPLY_S)
+        while (result := await self._run(fault.on, fault.verify)).status and time.monotonic() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(0.5)
+        return Evidence(not result.status, {"verify_exit_code": result.status})
+
+    async def _stop_own(self, name: str) -> Evidence:
+        fault, lapse = self._file.faults[name], ""
+        if not fault.stop:  # what it has stopped stays down
+            return Evidence(verified=True, measured={"stop": "it has none"})
+        await all_of(self[node].state() for node in fault.stops)  # so that their exits are found while they are excused
+        if name in self._leases:
+            lapse = await self._leases[name].end()
+        if lapse or name not in self._leases:
+            await self.run_own(name, "stop")
+        self._leases.pop(name, None)
+        await all_of(self[node].state() for node in fault.stops)
+        for node in fault.stops:
+            self._stops.end(node)
+        return Evidence(verified=True, measured={"stop_exit_code": 0} | ({ERROR_IN_FORCE: lapse} if lapse else {}))
+
+    async def run_own(self, name: str, key: str) -> None:
+        """Run ``start`` or ``stop`` of an own fault without a lease; raise an EnvironmentFailure if it fails."""
+        fault = self._file.faults[name]
+        if (result := await self._run(fault.on, getattr(fault, key))).status:
+            raise EnvironmentFailure(f"{key} of the fault {name} fails: {result.complaint}")
+
+    async def _run(self, node: str, command: str) -> CommandResult:
+        return await (self._hosts[node].run_own(command) if node else _run_here(command, self._folder))
+
+    def abandon(self) -> None:
+        """Let the jobs of own faults that are left end by themselves."""
+        for lease in self._leases.values():
+            lease.abandon()
+
+
+async def _run_here(command: str, folder: Path) -> CommandResult:
+    """Run a command in a session of its own, so that Ctrl-C does not end it halfway."""
+    with tempfile.TemporaryFile() as output:  # a pipe would stay open if the command starts a server
+        process = await asyncio.create_subprocess_shell(
+            command, cwd=folder, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+        )
+        try:
+            async with asyncio.timeout(APPLY_S):
+                status = await process.wait()
+        except TimeoutError:
+            return CommandResult(1, "", f"it did not end within {APPLY_S:g} s")
+        finally:
+            if process.returncode is None:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+        output.seek(0)
+        return CommandResult(status, output.read().decode(errors="replace"), "")

@@ -1,0 +1,194 @@
+"""A server that is a unit of systemd, on a host that is reached by SSH.
+
+A job is a transient unit with a folder in /run, so nothing of it survives a reboot. systemd runs its undoing however
+it ends. The folder stays only if that fails.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import shlex
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
+from quorumquake.cluster.hosts.listed.file import ListedNode
+from quorumquake.cluster.hosts.listed.lease import APPLY_S, Job, JobExists
+from quorumquake.cluster.hosts.listed.node import LOG_BYTES, UNKNOWN_EXIT, Life, ListedHost
+from quorumquake.cluster.hosts.listed.ssh import COMMAND_S, Ssh
+from quorumquake.cluster.linux.machine import CommandResult
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+_EXISTS: Final = 73
+# Asked every second, so without sudo where that works: sudo logs each use.
+_STATE: Final = """
+show() { "$@" systemctl show -p LoadState,MainPID,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic -- "$0"; }
+shown=$(show 2>/dev/null || show sudo -n) || exit
+echo "$shown"
+pid=$(echo "$shown" | sed -n 's/^MainPID=//p')
+[ "$pid" != 0 ] || exit 0
+{ cat "/proc/$pid/status" || sudo -n cat "/proc/$pid/status"; } 2>/dev/null | sed -n 's/^State:./State=/p'
+"""
+# The arguments: the unit, the node's time, and each file with its size at that time. A smaller file was rotated.
+_LOGS: Final = f"""
+now=$(date +%s.%6N); echo "$now"
+[ -z "$1" ] || journalctl -q -o short-unix -u "$0" --since "@$1" --until "@$now" | tail -c {LOG_BYTES}
+shift
+while [ "$#" -gt 0 ]; do
+    size=$(stat -L -c %s -- "$1" 2>/dev/null) || size=0
+    printf '\\0%s\\n' "$size"
+    from=${{2:-$size}}; [ "$from" -le "$size" ] || from=0
+    tail -c "+$((from + 1))" -- "$1" 2>/dev/null | head -c "$((size - from))" | tail -c {LOG_BYTES}
+    shift 2
+done
+"""
+_IN_JOURNAL: Final = re.compile(r"(\d+\.\d+) \S+ \S+: (.*)")
+_OF_TIKV: Final = re.compile(r'(?:\[|\{"time":")(\d{4})/(\d\d)/(\d\d) ([\d:.]+) ([+-]\d\d:\d\d)')
+_EXITED: Final = re.compile(rb"Main process exited, code=(\w+), status=(\d+)")
+
+
+class SystemdHost(ListedHost):
+    """A node with ``reach = "ssh://..."``. It needs ``sudo -n``, unless root logs in."""
+
+    def __init__(self, name: str, listed: ListedNode, ssh: Ssh) -> None:
+        super().__init__(name, listed)
+        self._ssh = ssh
+        self._unit = listed.unit
+        self._sudo: tuple[str, ...] | None = None
+        self._log_time = ""
+        self._log_sizes = dict.fromkeys(listed.logs, "")
+
+    async def run(self, command: Sequence[str], stdin: str = "", limit_s: float = COMMAND_S) -> CommandResult:
+        """Run a program as root."""
+        if self._sudo is None:
+            sudo = () if (await self._ssh.run(["id", "-u"])).out.strip() == "0" else ("sudo", "-n")
+            if (tried := await self._ssh.run([*sudo, "true"])).status:
+                raise EnvironmentFailure(f"{self._ssh.url} needs sudo without a password ({tried.complaint})")
+            self._sudo = sudo
+        return await self._ssh.run([*self._sudo, *command], stdin, limit_s)
+
+    async def _script(self, script: str, *words: str, limit_s: float = COMMAND_S) -> str:
+        result = await self.run(["sh", "-c", script, *words], limit_s=limit_s)
+        if result.status:
+            raise EnvironmentFailure(f"a command fails on {self.name}: {result.complaint}")
+        return result.out
+
+    async def _life(self) -> Life:
+        result = await self._ssh.run(["sh", "-c", _STATE, self._unit])
+        shown = dict(line.partition("=")[::2] for line in result.out.splitlines())
+        if shown.get("LoadState") != "loaded":
+            why = f"systemd says {shown['LoadState']}" if "LoadState" in shown else result.complaint
+            raise EnvironmentFailure(f"{self._ssh.url} has no unit {self._unit} for {self.name} ({why})")
+        pid, code = int(shown["MainPID"]), int(shown["ExecMainStatus"])
+        status: Status = "dead" if not pid else "paused" if shown.get("State", "").startswith("T") else "running"
+        began = shown["ExecMainStartTimestampMonotonic"]
+        if began == "0" and self._last is not None:  # systemd forgets a unit that has stopped
+            began = self._last.began
+        return Life(ServerState(status, pid, code + 128 * (shown["ExecMainCode"] in ("2", "3"))), began)
+
+    async def _new_log(self, *, skip: bool) -> bytes:
+        marks = [word for path, size in self._log_sizes.items() for word in (path, "" if skip else size)]
+        out = await self._script(_LOGS, self._unit, "" if skip else self._log_time, *marks, limit_s=2 * COMMAND_S)
+        journal, *files = (part.partition("\n") for part in re.split(r"\0(?=\d+\n)", out))
+        self._log_time = journal[0]
+        self._log_sizes = dict(zip(self._log_sizes, (size for size, _, _ in files), strict=False))
+        now = float(self._log_time)
+        lines = [line for _, _, text in (*files, journal) for line in _timed(text, now)]
+        return "".join(f"{at.isoformat()} {text}\n" for at, text in sorted(lines, key=lambda line: line[0])).encode()
+
+    async def _earlier_exit_code(self, log: bytes) -> int:
+        found = _EXITED.search(log)
+        return int(found[2]) + 128 * (found[1] != b"exited") if found else UNKNOWN_EXIT
+
+    def job_for(self, order: Order) -> Job:
+        """A killed unit is stopped, too: else systemd would start it again before the fault ends."""
+        unit = shlex.quote(self._unit)
+        kill, stop = f"systemctl kill -s KILL {unit}", f"systemctl stop {unit}"
+        start = f"systemctl reset-failed {unit} 2>/dev/null; systemctl start {unit}"
+        resume = f"systemctl kill -s CONT {unit} || ! systemctl -q is-active {unit}"
+        apply, undo = {
+            "kill": (f"{kill}; {stop}", start),
+            "stop": (f"timeout {STOP_S} {stop} || {{ {kill}; {stop}; }}", start),
+            "pause": (f"systemctl kill -s STOP {unit}", resume),
+        }[order]
+        return Job(self.job_prefix + order, apply, undo, "server")
+
+    def own_job(self, name: str, start: str, stop: str) -> Job:
+        """The commands run as root."""
+        return Job(f"{self.job_prefix}own-{name}", start, stop, "commands")
+
+    async def run_own(self, command: str) -> CommandResult:
+        """It runs as root."""
+        return await self.run(["timeout", f"{APPLY_S:g}", "sh", "-c", command], limit_s=APPLY_S + COMMAND_S)
+
+    async def obstacles(self) -> dict[str, str]:
+        """The watchdog of a unit would end a frozen server by SIGABRT, which looks like a crash."""
+        shown = await self._script('systemctl show -p WatchdogUSec,RefuseManualStop -- "$0"', self._unit)
+        stops = f"{self._unit} has RefuseManualStop" if "RefuseManualStop=yes" in shown else ""
+        watched = not re.search(r"WatchdogUSec=(0|infinity)$", shown, re.MULTILINE)
+        return {"kill": stops, "stop": stops, "pause": f"{self._unit} has a watchdog" if watched else ""}
+
+    async def jobs(self) -> list[str]:
+        """Each has a folder."""
+        return (
+            await self._script('cd /run; for job in "$0"*; do [ ! -d "$job" ] || echo "$job"; done', self.job_prefix)
+        ).split()
+
+    async def start_job(self, job: Job) -> None:
+        """The scripts are files, because systemd would replace $ and % in them."""
+        folder = f"/run/{job.name}"
+        undo = f"sh -c {shlex.quote(job.undo)} >{folder}/out 2>&1 </dev/null && rm -r {folder}"
+        script = f"""
+mkdir -m 700 "$0" || {{ [ ! -d "$0" ] || exit {_EXISTS}; exit 1; }}
+printf '%s\\n' "$2" >"$0/job" && printf '%s\\n' "$3" >"$0/undo" && : >"$0/out" || exit
+systemctl reset-failed "$1" 2>/dev/null
+systemd-run -q --unit "$1" -p "ExecStopPost=-/bin/sh $0/undo" /bin/sh "$0/job" || {{ rm -r "$0"; exit 1; }}
+"""
+        words = [folder, f"{job.name}.service", f"exec >{folder}/out 2>&1{job.script()}", undo]
+        result = await self.run(["sh", "-c", script, *words])
+        if result.status:
+            failure = JobExists if result.status == _EXISTS else EnvironmentFailure
+            raise failure(f"cannot start the job {job.name} on {self.name}: {result.complaint}")
+
+    async def job_output(self, name: str) -> str:
+        """Return its last lines."""
+        return (await self.run(["tail", "-n", "20", f"/run/{name}/out"])).out
+
+    async def renew_job(self, name: str) -> bool:
+        """Only the main process gets the signal."""
+        script = """
+pid=$(systemctl show -p MainPID "$0") || exit
+if [ "$pid" != MainPID=0 ] && kill -USR1 "${pid#*=}"; then echo renewed; fi
+"""
+        return bool(await self._script(script, f"{name}.service"))
+
+    async def end_job(self, name: str) -> None:
+        """If systemd's attempt to undo it has failed, try again."""
+        script = """
+systemctl stop "$0.service" 2>/dev/null
+systemctl reset-failed "$0.service" 2>/dev/null
+[ -s "/run/$0/undo" ] || exec rm -rf "/run/$0"
+sh "/run/$0/undo" || { tail -n 1 "/run/$0/out" >&2; exit 1; }
+"""
+        await self._script(script, name, limit_s=APPLY_S)
+
+    async def close(self) -> None:
+        """Also close the connection, which other nodes of this host share."""
+        await super().close()
+        await self._ssh.close()
+
+
+def _timed(log: str, now: float) -> list[tuple[datetime, str]]:
+    """Give each line of a journal or a file its time; one without gets that of the line before, or else ``now``."""
+    at, lines = datetime.fromtimestamp(now, UTC), []
+    for line in log.splitlines():
+        text = line
+        if found := _IN_JOURNAL.match(line):
+            at, text = datetime.fromtimestamp(float(found[1]), UTC), found[2]
+        elif found := _OF_TIKV.match(line):
+            with contextlib.suppress(ValueError):
+                at = datetime.fromisoformat(found.expand(r"\1-\2-\3T\4\5"))
+        lines.append((at, text))
+    return lines

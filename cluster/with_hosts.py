@@ -1,0 +1,133 @@
+"""A cluster that runs already, together with the nodes of a hosts file, which faults may touch."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, ignore_step
+from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.listed.file import read_hosts
+from quorumquake.cluster.hosts.listed.nodes import OF_NETWORKS, OF_SERVERS, ListedNodes
+from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.guest import GuestApi
+from quorumquake.cluster.tikv.habits import TikvHabits
+from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.history.server_exits import ServerExit
+
+OWN_FAULT: Final = "own_fault"
+_OF_REGIONS: Final = ("transfer_region_leader", "split_region", "merge_region")
+
+
+class _PanicsOfTikv(Habits):
+    """The log of an exit may go on into the next start, so it cannot show that the server had served."""
+
+    panic = TikvHabits.panic
+
+
+class ClusterWithHosts:
+    """Adds faults to ``cluster``, which does all the rest. Implements ``cluster.api.Cluster``.
+
+    Raises:
+        UsageError: the file at ``path`` is wrong.
+    """
+
+    def __init__(self, cluster: ExternalCluster, path: Path) -> None:
+        self._cluster = cluster
+        self.hosts_file = file = read_hosts(path)
+        if file.cluster_id and not cluster.pd_addresses:
+            raise UsageError(
+                f"{path} has the id of a TiKV cluster: add --cluster pd://HOST:PORT, so that it is checked"
+            )
+        self.listed = ListedNodes(file, path, _PanicsOfTikv() if cluster.pd_addresses else None)
+        self.nodes = tuple(Node(name, node.role) for name, node in file.nodes.items())
+        self._api = GuestApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
+        of_pd = [PdFaults(self._api, self._api.name_at)] if self._api else []
+        self.faults = CombinedFaults(self.listed.servers, self.listed.networks, *of_pd)
+        self._needs: Collection[str] = ()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._cluster, name)
+
+    def expect(self, needs: Collection[str], keys: tuple[bytes, bytes]) -> None:
+        """Before ``start``, say which methods of ``Faults`` the run uses, and where its keys begin and end."""
+        self._needs = needs
+        if self._api is not None:
+            self._api.keys = keys
+
+    def capabilities(self) -> Mapping[str, Capability]:
+        """Nothing else of the cluster changes: no garbage collection, labels, rules, schedulers, stores or clocks."""
+        nodes = self.hosts_file.nodes.values()
+        found = {**self._cluster.capabilities(), OWN_FAULT: Capability(available=True)}
+        found |= dict.fromkeys(ASPECTS, Capability(False, "it would replace the node's queueing discipline"))
+        found |= dict.fromkeys((*OF_SERVERS, *OF_NETWORKS, "loss"), Capability(bool(nodes), "the file has no nodes"))
+        if len({node.address for node in nodes}) == 1 < len(nodes):
+            found |= dict.fromkeys((*OF_NETWORKS, "loss"), Capability(False, "all nodes share one address"))
+        if self._api is not None:
+            found |= dict.fromkeys(_OF_REGIONS, Capability(available=True))
+            members = sum(node.role == "pd" for node in nodes)
+            found["transfer_pd_leader"] = Capability(members > 1, "it needs several members of PD in the file")
+        return found
+
+    async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
+        """Make sure that the cluster is the one in the file, sound and unused, and give the run regions of its own.
+
+        Raises:
+            UsageError: it is another one.
+            EnvironmentFailure: it cannot be reached, is in use or is degraded.
+        """
+        await self._cluster.start(split_keys, on_step)
+        if self._api is not None:
+            await self._api.require_listed_cluster(self.listed.path)
+        on_step("examining and reserving the nodes")
+        await self.listed.prepare(self._needs)
+        if self._api is not None:
+            await self._api.require_sound()
+            await self._route_names()
+            if self._needs and self._api.keys[0]:
+                on_step("splitting off the regions of this run")
+                await self._api.separate(split_keys)
+            await self.faults.look()
+
+    async def _route_names(self) -> None:
+        """Lead client-go to servers whose names are known only inside their network, as those of Compose are."""
+        for host in self.listed.hosts.values():
+            if name := host.listed.advertised:
+                try:
+                    await asyncio.get_running_loop().getaddrinfo(name, host.port)
+                except socket.gaierror:
+                    self._cluster.routes.insert(0, f"{name}:{host.port}={host.address}:{host.port}")
+
+    async def require_calm(self) -> None:
+        """Raise an EnvironmentFailure unless all servers run, and this run still has them reserved."""
+        await self.listed.reserve()
+        await self.listed.require_running()
+
+    async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:
+        """Return the servers that have ended although no fault had stopped them."""
+        if not self.nodes:
+            return None
+        await self.listed.servers.watch()
+        return self.listed.servers.exits.found(origin_ns)
+
+    async def save_logs(self, folder: Path) -> None:
+        """Write what the servers have logged since ``start``. The times are those of their nodes."""
+        await self.listed.save_logs(folder)
+
+    async def stop(self) -> None:
+        """Release the nodes, and disconnect."""
+        try:
+            await self.listed.close()
+            if self._api is not None:
+                await self._api.close()
+        finally:
+            await self._cluster.stop()
+
+    def describe(self) -> dict[str, Any]:
+        """Add the addresses of the nodes, but neither how they are reached nor any command."""
+        described = {name: value for name, value in self._cluster.describe().items() if name != "note"}
+        return described | {"nodes": {server.name: server.host_port for server in self.listed.servers}}

@@ -1,0 +1,144 @@
+"""Keeps the faults within what a hosts file allows: one lasting fault at a time, and only on a minority.
+
+The schedule is drawn as for any cluster, and then narrowed. Leaders move, so each is checked again when it begins.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, Protocol
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.hosts.listed.file import HostsFile
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
+from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.fault import Injection
+from quorumquake.nemesis.membership_faults import RollingRestart
+from quorumquake.nemesis.network_faults import SINGLE_NODE, Degrade, Partition
+from quorumquake.nemesis.own_faults import OWN, is_own
+from quorumquake.nemesis.process_faults import Kill, Pause, Stop
+from quorumquake.nemesis.schedule import Schedule
+from quorumquake.nemesis.schedule_builder import SHORTEST_NS
+from quorumquake.nemesis.situation import PD, TIKV, NotApplicable
+
+OF_ADDRESSES: Final = (Partition.kind, Degrade.kind)  # they hit all nodes that share an address
+OF_NODES: Final = (Kill.kind, Stop.kind, Pause.kind, *OF_ADDRESSES)
+LEAST_LOSS_PPM: Final = 20_000  # so that a packet is lost soon, which verifies the fault
+STEPS_NS: Final = 3 * SECOND  # to begin and to end a job
+_ROLE_OF: Final = {"pd-leader": PD, "region-leader": TIKV, "isolated": TIKV}
+
+
+def narrow(schedule: Schedule, file: HostsFile, rest_ns: int) -> Schedule:
+    """Return a drawn schedule with its lasting faults one after another, and with targets that the file allows.
+
+    Each kind has its turn before any comes again. An own fault without ``stop`` comes once, and last.
+
+    Raises:
+        UsageError: the file allows one of the kinds on no node, or the run is too short for all of them.
+    """
+    _require_kinds(schedule, file)
+    limit = round(schedule.limit_ns)
+    lasting = [_aim(fault, file) for fault in schedule.faults if fault.duration]
+    first = list({fault.kind: fault for fault in reversed(lasting)}.values())[::-1]
+    final = [each for each in first if is_own(each.kind) and not file.faults[each.kind.removeprefix(OWN)].stop]
+    first = [fault for fault in first if fault not in final]
+    again = [fault for fault in lasting if fault not in first and fault.kind not in {each.kind for each in final}]
+    share = limit // (len(first) + len(final) + 1)  # of each kind in the first round, with the rest before it
+    if lasting and share < SHORTEST_NS + STEPS_NS:
+        least_s = (len(first) + len(final) + 1) * (SHORTEST_NS + STEPS_NS) // SECOND
+        raise UsageError(f"with --hosts, faults come one after another: these need --time-limit {least_s}s or more")
+    rest_ns = min(rest_ns, (share - SHORTEST_NS) // 2)
+    end = limit - len(final) * share - share // 2 - (0 if first else share // 2)
+    faults, free_at = [fault for fault in schedule.faults if not fault.duration], 0
+    for fault in (*first, *again):
+        duration = min(fault.duration, share - rest_ns) if fault in first else fault.duration
+        start = free_at + rest_ns
+        if fault in first or start + duration <= end:
+            faults.append(replace(fault, start=start, duration=duration))
+            free_at = start + duration + (0 if fault in first else STEPS_NS)
+    for number, fault in enumerate(final):
+        faults.append(replace(fault, start=max(free_at, end) + number * share, duration=SHORTEST_NS))
+    return Schedule.of(faults, schedule.limit_ns)
+
+
+def require_allowed(schedule: Schedule, file: HostsFile) -> None:
+    """Check the schedule of a scenario. If its lasting faults overlap, each waits for the one before.
+
+    Raises:
+        UsageError: the file does not allow one of its faults.
+    """
+    _require_kinds(schedule, file)
+    for fault in schedule.faults:
+        if reason := _why_not(fault, file):
+            raise UsageError(f"fault {fault.id} ({fault.kind}): {reason}")
+
+
+def _require_kinds(schedule: Schedule, file: HostsFile) -> None:
+    kinds = [fault.kind for fault in schedule.faults]
+    require_names("own fault", [kind.removeprefix(OWN) for kind in kinds if is_own(kind)], file.faults)
+    if RollingRestart.kind in kinds:
+        raise UsageError("with --hosts there is no rolling restart: use --nemesis stop")
+
+
+def _hit(kind: str, targets: Sequence[str], file: HostsFile) -> list[str]:
+    return file.with_neighbours(targets) if kind in OF_ADDRESSES else list(targets)
+
+
+def _why_not(fault: PlannedFault, file: HostsFile) -> str:
+    """Return why the file may not allow a fault, whoever leads at its time."""
+    if fault.kind not in OF_NODES:
+        return ""
+    role = _ROLE_OF.get(fault.plan["on"])
+    choices = [fault.plan["nodes"], *([name] for name, node in file.nodes.items() if node.role == role)]
+    return next(filter(None, (file.why_not(_hit(fault.kind, each, file)) for each in choices)), "")
+
+
+def _aim(fault: PlannedFault, file: HostsFile) -> PlannedFault:
+    """Return the fault, aimed at a single node if the file does not allow its targets."""
+    if fault.kind == Degrade.kind:
+        fault = replace(fault, plan={**fault.plan, "loss_ppm": max(fault.plan["loss_ppm"], LEAST_LOSS_PPM)})
+    if not _why_not(fault, file):
+        return fault
+    reasons = {name: file.why_not(_hit(fault.kind, [name], file)) for name in file.nodes}
+    allowed = [name for name, reason in reasons.items() if not reason]
+    if not allowed:
+        raise UsageError(f"{fault.kind} is possible on no node: {next(iter(reasons.values()))}")
+    drawn = [name for name in fault.plan["nodes"] if name in allowed] or allowed
+    plan = {name: value for name, value in fault.plan.items() if name != "key"}
+    if fault.kind == Partition.kind and plan["shape"] not in SINGLE_NODE.keys() - {"from-stores"}:
+        plan["shape"] = "alone"
+    return replace(fault, plan={**plan, "on": "one", "nodes": [drawn[fault.id % len(drawn)]]})
+
+
+class Restrained(Protocol):
+    """A cluster with a hosts file."""
+
+    hosts_file: HostsFile
+
+    async def require_calm(self) -> None:
+        """Raise an EnvironmentFailure unless all its servers run."""
+        ...
+
+
+async def admit(kind: str, injection: Injection, cluster: Restrained) -> None:
+    """Let a lasting fault begin, and complete its targets.
+
+    Raises:
+        NotApplicable: the file does not allow these targets, or the cluster is degraded.
+    """
+    file = cluster.hosts_file
+    if is_own(kind):
+        own = file.faults[kind.removeprefix(OWN)]
+        injection.targets = list(own.stops or filter(None, [own.on]))
+    elif kind in OF_NODES:
+        injection.targets = _hit(kind, injection.targets, file)
+        if reason := file.why_not(injection.targets):
+            raise NotApplicable(reason)
+    else:
+        return
+    try:
+        await cluster.require_calm()
+    except EnvironmentFailure as failure:
+        raise NotApplicable(str(failure)) from None

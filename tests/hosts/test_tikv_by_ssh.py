@@ -1,0 +1,48 @@
+"""The stand-in on three hosts, laid out as by TiUP."""
+
+import httpx
+import pytest
+
+from quorumquake.harness.core.errors import ExitCode
+from tests.cluster.docker.shell import Shell
+from tests.hosts.bed import address, wait_for
+from tests.hosts.fixtures import verified_kinds
+
+pytestmark = [pytest.mark.xdist_group("tikv-by-ssh"), pytest.mark.usefixtures("as_user")]
+
+
+def ask_pd(path):
+    return httpx.get(f"http://{address(1)}:2379/pd/api/v1{path}", trust_env=False, timeout=30).json()
+
+
+def test_the_bank_is_valid_under_verified_faults_and_other_clusters_are_refused(
+    bed, standin_binaries, docker_engine, tmp_path
+):
+    url, shell, file = bed.add_tikv(standin_binaries), Shell(tmp_path, ("", "", "")), tmp_path / "hosts.toml"
+    drafted = wait_for(lambda: (text := shell.run("hosts", url, "--ssh", "tidb").stdout).count("[nodes.") == 6 and text)
+    assert '"/tidb-deploy/pd-2379/log/pd.log"' in drafted
+    run = ("run", "bank", "--cluster", url, "--hosts", file, "--rate", "40", "--concurrency", "6", "--seed", "1")
+    run += ("--nemesis", "partition,kill,pause", "--time-limit", "60")
+
+    file.write_text(drafted.replace(f"cluster-id = {ask_pd('/cluster')['id']}", "cluster-id = 7"))
+    refused = shell.run(*run)
+    assert (refused.returncode, "describes the cluster 7, but" in refused.stderr) == (ExitCode.USAGE, True), (
+        refused.stderr
+    )
+
+    file.write_text(drafted)
+    done = shell.run_until_known(*run)
+    print(done.stdout + done.stderr)
+    assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
+    folder = shell.newest()
+    assert verified_kinds(folder) == {"partition", "kill", "pause"}
+    assert {log.stem for log in folder.logs.glob("*.log")} >= {"pd1", "pd2", "pd3", "kv1", "kv2", "kv3"}
+    assert "ssh://" not in folder.spec.read_text()
+    again = shell.run("replay", folder.path)
+    assert (again.returncode, "give --hosts again" in again.stderr) == (ExitCode.USAGE, True)
+
+    bed.sh(2, "systemctl stop tikv-20160")
+    refused = shell.run(*run)
+    assert (refused.returncode, "degraded: kv2 is dead" in refused.stderr) == (ExitCode.ENVIRONMENT, True), (
+        refused.stderr
+    )
