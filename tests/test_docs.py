@@ -75,6 +75,7 @@ def command_lines():
 def parse(line):
     """Parse the command line, callbacks and all, without running the command."""
     line = line.partition("  #")[0].partition(" >")[0].replace("[", "").replace("]", "")
+    line = line.replace("--hosts hosts.toml", f"--hosts {__file__}")  # the reader has drafted it
     line = re.sub(r"\$\{\{.+?\}\}|\$\w+", "7", line)
     words = shlex.split(line, comments=True)[1:]
     name, command, rest = cli.resolve_command(click.Context(cli), words)
@@ -240,7 +241,7 @@ def test_the_options_of_the_other_commands_are_documented():
             if isinstance(parameter, click.Option):
                 option = f"`{parameter.opts[0]}`"
                 assert option in row[2] or ("below" in row[2] and row_of(OPTIONS, option))
-    assert len(cli.commands) == 18
+    assert len(cli.commands) == 19
 
 
 def test_the_options_of_isolation_are_documented():
