@@ -20,6 +20,7 @@ from quorumquake.cluster.bounds import Bounds, bounded
 from quorumquake.cluster.exit_watch import watching_exits
 from quorumquake.cluster.leader_watch import watching_leaders
 from quorumquake.cluster.padding import padded
+from quorumquake.cluster.reach_watch import watching_reach
 from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
@@ -206,8 +207,11 @@ class LiveRun:
             if self._schedule.upgrade and (warning := cluster.describe()["upgrade"]["warning"]):
                 self._watcher.say(warning)
                 self.warnings.append(warning)
-            clock = Since(cluster.clock) if pool is None else pool.start_clock()
-            async with self._watching(clock), self._recording() as record:
+            async with (
+                watching_reach(cluster, self._folder, self.warnings.append),  # first: it waits for the servers
+                self._watching(clock := Since(cluster.clock) if pool is None else pool.start_clock()),
+                self._recording() as record,
+            ):
                 return await interpret(
                     clock=clock,
                     generator=self._generator(),

@@ -17,6 +17,7 @@ from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.checkers.snapshots import Snapshots
 from quorumquake.checkers.stuck_locks import StuckLocks
 from quorumquake.checkers.upgrade import Upgraded
+from quorumquake.cluster.reach_watch import read_reach
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
 from quorumquake.harness.core.known import KnownAnomaly
@@ -75,6 +76,8 @@ def judge_run(
         exits=read_exits(folder.exits),
         known=spec.accepted if known is None else known,
     )
+    if reach := read_reach(folder.reach):
+        results.reach = reach
     return diagnose_run(results, history, spec, report), history
 
 

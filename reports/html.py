@@ -34,6 +34,7 @@ from quorumquake.reports.leaders import LeaderMove, Term, leader_moves, leader_t
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.plots import balance_figure, leader_figure, performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
+from quorumquake.reports.reach import reach_section
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.server_exits import exits_in
 from quorumquake.reports.settings import applied_command, applied_settings
@@ -147,6 +148,7 @@ def render_report(
         timeline=draw_timeline(history, window, involved, seen.causes) if window else "",
         models={model: valid for model, valid in results.models.items() if is_model(model)},
         upgrade=upgrade_section(results),
+        reach=reach_section(results),
         faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
         logs_left_out=windows.full,
         exits=exits_in(results),

@@ -15,11 +15,13 @@ from rich.table import Table
 from rich.text import Text
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.reach import Reach, total_reach
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.known import KnownEntry, entries_of, known_labels
 from quorumquake.reports.live import LiveDisplay
 from quorumquake.reports.markdown import table_row, text_cell
+from quorumquake.reports.reach import missed_words
 from quorumquake.reports.terminal import Page
 from quorumquake.reports.text import count, escaped, listed, printable
 
@@ -58,6 +60,8 @@ class RunOutcome(msgspec.Struct):
         known: the entries of ``--known``, with the anomalies of this run that they describe.
         assumed: what a valid verdict assumes or leaves unchecked. The headline names it, too.
         info_errors: how many operations of unknown outcome ended with each error.
+        reach: what the servers did during the run.
+        missing: only if this is no run, but the verdict on what a gate requires: what its runs did not reach.
     """
 
     code: ExitCode
@@ -72,6 +76,8 @@ class RunOutcome(msgspec.Struct):
     known: list[AcceptedAnomaly] = []
     assumed: list[str] = []
     info_errors: dict[str, int] = {}
+    reach: Reach | msgspec.UnsetType = msgspec.UNSET
+    missing: list[str] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def verdict(self) -> str:
@@ -117,11 +123,15 @@ def runs_headline(verdicts: Sequence[str]) -> str:
     return f"{count(len(verdicts), 'run')}: {listed(numbers)}"
 
 
+def _verdicts(outcomes: Mapping[str, RunOutcome]) -> list[str]:
+    return [each.verdict for each in outcomes.values() if not each.missing]
+
+
 def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
     """Return a summary, and an explanation of each run that is not valid."""
     page = Page()
     page.add(
-        f"{runs_headline([each.verdict for each in outcomes.values()])} (exit code {int(code)})",
+        f"{runs_headline(_verdicts(outcomes))} (exit code {int(code)})",
         style=_STYLES[verdict_of(code)],
     )
     counts = Counter(name for outcome in outcomes.values() for name in outcome.anomalies)
@@ -129,6 +139,9 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
         page.add(f"found: {listed(found)}")
     for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
         page.add(f"in {count(runs, 'valid run')}: {printable(phrase, _TEXT)}")
+    tables = [each.reach for each in outcomes.values() if each.reach and each.code == ExitCode.VALID]
+    if tables and (missed := missed_words(total_reach(tables), " in any valid run")):
+        page.add(missed)
     interrupted = [outcome for outcome in outcomes.values() if outcome.code == ExitCode.INTERRUPTED]
     if interrupted:
         page.add(f"{len(outcomes) - len(interrupted)} of {count(len(outcomes), 'run')} ended before the interruption")
@@ -204,7 +217,7 @@ def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
         _annotate("warning", "known anomalies", escaped(warning))
     if path := os.environ.get("GITHUB_STEP_SUMMARY"):
         lines = [
-            f"### {runs_headline([each.verdict for each in outcomes.values()])}",
+            f"### {runs_headline(_verdicts(outcomes))}",
             "",
             "| run | verdict | why |",
             "|---|---|---|",

@@ -21,6 +21,7 @@ from quorumquake.reports.fault_wording import in_force_words, outage_faults
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
 from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
+from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.server_exits import exits_in
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.text import as_json, count, duration, either, escaped, instant, listed, lower_first, printable
@@ -137,6 +138,7 @@ def run_text(
     page = Page()
     page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
     page.add(summary(results, seen))
+    page.add(missed_line(results))
     _add_anomalies(page, results, "the report explains" if report else "")
     page.blank()
     _add_known(page, results)
@@ -152,6 +154,8 @@ def run_text(
     if modes := modes_used(results):
         page.entry("modes", modes)
     _add_availability(page, seen, leaders)
+    for number, words in enumerate(reach_lines(results)):
+        page.entry("" if number else "reached", words)
     _add_exits(page, results)
     _add_checkers(page, results)
     _add_boundary(page, results.models, promised(results))

@@ -6,6 +6,8 @@ import re
 from collections.abc import Sequence
 from typing import ClassVar
 
+from quorumquake.cluster.hosts.host import Order
+
 
 class Habits:
     """Fits any server. A subclass knows more about one kind.
@@ -37,3 +39,6 @@ class Habits:
         """Return whether the other servers are ready for one of this role to start."""
         del role
         return True
+
+    async def before_order(self, node: str, order: Order) -> None:
+        """Prepare for an order to a server. A fault waits for this, so it must be short."""

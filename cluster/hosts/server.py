@@ -45,6 +45,7 @@ class Server:
 
         It is harmless if the server is in that state already. A start first waits until the others are ready for it.
         """
+        await self._habits.before_order(self.name, order)
         deadline = time.monotonic() + OTHERS_S
         while order == "start" and time.monotonic() < deadline:
             if await self._habits.may_start(self.host.role):

@@ -29,6 +29,7 @@ from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, PESSIMISTIC_TTL_
 from quorumquake.cluster.sim.client_rpc import CALL_BUDGET_NS, RPC_TIMEOUT_NS, Connection
 from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.cluster.sim.leaders import wait_until
+from quorumquake.cluster.sim.meter import SimMeter
 from quorumquake.cluster.sim.network import Network
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.tikv import TikvServer
@@ -85,6 +86,7 @@ class SimCluster:
         if zones:
             self.nodes = zones.place(self.nodes)
             network.zone_of |= {node.name: node.zone for node in self.nodes}
+        self.meter = SimMeter(network, REPLICAS)
         self.faults = SimFaults(network, [*self._pd, *self._tikv])
 
     @property

@@ -69,6 +69,7 @@ class Network:
         latency: the latencies of all links are this multiple of ``LATENCY_NS``.
         leading: how many members of each Raft group consider themselves leader.
         reached: how often the cluster has reached each of ``cluster.sim.states.STATES``.
+        counts: the rows of ``harness.core.reach`` that the stores count.
         deadlocks: the detector that all clients ask.
         zones: how far apart the zones are; None without zones.
         zone_of: the zone of each server and client. Other machines are near to all.
@@ -86,6 +87,7 @@ class Network:
         self._next_call = 0
         self.leading: Counter[str] = Counter()
         self.reached: Counter[str] = Counter()
+        self.counts: Counter[str] = Counter()
         self.deadlocks = DeadlockDetector()
 
     def add(self, node: SimNode) -> None:

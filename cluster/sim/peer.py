@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from quorumquake.cluster.sim import wire
+from quorumquake.cluster.sim.meter import count_long_values
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.percolator import READS, Evaluation, evaluate, latch_keys
 from quorumquake.cluster.sim.raft import Raft, RaftConfig
@@ -21,6 +22,7 @@ from quorumquake.cluster.sim.raft_log import RaftLog
 from quorumquake.cluster.sim.region_machine import PrepareMerge, RegionMachine, SplitEntry, WriteEntry
 from quorumquake.cluster.sim.replica_reads import ReplicaReads
 from quorumquake.cluster.sim.states import READ_BESIDE_SPLIT, WRITE_BESIDE_SPLIT
+from quorumquake.harness.core.reach import LONG_VALUES
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
 if TYPE_CHECKING:
@@ -127,6 +129,7 @@ class Peer:
             region,
             index,
             data,
+            counts=server.network.counts,
             on_split=partial(server.on_split, self),
             on_restore=self._restored,
             on_prepare_merge=partial(server.merges.prepared, self),
@@ -260,7 +263,10 @@ class Peer:
     def _applied(self, ticket: Ticket, reply: Reply, evaluation: Evaluation, applied: bool) -> None:
         if evaluation.early:
             self._server.concurrency.unlock(evaluation)
-        self._finish(ticket, reply, self._apply_error(applied) or evaluation.answer)
+        error = self._apply_error(applied)
+        if error is None and evaluation.batch:
+            self._server.network.counts[LONG_VALUES] += count_long_values(evaluation.batch)
+        self._finish(ticket, reply, error or evaluation.answer)
 
     def _apply_error(self, applied: bool) -> wire.RegionError | None:
         """Return why the entry that was just applied or lost had no effect, or None if it had."""

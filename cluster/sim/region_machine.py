@@ -9,6 +9,7 @@ data of both regions, so that a restart never applies it twice.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
@@ -17,6 +18,7 @@ from msgspec import Struct
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.mvcc import Batch, Mvcc, MvccSnapshot
 from quorumquake.cluster.sim.raft_messages import Entry
+from quorumquake.harness.core import reach
 
 _FLUSH_EVERY: Final = 100  # entries
 
@@ -93,6 +95,7 @@ class RegionMachine:
     Args:
         region: None if only a message has mentioned the region so far.
         index: the last entry that ``data`` contains.
+        counts: receives what this replica does, see ``meter``.
         on_split: called with the new region and its data, which is flushed.
         on_restore: called with the region after ``restore`` or ``replace``.
         on_prepare_merge: called after a PrepareMerge.
@@ -111,6 +114,7 @@ class RegionMachine:
         index: int,
         data: Mvcc,
         *,
+        counts: Counter[str],
         on_split: Callable[[wire.Region, Mvcc], object],
         on_restore: Callable[[wire.Region], object],
         on_prepare_merge: Callable[[], object],
@@ -123,6 +127,7 @@ class RegionMachine:
         self.merged: tuple[int, ...] = ()
         self._index = index
         self._flushed_index = index
+        self._counts = counts
         self._on_split = on_split
         self._on_restore = on_restore
         self._on_prepare_merge = on_prepare_merge
@@ -149,6 +154,7 @@ class RegionMachine:
                 return True
         # While the region is merging, its log must keep the entries that the target needs: see ``merge``.
         if self._index - self._flushed_index >= _FLUSH_EVERY and self.merging is None:
+            self._counts[reach.FLUSHES] += 1
             self.flush()
         return False
 
@@ -160,6 +166,7 @@ class RegionMachine:
         right = wire.Region(split.new_id, split.key, whole.end, epoch, whole.peers)
         data = self.data.split(split.key)
         self.region = wire.Region(whole.id, whole.start, split.key, epoch, whole.peers)
+        self._counts[reach.SPLITS] += 1
         self.flush()
         self._on_split(right, data)
 
@@ -187,6 +194,7 @@ class RegionMachine:
         self.region = wire.Region(region.id, start, end, epoch, region.peers)
         self.data.add(source.data)
         self.merged += (*source.merged, merge.source.id)
+        self._counts[reach.MERGES] += 1
         self.flush()
         return True
 
@@ -199,7 +207,9 @@ class RegionMachine:
         """Remove old versions, except while the region is merging. Each replica does this by itself, as in TiKV."""
         if self.merging is None:
             self.flush()
+            versions = sum(map(len, self.data.write.values()))
             self.data.collect_garbage(safe_point)
+            self._counts[reach.VERSIONS_COLLECTED] += versions - sum(map(len, self.data.write.values()))
 
     def flushed(self) -> int:
         """Return the last entry whose effect is on disk."""
@@ -219,6 +229,7 @@ class RegionMachine:
         """Replace the state by a snapshot."""
         data = Mvcc()
         data.restore(snapshot.data)
+        self._counts[reach.SNAPSHOTS] += bool(data.write)
         self.merging, self.merged = snapshot.merging, snapshot.merged
         self.replace(snapshot.region, snapshot.index, data)
 

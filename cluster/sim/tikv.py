@@ -16,6 +16,7 @@ from quorumquake.cluster.sim.raft import RaftNode
 from quorumquake.cluster.sim.raft_messages import Message
 from quorumquake.cluster.sim.region_machine import SplitEntry
 from quorumquake.cluster.sim.resolved_ts import Resolver
+from quorumquake.harness.core.reach import ELECTIONS
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
 _PD_TIMEOUT_NS: Final = SECOND
@@ -218,8 +219,12 @@ class TikvServer(RaftNode):
 
     def _add_peer(self, region_id: int, region: wire.Region | None, data: Mvcc) -> Peer:
         peer = self._peers[region_id] = Peer(self, region_id, region, data)
-        peer.raft.on_role_change = partial(self.report, peer)
+        peer.raft.on_role_change = partial(self._role_changed, peer)
         return peer
+
+    def _role_changed(self, peer: Peer) -> None:
+        self.network.counts[ELECTIONS] += peer.raft.is_leader
+        self.report(peer)
 
     def remove_peer(self, region_id: int) -> None:
         """Remove the peer of a region that has become a part of another one."""

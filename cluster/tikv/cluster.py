@@ -25,6 +25,7 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.habits import TikvHabits
+from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
@@ -55,7 +56,9 @@ class TikvCluster(HostCluster):
         self.access = access
         self.pd_addresses = tuple(f"{host.address}:{host.port}" for host in hosts if host.role == "pd")
         self.api = PdApi(self.pd_addresses, access=access)
-        super().__init__(hosts, TikvHabits(self.api), events, try_commands)
+        open_api = partial(PdApi, self.pd_addresses, access=access)
+        self.meter = StoreMeter(open_api, lambda address: self.servers.name_at(address), shared=False)  # noqa: PLW0108
+        super().__init__(hosts, TikvHabits(self.api, self.meter), events, try_commands)
         self.pd = PdFaults(self.api, self.servers.name_at)
         self.client_links = ClientLinks()
         self.faults = CombinedFaults(*self.faults.parts, self.client_links, self.pd)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -27,6 +28,7 @@ from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.clients import library
+from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
 from quorumquake.harness.core.aio import run_in_real_time
 from quorumquake.harness.core.time import RealClock
@@ -62,6 +64,8 @@ class ExternalCluster:
         self.routes: list[str] = []  # STORE=PROXY
         self.pd_addresses = parse_pd_url(url) if url else ()
         self.clock = RealClock()
+        open_api = partial(PdApi, self.pd_addresses, _PD_TIMEOUT_S, access)
+        self.meter = StoreMeter(open_api, shared=True) if url else None
         self.faults = CombinedFaults(reason=f"{REASON}: use --nemesis none, or --hosts")
         self._client = client
         self._open_store: library.OpenStore | None = None

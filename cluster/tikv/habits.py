@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.host import Order
+from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 
 _LAST_LINES: Final = 50  # other threads go on logging for a moment
@@ -24,8 +26,9 @@ class TikvHabits(Habits):
         f"|{Habits.panic.pattern}"
     )
 
-    def __init__(self, api: PdApi) -> None:
+    def __init__(self, api: PdApi, meter: StoreMeter | None = None) -> None:
         self._api = api
+        self._meter = meter
 
     def has_served(self, log: Sequence[str]) -> bool:
         """TiKV logs these words, and so does PD's etcd."""
@@ -42,3 +45,8 @@ class TikvHabits(Habits):
     async def may_start(self, role: str) -> bool:
         """TiKV panics if it starts while PD has no leader ("failed to get timestamp from PD")."""
         return role == "pd" or bool(await self._api.leader())
+
+    async def before_order(self, node: str, order: Order) -> None:
+        """The metrics of a store end with its process."""
+        if self._meter is not None:
+            await self._meter.before_order(node, order)

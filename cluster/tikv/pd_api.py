@@ -66,6 +66,7 @@ class StoreInfo(msgspec.Struct, frozen=True):
     Attributes:
         state: ``Up``, ``Disconnected``, ``Down``, ``Offline`` or ``Tombstone``.
         zone: its label ``zone``, for placement rules; empty if it has none.
+        status_address: where it serves its metrics; empty if it does not say.
     """
 
     id: int
@@ -74,6 +75,7 @@ class StoreInfo(msgspec.Struct, frozen=True):
     state: str
     regions: int
     zone: str = ""
+    status_address: str = ""
 
 
 class MemberInfo(msgspec.Struct, frozen=True):
@@ -338,6 +340,7 @@ def _store(entry: dict[str, Any]) -> StoreInfo:
         state=store.get("state_name", ""),
         regions=status.get("region_count", 0),
         zone=next((label["value"] for label in store.get("labels") or () if label["key"] == "zone"), ""),
+        status_address=store.get("status_address", ""),
     )
 
 

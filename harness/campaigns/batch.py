@@ -60,6 +60,7 @@ def run_one(spec: RunSpec) -> RunOutcome:
         took_s=time.monotonic() - begun,
         known=finished.results.known,
         assumed=finished.results.assumptions(),
+        reach=finished.results.reach,
         info_errors=dict(Counter(str(op.error_word) for op in unknown if op.is_regular and op.error)),
     )
 

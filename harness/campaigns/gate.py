@@ -15,6 +15,7 @@ import msgspec
 
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.campaigns.requirements import Requirement, unmet
 from quorumquake.harness.campaigns.seeds import publish
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.given_options import read_options
@@ -43,6 +44,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
         known: a file with anomalies that do not fail the gate, as for ``--known``.
         budget: how long all runs may take. Repetitions are left out to keep it, but never the first one.
         limits: what every run must keep, such as ``p99 < 200ms``.
+        require: what the runs of each release must have reached together, such as ``flushes >= 10``.
         options: options of ``quorumquake run`` for all runs.
     """
 
@@ -55,6 +57,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
     limits: list[str] = []
     options: dict[str, Any] = {}
     known: str = ""
+    require: list[str] = []
 
 
 class Limit(NamedTuple):
@@ -90,6 +93,7 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
     gate = read_gate(path)
     try:
         limits = [Limit.read(text) for text in gate.limits]
+        required = [Requirement.read(text) for text in gate.require]
         budget_s = DURATION.read(gate.budget, "budget")
         seeds = SEEDS.read(gate.seeds, "seeds")
         rounds = [dict(_runs(gate, seed, typed)) for seed in seeds]
@@ -116,7 +120,20 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
         say(f"interrupted in repetition {done} of {len(rounds)}")
     elif done < len(rounds):
         say(f"the budget of {gate.budget} allowed {count(done, 'repetition')} of {len(rounds)}")
+    if not interrupted:
+        outcomes |= unmet(required, _by_release(rounds, outcomes))
     return publish(outcomes, typed.get("format"), junit_file)
+
+
+def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutcome]) -> dict[str, list[RunOutcome]]:
+    """Group the outcomes by the releases that ran: what one has reached says nothing about another."""
+    specs = {name: spec for each in rounds for name, spec in each.items()}
+    groups: dict[str, list[RunOutcome]] = {}
+    for name, outcome in outcomes.items():
+        spec = specs[name]
+        releases = (spec.docker.version, spec.upgrade_to) if spec.docker else ()
+        groups.setdefault("-to-".join(filter(None, releases)), []).append(outcome)
+    return groups
 
 
 def read_gate(path: Path) -> GateFile:

@@ -10,6 +10,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.reach import Reach
 
 Validity = bool | Literal["unknown"]
 
@@ -200,6 +201,7 @@ class Results(msgspec.Struct):
         known: the entries of ``--known``. The anomalies that they cover are here, and no longer in ``verdicts``.
         failure: the error with which the run ended, in one sentence.
         incidents: what happened, the most important first. There are none unless ``valid`` is False.
+        reach: what the servers did during a run; unset if the cluster cannot say.
     """
 
     schema_version: int = 1
@@ -222,6 +224,7 @@ class Results(msgspec.Struct):
     known: list[AcceptedAnomaly] = []
     failure: str = ""
     incidents: list[Incident] = []
+    reach: Reach | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts. Those that another cause may explain follow the others."""

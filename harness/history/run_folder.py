@@ -32,6 +32,7 @@ COLUMNS = "columns.bin"
 JOURNAL = "journal.jsonl"
 LEADERS = "leaders.jsonl"
 EXITS = "exits.json"
+REACH = "reach.json"
 CLIENTS = "clients.log"
 LOGS = "logs"
 ORIGIN = "origin.json"
@@ -56,6 +57,7 @@ class RunFolder:
         self.journal = path / JOURNAL
         self.leaders = path / LEADERS
         self.exits = path / EXITS
+        self.reach = path / REACH
         self.clients = path / CLIENTS
         self.logs = path / LOGS
         self.origin = self.logs / ORIGIN

@@ -1,0 +1,101 @@
+"""Records during a run what the servers reach, in ``reach.json`` next to the history."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from typing import Protocol
+
+import msgspec
+
+from quorumquake.cluster.leader_watch import LeaderChange
+from quorumquake.harness.core.errors import UsageError, describe
+from quorumquake.harness.core.reach import ELECTIONS, Reach
+from quorumquake.harness.history.run_folder import RunFolder, read_regular
+
+
+class Meter(Protocol):
+    """Counts what the servers do. A cluster that can do that has one as its attribute ``meter``.
+
+    Attributes:
+        every_s: the seconds between two readings; 0 if one at the end is enough.
+    """
+
+    every_s: float
+
+    async def begin(self) -> None:
+        """Count from now on."""
+        ...
+
+    async def read(self) -> Reach:
+        """Return the counts so far. It waits a few seconds at most."""
+        ...
+
+    async def close(self) -> None:
+        """Stop counting."""
+        ...
+
+
+@contextlib.asynccontextmanager
+async def watching_reach(cluster: object, folder: RunFolder | None, warn: Callable[[str], None]) -> AsyncIterator[None]:
+    """Count while the block runs, and write the table into the folder. ``warn`` receives what goes wrong."""
+    import asyncio  # noqa: PLC0415 (slow, and a check only needs the records)
+
+    meter: Meter | None = getattr(cluster, "meter", None)
+    if meter is None or folder is None:
+        yield
+        return
+    errors: list[str] = []
+
+    async def record() -> None:
+        try:
+            folder.write_json(folder.reach, _with_elections(await meter.read(), folder.leaders))
+        except Exception as error:  # noqa: BLE001 (no verdict of a run depends on the table)
+            errors.append(describe(error)[0])
+
+    async def record_often() -> None:
+        while True:
+            await asyncio.sleep(meter.every_s)
+            await record()
+
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(meter.close)
+        await meter.begin()
+        tasks = [asyncio.create_task(record_often(), name="reach watch")] if meter.every_s else []
+        try:
+            yield
+        finally:
+            for task in tasks:
+                task.cancel()
+                await asyncio.wait([task])
+            await record()
+    if errors:
+        warn(f"{folder.reach.name} may be incomplete: {errors[0]}")
+
+
+def _with_elections(reach: Reach, leaders: Path) -> Reach:
+    """If the stores do not count their elections, take the changes of leaders that PD has reported."""
+    if reach.counts.get(ELECTIONS) is not None or not leaders.exists():
+        return reach
+    last: dict[str, str] = {}
+    elections = 0
+    for change in msgspec.json.Decoder(LeaderChange).decode_lines(leaders.read_bytes()):
+        if change.what != "pd" and change.node is not None:
+            elections += last.get(change.what, change.node) != change.node
+            last[change.what] = change.node
+    return msgspec.structs.replace(reach, counts={**reach.counts, ELECTIONS: elections}) if last else reach
+
+
+def read_reach(path: Path) -> Reach | None:
+    """Return the table of a run; None if it has none.
+
+    Raises:
+        UsageError: the file is damaged.
+    """
+    try:
+        return msgspec.json.decode(read_regular(path), type=Reach)
+    except FileNotFoundError:
+        return None
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise UsageError(f"{path} is not a table of what a run reached: {error}") from None

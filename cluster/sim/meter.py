@@ -1,0 +1,48 @@
+"""What a run on the simulated cluster reached. The servers only count, so the history is the same without it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from quorumquake.cluster.sim.mvcc import DEFAULT, Batch
+from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.states import ASYNC_FINISHED, LOCK_COMMITTED, LOCK_ROLLED_BACK
+from quorumquake.harness.core.reach import COMPACTIONS, LOCKS_RESOLVED, MERGES, ROWS, SPLITS, Reach
+
+SHORT_BYTES: Final = 255  # TiKV keeps longer values apart from their records
+
+
+def count_long_values(batch: Batch) -> int:
+    """Count the long values that a batch writes."""
+    return sum(family == DEFAULT and len(value or b"") > SHORT_BYTES for family, _, value in batch)
+
+
+class SimMeter:
+    """Implements ``cluster.reach_watch.Meter``. It never waits."""
+
+    every_s = 0.0
+
+    def __init__(self, network: Network, replicas: int) -> None:
+        self._network = network
+        self._replicas = replicas
+        self._before: Counter[str] = Counter()
+
+    async def begin(self) -> None:
+        """Count from now on."""
+        self._before = self._counts()
+
+    async def read(self) -> Reach:
+        """Return the counts so far."""
+        found = self._counts() - self._before
+        for row in (SPLITS, MERGES):  # each replica has counted them
+            found[row] = -(-found[row] // self._replicas)
+        counts = {row: None if row == COMPACTIONS else found[row] for row in ROWS}
+        return Reach(counts, "the simulated cluster has none")
+
+    async def close(self) -> None:
+        """Do nothing."""
+
+    def _counts(self) -> Counter[str]:
+        resolved = sum(self._network.reached[state] for state in (LOCK_COMMITTED, LOCK_ROLLED_BACK, ASYNC_FINISHED))
+        return self._network.counts + Counter({LOCKS_RESOLVED: resolved})

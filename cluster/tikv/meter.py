@@ -1,0 +1,188 @@
+"""Reads the metrics of the stores, and adds up what they reached, over all their processes.
+
+A counter starts again with its process, so a store is also read just before a fault ends it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+import httpx
+
+from quorumquake.cluster.hosts.host import Order
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, StoreInfo
+from quorumquake.cluster.tikv.series import MetricsPage, per_event
+from quorumquake.harness.core.reach import ROWS, Reach, sum_known
+
+EVERY_S: Final = 15.0  # as Prometheus does it; a server that crashes loses what it has counted since
+READ_S: Final = 3.0  # for a page
+BEFORE_END_S: Final = 1.0  # the same if a fault waits for it
+PAGE_BYTES: Final = 64 * 2**20  # a page has 2 MB
+_REPLICAS: Final = 3  # if PD does not say
+
+
+@dataclass
+class _Process:
+    """What a process of a store has counted: before the main phase, and up to its last page."""
+
+    before: dict[str, int]
+    counts: dict[str, int] = field(default_factory=dict)
+    read_at_end: bool = False
+
+
+@dataclass
+class _Store:
+    """A store, and its processes by the time of their start.
+
+    Attributes:
+        status_address: where it serves its metrics.
+        from_zero: whether all counts of a new process count. Not so for one that ran before the main phase.
+        is_paused: whether a fault has frozen it, so that it cannot answer.
+        has_left: whether PD no longer lists it.
+        is_late: whether it did not answer at the start.
+    """
+
+    status_address: str
+    from_zero: bool
+    processes: dict[int, _Process] = field(default_factory=dict)
+    is_paused: bool = False
+    has_left: bool = False
+    is_late: bool = False
+
+    def note(self, page: MetricsPage) -> _Process:
+        """Take the counts of a page; return its process."""
+        counts = page.counts()
+        process = self.processes.setdefault(page.started, _Process({} if self.from_zero else counts))
+        process.counts |= {row: max(number, process.counts.get(row, 0)) for row, number in counts.items()}
+        self.from_zero = True
+        return process
+
+    def count(self, row: str) -> int | None:
+        """Return the number of a row since the start of the main phase."""
+        found = (each for each in self.processes.values() if row in each.counts)
+        return sum_known(each.counts[row] - each.before.get(row, 0) for each in found)
+
+    def has_gap(self, just_read: _Process | None) -> bool:
+        """Return whether a part of its work may be missing."""
+        whole = all(each.read_at_end or each is just_read for each in self.processes.values())
+        return self.is_late or not self.processes or not whole
+
+
+class StoreMeter:
+    """Implements ``cluster.reach_watch.Meter`` for the stores that PD lists.
+
+    Args:
+        open_api: returns a client of PD, which the meter closes.
+        name_at: returns the name of the store at ``HOST:PORT``.
+        shared: whether the cluster belongs to others. It is then read only at the start and at the end.
+    """
+
+    def __init__(self, open_api: Callable[[], PdApi], name_at: Callable[[str], str] = str, *, shared: bool) -> None:
+        self.every_s = 0.0 if shared else EVERY_S
+        self._open_api, self._name_at, self._shared = open_api, name_at, shared
+        self._api: PdApi | None = None  # while it counts
+        self._client: httpx.AsyncClient | None = None
+        self._stores: dict[str, _Store] = {}
+        self._knows_stores = False
+        self._replicas = _REPLICAS
+        self._last_readings: set[asyncio.Task[None]] = set()
+
+    async def begin(self) -> None:
+        """Read what the stores have counted so far."""
+        self._api = self._open_api()
+        self._client = self._api.access.http_client(READ_S)
+        with contextlib.suppress(PdError, TimeoutError, LookupError, TypeError, ValueError):
+            async with asyncio.timeout(READ_S):
+                self._replicas = max(await self._api.replicas(), 1)
+        await self.read()
+        for store in self._stores.values():
+            store.is_late = not store.processes
+
+    async def close(self) -> None:
+        """Close all connections."""
+        api, client, self._api, self._client = self._api, self._client, None, None
+        if api is not None and client is not None:
+            await asyncio.gather(api.close(), client.aclose())
+
+    async def read(self) -> Reach:
+        """Read all stores, and return the counts so far."""
+        await self._find_stores()
+        read = await asyncio.gather(*(self._read(store, READ_S) for store in self._stores.values()))
+        stores = self._stores.values()
+        sums = {row: sum_known(store.count(row) for store in stores) for row in ROWS}
+        counts = {row: found and -(-found // per_event(row, self._replicas)) for row, found in sums.items()}
+        if not any(store.processes for store in stores):
+            return Reach(counts, "no store answered with its metrics")
+        why = "the metrics of the stores lack the series" if None in counts.values() else ""
+        gaps = [name for (name, store), each in zip(self._stores.items(), read, strict=True) if store.has_gap(each)]
+        return Reach(counts, why, sorted(gaps), self._shared)
+
+    async def before_order(self, node: str, order: Order) -> None:
+        """Read a store that is about to end, for at most ``BEFORE_END_S``.
+
+        Servers that are ordered to end together wait for each other, so that they still end together.
+        """
+        store = self._stores.get(node)
+        if order in ("kill", "stop"):
+            if store is not None:
+                reading = asyncio.create_task(self._read_last(store))
+                self._last_readings.add(reading)
+                reading.add_done_callback(self._last_readings.discard)
+            await asyncio.sleep(0)
+            if self._last_readings:
+                await asyncio.wait(self._last_readings)
+        elif store is not None and order != "start":
+            store.is_paused = order == "pause"
+
+    async def _find_stores(self) -> None:
+        """Add the stores that have joined. Without an answer of PD, the known ones are read all the same."""
+        assert self._api is not None
+        with contextlib.suppress(PdError, TimeoutError, LookupError, TypeError, AttributeError):
+            async with asyncio.timeout(READ_S):
+                listed = await self._api.stores()
+            found = {self._name_at(each.address): _status_address(each) for each in listed if each.status_address}
+            for name, address in found.items():
+                self._stores.setdefault(name, _Store(address, self._knows_stores)).status_address = address
+            for name, store in self._stores.items():
+                store.has_left = name not in found
+            self._knows_stores = True
+
+    async def _read(self, store: _Store, limit_s: float) -> _Process | None:
+        """Read a store if it can answer; return the process that did."""
+        page = None if store.is_paused or store.has_left else await self._page(store.status_address, limit_s)
+        return None if page is None else store.note(page)
+
+    async def _read_last(self, store: _Store) -> None:
+        if process := await self._read(store, BEFORE_END_S):
+            process.read_at_end = True
+        store.is_paused = False
+
+    async def _page(self, address: str, limit_s: float) -> MetricsPage | None:
+        """Return the metrics of a store; None if it does not answer in time, or with none of the series."""
+        if self._api is None or self._client is None:
+            return None
+        content = bytearray()
+        try:
+            url = self._api.access.url(address, "/metrics")
+            async with asyncio.timeout(limit_s), self._client.stream("GET", url) as answer:
+                async for part in answer.raise_for_status().aiter_bytes():
+                    content += part
+                    if len(content) > PAGE_BYTES:
+                        return None
+        except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, TimeoutError):
+            return None
+        page = MetricsPage(bytes(content))
+        return page if page.counts() else None
+
+
+def _status_address(store: StoreInfo) -> str:
+    """Return where a store serves its metrics. One that advertises no such address reports where it listens."""
+    host, _, port = store.status_address.rpartition(":")
+    if host in ("0.0.0.0", "[::]"):  # noqa: S104 (nothing listens here)
+        return f"{store.address.rpartition(':')[0]}:{port}"
+    return store.status_address

@@ -1,0 +1,67 @@
+"""What a run reached: how often the servers did the things in which their bugs hide. docs/reach.md explains each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+ELECTIONS: Final = "elections"
+SPLITS: Final = "splits"
+MERGES: Final = "merges"
+FLUSHES: Final = "flushes"
+COMPACTIONS: Final = "compactions"
+LONG_VALUES: Final = "long-values"
+SNAPSHOTS: Final = "snapshots-with-data"
+VERSIONS_COLLECTED: Final = "versions-collected"
+LOCKS_RESOLVED: Final = "locks-resolved"
+
+ROWS: Final = (
+    ELECTIONS,
+    SPLITS,
+    MERGES,
+    FLUSHES,
+    COMPACTIONS,
+    LONG_VALUES,
+    SNAPSHOTS,
+    VERSIONS_COLLECTED,
+    LOCKS_RESOLVED,
+)
+
+
+class Reach(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The table of a run.
+
+    Attributes:
+        counts: the number of each row, from the start of the main phase on. None: it was not measured.
+        why: why rows were not measured, as a phrase.
+        gaps: the stores that were not read at the start or before an end, so that the counts may be too low.
+        shared: whether others use the cluster, too, so that the counts include their work.
+    """
+
+    counts: dict[str, int | None]
+    why: str = ""
+    gaps: list[str] = []
+    shared: bool = False
+
+    def not_seen(self) -> list[str]:
+        """Return the rows that were measured and never happened."""
+        return [row for row in ROWS if self.counts.get(row) == 0]
+
+    def not_measured(self) -> list[str]:
+        """Return the rows of which nothing is known."""
+        return [row for row in ROWS if self.counts.get(row) is None]
+
+
+def sum_known(numbers: Iterable[int | None]) -> int | None:
+    """Add what was measured; None if nothing was."""
+    known = [number for number in numbers if number is not None]
+    return sum(known) if known else None
+
+
+def total_reach(runs: Iterable[Reach]) -> Reach:
+    """Return what several runs reached together."""
+    found = list(runs)
+    counts = {row: sum_known(each.counts.get(row) for each in found) for row in ROWS}
+    return Reach(counts, next((each.why for each in found if each.why), ""), shared=any(each.shared for each in found))

@@ -1,0 +1,87 @@
+"""Words for what a run reached: the table, and the line that names what it did not."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from quorumquake.harness.core import reach as rows
+from quorumquake.harness.core.reach import ROWS, Reach
+from quorumquake.harness.core.verdict import Results
+from quorumquake.reports.text import listed, printable, upper_first
+
+_MEANINGS: Final = {
+    rows.ELECTIONS: "A region elected a leader, also because PD moved it.",
+    rows.SPLITS: "A region was split.",
+    rows.MERGES: "Two regions became one.",
+    rows.FLUSHES: "A store wrote data from its memory into a file.",
+    rows.COMPACTIONS: "A store merged such files.",
+    rows.LONG_VALUES: "A value of more than 255 bytes was written. TiKV keeps those apart from their versions.",
+    rows.SNAPSHOTS: "A store copied a region with data for a replica that was new or far behind.",
+    rows.VERSIONS_COLLECTED: "Garbage collection removed an old version from a replica.",
+    rows.LOCKS_RESOLVED: "A client committed or rolled back a lock that another one had left.",
+}
+_LINES: Final = 3  # of the table on a terminal
+_PHRASE: Final = 200  # characters
+
+
+def row_name(row: str) -> str:
+    """``long values``."""
+    return row.replace("-", " ")
+
+
+def missed_words(reach: Reach, where: str = "") -> str:
+    """``Not seen: merges, flushes. Not measured: compactions.``; empty if every row was seen."""
+    parts = ((f"Not seen{where}", reach.not_seen()), ("Not measured", reach.not_measured()))
+    return " ".join(f"{title}: {', '.join(map(row_name, found))}." for title, found in parts if found)
+
+
+def missed_line(results: Results) -> str:
+    """Return what limits a valid verdict; empty for other verdicts."""
+    return missed_words(results.reach) if results.reach and results.valid is True else ""
+
+
+def reach_lines(results: Results) -> list[str]:
+    """Return the table for a terminal, and the notes on it; nothing if the run has none."""
+    reach = results.reach
+    if not reach:
+        return []
+    if len(reach.not_measured()) == len(ROWS):
+        return _notes(reach, "not measured")
+    columns = [_column(reach, ROWS[at : at + _LINES]) for at in range(0, len(ROWS), _LINES)]
+    return [*map("   ".join, zip(*columns, strict=True)), *_notes(reach, "- is not measured")]
+
+
+def _column(reach: Reach, names: Sequence[str]) -> list[str]:
+    numbers = [_number(reach, row, "-") for row in names]
+    left, right = max(map(len, names)), max(map(len, numbers))
+    return [f"{row_name(row):<{left}} {number:>{right}}" for row, number in zip(names, numbers, strict=True)]
+
+
+def _number(reach: Reach, row: str, unmeasured: str) -> str:
+    found = reach.counts.get(row)
+    return unmeasured if found is None else f"{found:,}"
+
+
+def _notes(reach: Reach, unmeasured: str) -> list[str]:
+    """Say why rows have no number, and why the numbers may be too low or too high."""
+    notes = [f"{unmeasured}: {printable(reach.why, _PHRASE)}"] if reach.not_measured() else []
+    if reach.gaps:
+        notes.append(f"there may have been more: {printable(listed(reach.gaps), _PHRASE)} could not always be read")
+    if reach.shared:
+        notes.append("the numbers include the work of all other users of this cluster")
+    return notes
+
+
+def reach_section(results: Results) -> dict[str, Any]:
+    """Return what the page shows; empty if the run has no table."""
+    reach = results.reach
+    if not reach:
+        return {}
+    seen = len(ROWS) - len(reach.not_seen()) - len(reach.not_measured())
+    return {
+        "gist": f"{seen} of {len(ROWS)} kinds of events were seen in the servers",
+        "missed": missed_line(results),
+        "rows": [(row_name(row), _number(reach, row, "not measured"), _MEANINGS[row]) for row in ROWS],
+        "notes": [f"{upper_first(note)}." for note in _notes(reach, "not measured")],
+    }
