@@ -15,7 +15,7 @@ LONG_VALUE_COLLECTED: Final = Bug(
     "Garbage collection keeps the last version below the safe point, but removes its long value.",
     "tidb#27303, tikv#17060 (DefaultNotFound: a version has lost its value)",
     expects=("lost-value",),
-    workload="set",
+    workload="scans",
     options={"deep": True, "time_limit": "20s", "rate": 20},
 )
 
