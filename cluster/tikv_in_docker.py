@@ -20,7 +20,7 @@ from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, 
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
-from quorumquake.cluster.hosts.docker import distance
+from quorumquake.cluster.hosts.docker import distance, distant
 from quorumquake.cluster.hosts.docker.disk_folders import folder_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.helper import try_commands
@@ -33,7 +33,7 @@ from quorumquake.cluster.hosts.docker.objects import (
     new_name,
     remove_cluster,
 )
-from quorumquake.cluster.hosts.docker.ownership import lock_cluster, own_identity, temporary_folder
+from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster, own_identity, temporary_folder
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
@@ -88,11 +88,13 @@ class DockerCluster(TikvCluster):
         self.layout = layout
         self._engine = engine
         self.shares_machine = shares_machine
+        self._distant = None if shares_machine else distant.DistantAccess(engine, layout.name, layout.options.subnet)
         self._origin: Origin = origin
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
-        events = partial(find_events, engine, layout.name)
-        super().__init__(list(self.hosts.values()), client, events, partial(try_commands, engine))
-        self.clocks = ServerClocks(self.servers, self.witness_skew)
+        events = self._distant.find_events if self._distant else partial(find_events, engine, layout.name)
+        trial = partial(try_commands if shares_machine else distant.try_commands, engine)
+        super().__init__(list(self.hosts.values()), client, events, trial)
+        self.clocks = ServerClocks(self.servers, self.witness_skew) if shares_machine else None
         membership = SimpleNamespace(add_store=self.add_store, remove_store=self.remove_store)
         self.faults = CombinedFaults(*self.faults.parts, self.clocks, membership)
         if layout.options.disks:
@@ -108,14 +110,14 @@ class DockerCluster(TikvCluster):
         self.upgrades = NodeUpgrades(self, upgrade_to, self._replace) if upgrade_to else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
-        self._lock: socket.socket | None = None
+        self._lock: socket.socket | distant.DistantLock | None = None
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
 
     def _host(self, node: NodeSpec, image: str) -> DockerHost:
         spec = HostSpec(node.name, node.role, node.address, node.port, image, self.layout.command(node), FOLDER)
         if self.layout.options.disks:
             spec = msgspec.structs.replace(spec, disk=folder_of(self._engine) / self.layout.name / node.name, data=DATA)
-        return DockerHost(self._engine, self.layout.name, spec)
+        return (distant.DistantHost if self._distant else DockerHost)(self._engine, self.layout.name, spec)
 
     def _why_no_disks(self) -> str:
         """Return why the nodes have no disks that we can use; empty if they have."""
@@ -192,7 +194,7 @@ class DockerCluster(TikvCluster):
             found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
         if self.zoned and len(self.zoned.zones.names) != ZONES:
             found[PLACE_REPLICAS] = Capability(available=False, reason=f"placement needs {ZONES} zones")
-        return found
+        return distant.with_reasons(found) if self._distant else found
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Create the cluster unless it exists, and wait until it serves.
@@ -202,6 +204,8 @@ class DockerCluster(TikvCluster):
         """
         if self.disks and (reason := self._why_no_disks()):
             raise EnvironmentFailure(f"cannot use a cluster with --disks: {reason}")
+        if self._distant and self._client != library.CLIENT_GO and self._origin != "to stay":
+            raise UsageError(f"{self._client} cannot reach a distant Docker engine: use --client {library.CLIENT_GO}")
         self.lock()
         if self._origin == "existing":
             await self.find_networks()
@@ -219,12 +223,15 @@ class DockerCluster(TikvCluster):
 
     async def _create(self, on_step: OnStep) -> None:
         layout, count = self.layout, len(self.hosts)
-        require_memory(count * MEMORY_PER_NODE_MB, f"{count} nodes", "choose fewer with --pd and --kv")
+        require = self._distant.require_memory if self._distant else require_memory
+        require(count * MEMORY_PER_NODE_MB, f"{count} nodes", "choose fewer with --pd and --kv")
         on_step("looking for the images, and pulling missing ones")
         tags = ("", self.upgrades.tag) if self.upgrades else ("",)
         await ensure_images(self._engine, [layout.image(role, tag) for tag in tags for role in PROGRAMS], _OTHER_IMAGES)
         on_step(f"creating the containers of {count} nodes")
         await self._engine.call(self._create_network)
+        if self._distant:
+            await self._distant.connect()
         if self.upgrades is not None:
             facts = await self.upgrades.prepare(layout, partial(run_once, self._engine, layout.name))
             self.facts["upgrade"] = facts | await self._image_ids(self.upgrades.tag)
@@ -233,7 +240,8 @@ class DockerCluster(TikvCluster):
     def _create_network(self) -> None:
         name, options = self.layout.name, self.layout.options
         stays = self._origin == "to stay"
-        create_network(self._engine, name, options.subnet, msgspec.json.encode(options), own_identity(), stays=stays)
+        owner = LOCK_HOLDER if self._distant else own_identity()
+        create_network(self._engine, name, options.subnet, msgspec.json.encode(options), owner, stays=stays)
         self._created = True  # set in this thread, because an interrupted caller does not wait for it
 
     async def _create_host(self, host: DockerHost) -> None:
@@ -255,6 +263,7 @@ class DockerCluster(TikvCluster):
 
     async def undo_start(self) -> None:
         """Remove everything that ``start`` has created."""
+        await self._disconnect()
         if self._created:
             await self._engine.call(remove_cluster, self._engine, self.layout.name)
 
@@ -262,11 +271,17 @@ class DockerCluster(TikvCluster):
         """Close the connections and release the lock. The cluster does not change."""
         await super().stop()
         await self.delays.close()
-        await asyncio.gather(*(host.close() for host in self.hosts.values()))
-        self._engine.close()
+        await self._disconnect()
         if self._lock is not None:
             self._lock.close()
             self._lock = None
+        self._engine.close()
+
+    async def _disconnect(self) -> None:
+        """Remove the helper containers and the tunnel, which would come back if they were only removed."""
+        await asyncio.gather(*(host.close() for host in self.hosts.values()))
+        if self._distant:
+            await asyncio.to_thread(self._distant.disconnect)
 
     def lock(self) -> None:
         """Reserve the cluster for this process until ``close``.
@@ -274,7 +289,7 @@ class DockerCluster(TikvCluster):
         Raises:
             EnvironmentFailure: another process uses it.
         """
-        self._lock = lock_cluster(self.layout.name)
+        self._lock = self._distant.lock() if self._distant else lock_cluster(self.layout.name)
 
     async def find_networks(self) -> None:
         """Find the networks of a cluster that exists, so that faults can be found and removed without ``start``.
@@ -283,6 +298,8 @@ class DockerCluster(TikvCluster):
             EnvironmentFailure: the network of a node is gone.
         """
         await asyncio.gather(*(host.find_network() for host in self.hosts.values()))
+        if self._distant:
+            await self._distant.connect()
 
     async def residue(self, least_ms: float = TRUE_MS) -> list[str]:
         """Add the rules that delay packets."""
@@ -338,7 +355,7 @@ class DockerCluster(TikvCluster):
         After an upgrade, a file begins with the log of the old server.
         """
         await asyncio.to_thread(self._prepare_logs, folder)
-        since = 0 if whole else self._logs_since
+        since = 0 if whole else self._logs_since + (self._distant.ahead_ns / 1e9 if self._distant else 0)
         jobs = (host.save_log(folder / f"{host.name}.log", since) for host in self.hosts.values())
         await asyncio.gather(*jobs, return_exceptions=True)
 
@@ -360,7 +377,7 @@ class DockerCluster(TikvCluster):
             "images": self.layout.images(),
             "configuration": {"pd": options.pd_config or "small", "kv": kv_config},
             "client": common["client"],
-            "engine": self._engine.version,
+            "engine": self._engine.version + ("" if self.shares_machine else " (distant)"),
             **self.facts,
         }
 

@@ -20,7 +20,7 @@ class ServerState(msgspec.Struct, frozen=True):
 
     Attributes:
         status: what the process does; ``gone`` if the node has been removed.
-        pid: the number of the process, 0 if there is none.
+        pid: the number of the process, 0 if there is none, or if it is not known.
         exit_code: the exit code of the last process that ended.
     """
 

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeVar
 from quorumquake.cluster.hosts.exits import OrderedStops
 from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Host, Order, ServerState, Status
+from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -89,11 +90,9 @@ class Server:
         """Whether the server accepts a connection."""
         try:
             async with asyncio.timeout(1.0):
-                _, writer = await asyncio.open_connection(self.host.address, self.host.port)
-        except (OSError, TimeoutError):
+                return await knock(self.host.address, self.host.port)
+        except TimeoutError:
             return False
-        writer.close()
-        return True
 
     async def alone(self, work: Callable[[], Awaitable[T]]) -> T:
         """Use the host, one call at a time.

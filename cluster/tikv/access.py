@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 import httpx
 
+from quorumquake.cluster.hosts.tunnels import RoutedTransport
 from quorumquake.harness.core.errors import UsageError
 
 if TYPE_CHECKING:
@@ -42,7 +43,7 @@ class Access:
 
     def http_client(self, timeout_s: float) -> httpx.AsyncClient:
         """Return a client for such URLs. Raises like ``ssl_context``."""
-        return httpx.AsyncClient(timeout=timeout_s, trust_env=False, verify=self.ssl_context())
+        return httpx.AsyncClient(timeout=timeout_s, trust_env=False, transport=RoutedTransport(self.ssl_context()))
 
     def ssl_context(self) -> ssl.SSLContext:
         """Return a context that trusts only ``cacert`` and presents ``cert``.

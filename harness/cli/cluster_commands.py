@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from pathlib import Path
 from typing import Any
 
 from quorumquake.cluster.hosts.docker.disk_folders import clusters_with_disks
+from quorumquake.cluster.hosts.docker.distance import shares_machine
+from quorumquake.cluster.hosts.docker.distant import require_unlocked
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import FoundCluster, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
@@ -29,7 +32,8 @@ def up(name: str, typed: dict[str, Any], config: Path | None) -> ExitCode:
     except BaseException:
         asyncio.run(cluster.undo_start())
         raise
-    say(f"{name} is ready: PD at {', '.join(cluster.pd_addresses)}")
+    where = "" if cluster.shares_machine else f", inside the Docker network qq-{name}"
+    say(f"{name} is ready: PD at {', '.join(cluster.pd_addresses)}{where}")
     show(f"{KEPT}{name}")
     return ExitCode.VALID
 
@@ -158,7 +162,9 @@ async def _save(cluster: DockerCluster, folder: Path) -> None:
 def down(name: str) -> ExitCode:
     """Remove a cluster that is not in use."""
     engine = Engine()
-    with lock_cluster(name):
+    if not shares_machine(engine):
+        require_unlocked(engine, name)
+    with lock_cluster(name) if shares_machine(engine) else contextlib.nullcontext():
         removed = remove_cluster(engine, name)
     if not removed:
         raise UsageError(f"there is no cluster {name!r}")

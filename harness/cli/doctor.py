@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib.util
 import os
 import platform
@@ -76,7 +77,7 @@ def examine() -> list[Diagnosis]:
     """Examine everything. This function never raises an error."""
     findings: list[Diagnosis] = []
     clients = (_client_go, _tikv_client, _sql)
-    for examination in (_python, _libraries, *clients, _docker, _faults, _chromium, _current_folder):
+    for examination in (_python, _libraries, *clients, _docker, _chromium, _current_folder):
         try:
             findings.extend(examination())
         except Exception as error:  # noqa: BLE001 (the other examinations still run)
@@ -145,22 +146,23 @@ def _sql() -> Iterator[Diagnosis]:
 
 
 def _docker() -> Iterator[Diagnosis]:
-    from quorumquake.cluster.hosts.docker.engine import Engine  # noqa: PLC0415
+    """Try the faults that need special rights on objects that are created for this purpose."""
+    from quorumquake.cluster.hosts.docker import distance, distant, engine, helper  # noqa: PLC0415
 
     try:
-        engine = Engine()
+        with contextlib.closing(engine.Engine()) as docker:
+            is_near = distance.shares_machine(docker)
+            faults = helper.local_capabilities() if is_near else distant.distant_capabilities(docker)
+    except distant.NoHelpers as failure:
+        yield Diagnosis("docker", "missing", f"the engine is distant, so it needs helper containers, but {failure}")
+        return
     except EnvironmentFailure as failure:
         yield Diagnosis("docker", "missing", str(failure))
-        return
-    yield Diagnosis("docker", "ok", f"engine {engine.version}: --cluster docker can be used")
-    engine.close()
-
-
-def _faults() -> Iterator[Diagnosis]:
-    """Try the faults that need special rights on objects that are created for this purpose."""
-    from quorumquake.cluster.hosts.docker.helper import local_capabilities  # noqa: PLC0415
-
-    for names, capability in local_capabilities():
+        faults = helper.local_capabilities()
+    else:
+        how = "" if is_near else " through a tunnel, with client-go; it shares no network with this machine"
+        yield Diagnosis("docker", "ok", f"engine {docker.version}: --cluster docker can be used{how}")
+    for names, capability in faults:
         text = "can be injected into a cluster in Docker" if capability.available else capability.reason
         yield Diagnosis(f"fault: {names}", "ok" if capability.available else "missing", text)
 

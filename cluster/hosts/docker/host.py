@@ -209,10 +209,13 @@ class DockerHost:
                 f"the network of {self.name} is gone: "
                 f"remove the cluster with `quorumquake cluster down {self._cluster}`"
             )
+        await self._enter_network(found)
+
+    async def _enter_network(self, pause_container: dict[str, Any]) -> None:
         if is_privileged():
-            self.network = Namespace(self.name, self.address, found["State"]["Pid"], self.port)
+            self.network = Namespace(self.name, self.address, pause_container["State"]["Pid"], self.port)
         elif self.network is None:
-            self.network = HelpedNamespace(self._engine, self.name, self.address, found["Id"])
+            self.network = HelpedNamespace(self._engine, self.name, self.address, pause_container["Id"])
 
     async def close(self) -> None:
         """Remove the node's helper, if it has one."""

@@ -24,7 +24,7 @@ from quorumquake.cluster.hosts.docker.labels import (
     SERVER_PART,
     STAYS,
 )
-from quorumquake.cluster.hosts.docker.ownership import is_alive
+from quorumquake.cluster.hosts.docker.ownership import owner_runs
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 
@@ -58,7 +58,7 @@ def find_clusters(engine: Engine) -> list[FoundCluster]:
     networks = engine.call_blocking(engine.api.networks, filters={"label": CLUSTER})
     network_of = {network["Labels"][CLUSTER]: network for network in networks}
     names = sorted({*network_of, *(container["Labels"][CLUSTER] for container in containers)})
-    return [_describe(name, network_of.get(name), containers) for name in names]
+    return [_describe(engine, name, network_of.get(name), containers) for name in names]
 
 
 def find_cluster(engine: Engine, name: str) -> FoundCluster | None:
@@ -66,7 +66,9 @@ def find_cluster(engine: Engine, name: str) -> FoundCluster | None:
     return next((found for found in find_clusters(engine) if found.name == name), None)
 
 
-def _describe(name: str, network: dict[str, Any] | None, containers: list[dict[str, Any]]) -> FoundCluster:
+def _describe(
+    engine: Engine, name: str, network: dict[str, Any] | None, containers: list[dict[str, Any]]
+) -> FoundCluster:
     if network is None:
         return FoundCluster(name)
     labels = network["Labels"]
@@ -76,7 +78,7 @@ def _describe(name: str, network: dict[str, Any] | None, containers: list[dict[s
         _nodes(network, _parts(name, NETWORK_PART, containers)),
         sum(server["State"] != "created" for server in _parts(name, SERVER_PART, containers)),
         stays=bool(labels.get(STAYS)),
-        creator_runs=is_alive(labels.get(OWNER, "")),
+        creator_runs=owner_runs(engine, name, labels.get(OWNER, "")),
     )
 
 

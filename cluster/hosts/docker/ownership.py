@@ -10,7 +10,13 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+import docker.errors
+
+from quorumquake.cluster.hosts.docker.distance import shares_machine
+from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.harness.core.errors import EnvironmentFailure
+
+LOCK_HOLDER: Final = "lock"  # the owner of a cluster on a distant engine: the process that has its ``DistantLock``
 
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 _FOLDER: Final = re.compile(r"quorumquake-(\d+)-(\d+)-\w+")  # short, because the path of a Unix socket is limited
@@ -19,6 +25,13 @@ _FOLDER: Final = re.compile(r"quorumquake-(\d+)-(\d+)-\w+")  # short, because th
 def own_identity() -> str:
     """Identify this process as BOOT:PID:START, so that no later process with the same number is mistaken for it."""
     return f"{_boot()}:{os.getpid()}:{_start_of(os.getpid())}"
+
+
+def owner_runs(engine: Engine, cluster: str, owner: str) -> bool:
+    """Whether the process that created a cluster runs; True if that cannot be known. Blocks."""
+    if owner == LOCK_HOLDER:
+        return lock_state(engine, cluster) == "running"
+    return is_alive(owner) or not shares_machine(engine)  # from a container, its process id cannot be seen
 
 
 def is_alive(identity: str) -> bool:
@@ -59,10 +72,26 @@ def lock_cluster(name: str) -> socket.socket:
         lock.bind(f"\0quorumquake/{name}")
     except OSError:
         lock.close()
-        raise EnvironmentFailure(
-            f"another run uses the cluster {name!r}: wait for its end, or use another one"
-        ) from None
+        raise in_use(name) from None
     return lock
+
+
+def in_use(cluster: str) -> EnvironmentFailure:
+    """The error for a cluster whose lock another process has."""
+    return EnvironmentFailure(f"another run uses the cluster {cluster!r}: wait for its end, or use another one")
+
+
+def lock_name(cluster: str) -> str:
+    """The name of the container that is the lock of a cluster on a distant engine."""
+    return f"qq.{cluster}.lock"
+
+
+def lock_state(engine: Engine, cluster: str) -> str:
+    """The state of that container, such as ``running``; empty if there is none. Blocks."""
+    try:
+        return engine.call_blocking(engine.api.inspect_container, lock_name(cluster))["State"]["Status"]
+    except docker.errors.NotFound:
+        return ""
 
 
 def temporary_folder() -> tempfile.TemporaryDirectory[str]:

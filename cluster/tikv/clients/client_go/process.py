@@ -16,6 +16,7 @@ from typing import Final, cast
 import msgspec
 
 from quorumquake.cluster.api import ReadSource
+from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.harness.core.frames import Frames, frame
 
@@ -120,7 +121,7 @@ class GoProcess(asyncio.Protocol):
         here, there = socket.socketpair()
         with there:
             command = [program, *access.words(), ",".join(addresses), *routes]
-            self._process = subprocess.Popen(command, stdin=there.fileno())  # noqa: S603
+            self._process = subprocess.Popen(command, stdin=there.fileno(), env=go_environment(addresses[0]))  # noqa: S603
         self._frames = Frames()
         self._outbox: list[bytes] = []
         self._flush_is_planned = False

@@ -1,0 +1,202 @@
+"""What a cluster needs on a distant engine (``distance.py``): its nodes, its lock, its tunnel and the engine's time.
+
+All of it goes through the API of the engine, and needs nothing of Linux on this machine.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import time
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any, Final, cast
+
+import docker.errors
+import msgspec
+
+from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability
+from quorumquake.cluster.hosts.docker.agent_container import AgentContainer
+from quorumquake.cluster.hosts.docker.distance import NEEDS_THIS_MACHINE
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.host import DockerHost, find_events
+from quorumquake.cluster.hosts.docker.ownership import in_use, lock_name, lock_state
+from quorumquake.cluster.hosts.docker.tunnel import Tunnel
+from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.host import ServerState
+from quorumquake.cluster.linux.machine import CommandResult, Machine
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.harness.core.aio import shield
+from quorumquake.harness.core.errors import EnvironmentFailure
+
+_RELEASE_S: Final = 5.0  # for the lock of a process that was just killed to end
+_CLOCK_READINGS: Final = 10
+_NEED_THIS_MACHINE: Final = {"skew", "drift", "step_monotonic", "degrade", QUEUED_DELAY, *ASPECTS}
+
+
+class NoHelpers(EnvironmentFailure):
+    """Helper containers do not work on a distant engine."""
+
+
+class DistantHost(DockerHost):
+    """A node whose commands run in a helper container. It shares no sockets and no process ids with this machine."""
+
+    open_sockets = None  # type: ignore[assignment]  # so it is no ``SharesSockets``
+
+    async def state(self) -> ServerState:
+        """Leave out the process id, which would name another process here."""
+        return msgspec.structs.replace(await super().state(), pid=0)
+
+    async def _enter_network(self, pause_container: dict[str, Any]) -> None:
+        if self.network is None:
+            name = f"{self._server}-helper-{secrets.token_hex(3)}"
+            labels, network = pause_container["Config"]["Labels"], f"container:{pause_container['Id']}"
+            self.network = _Helper(AgentContainer(self._engine, name, labels, network))  # type: ignore[assignment]
+            await self.run(["env"])  # creates the helper now, so that the first fault need not wait for it
+
+    async def close(self) -> None:
+        """Remove the helper."""
+        helper, self.network = self.network, None
+        if isinstance(helper, _Helper):
+            await asyncio.to_thread(helper.container.close)
+
+
+class _Helper:
+    def __init__(self, container: AgentContainer) -> None:
+        self.container = container
+
+    async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
+        """Run a command. A cancelled call waits for it, so that it cannot overlap with the next call."""
+        running = asyncio.wrap_future(self.container.submit(self.container.run(command, stdin)))
+        try:
+            return await shield(running)
+        except asyncio.CancelledError:
+            await asyncio.gather(running, return_exceptions=True)
+            raise
+
+
+class DistantLock:
+    """Reserves a cluster for this process, against those of all machines. Blocks.
+
+    The lock is a container with a fixed name, which ends with its connection to this process.
+
+    Attributes:
+        ahead_ns: how far the clock of the engine's machine is ahead of ours.
+
+    Raises:
+        EnvironmentFailure: another process uses the cluster.
+    """
+
+    def __init__(self, engine: Engine, cluster: str) -> None:
+        require_unlocked(engine, cluster)
+        self._container = AgentContainer(engine, lock_name(cluster), {}, "none")
+        try:
+            self.ahead_ns = min(self._read_clock() for _ in range(_CLOCK_READINGS))[1]
+        except BaseException as error:
+            self.close()
+            if isinstance(error, EnvironmentFailure) and "already in use" in str(error):
+                raise in_use(cluster) from None
+            raise
+
+    def _read_clock(self) -> tuple[int, int]:
+        """Return the duration of a reading, and how far the clock is ahead."""
+        before = time.time_ns()
+        there = self._container.submit(self._container.ask()).result()["time_ns"]
+        after = time.time_ns()
+        return after - before, there - (before + after) // 2
+
+    def close(self) -> None:
+        """Release the lock."""
+        self._container.close()
+
+
+def require_unlocked(engine: Engine, cluster: str) -> None:
+    """Raise an EnvironmentFailure if a process has a ``DistantLock`` of the cluster. Blocks."""
+    deadline = time.monotonic() + _RELEASE_S
+    while (state := lock_state(engine, cluster)) and time.monotonic() < deadline:
+        time.sleep(0.2)
+    if state == "running":
+        raise in_use(cluster)
+    if state:  # its owner was killed before it had started it
+        with contextlib.suppress(docker.errors.NotFound, EnvironmentFailure):
+            engine.call_blocking(engine.api.remove_container, lock_name(cluster))  # refused if it runs by now
+
+
+class DistantAccess:
+    """How this process uses one cluster on a distant engine.
+
+    Attributes:
+        ahead_ns: how far the clock of the engine's machine is ahead of ours; known after ``lock``.
+    """
+
+    def __init__(self, engine: Engine, cluster: str, subnet: str) -> None:
+        self._engine, self._cluster, self._subnet = engine, cluster, subnet
+        self._locked = False
+        self._tunnel: Tunnel | None = None
+        self.ahead_ns = 0
+
+    def lock(self) -> DistantLock:
+        """Reserve the cluster until the result is closed."""
+        lock = DistantLock(self._engine, self._cluster)
+        self._locked, self.ahead_ns = True, lock.ahead_ns
+        return lock
+
+    async def connect(self) -> None:
+        """Open the tunnel, if this process has the lock. Without it, a process only looks at the containers."""
+        if self._locked and self._tunnel is None:
+            self._tunnel = Tunnel(self._engine, self._cluster, self._subnet)
+            await self._tunnel.open()
+
+    def disconnect(self) -> None:
+        """Close the tunnel. Blocks."""
+        tunnel, self._tunnel = self._tunnel, None
+        if tunnel is not None:
+            tunnel.close()
+
+    def find_events(self, since: int, until: int) -> list[Event]:
+        """Implements ``Events`` by our clock, so that an exit falls into the time for which it was ordered."""
+        ahead = self.ahead_ns
+
+        def read_log(event: Event, since: int, until: int, lines: int) -> bytes:
+            return event.read_log(since + ahead, until + ahead, lines)
+
+        events = find_events(self._engine, self._cluster, since + ahead, until + ahead)
+        return [event._replace(at=event.at - ahead, read_log=partial(read_log, event)) for event in events]
+
+    def require_memory(self, needed_mb: int, what: str, advice: str) -> None:
+        """Raise an EnvironmentFailure if the engine's machine has less memory than ``what`` need. Blocks."""
+        total = self._engine.call_blocking(self._engine.api.info)["MemTotal"] >> 20
+        if total < needed_mb:
+            raise EnvironmentFailure(f"{what} need about {needed_mb} MB of memory, but Docker has {total} MB: {advice}")
+
+
+def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[CommandResult]:
+    """Implements ``TryCommands`` by a helper that belongs to no node.
+
+    Raises:
+        EnvironmentFailure: helper containers do not work on this engine.
+    """
+    with contextlib.closing(AgentContainer(engine, f"qq.trial-{secrets.token_hex(3)}", {}, "none")) as helper:
+        return [helper.submit(helper.run(command)).result() for command in commands]
+
+
+def with_reasons(found: Mapping[str, Capability]) -> dict[str, Capability]:
+    """Give the distance as the reason for the faults that a cluster lacks because of it."""
+    lacking = [name for name in _NEED_THIS_MACHINE & found.keys() if not found[name].available]
+    return {**found, **dict.fromkeys(lacking, NEEDS_THIS_MACHINE)}
+
+
+def distant_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
+    """Which faults a distant engine supports, for ``quorumquake doctor``.
+
+    Raises:
+        NoHelpers: no cluster can be used there.
+    """
+    try:
+        try_commands(engine, [["env"]])
+    except EnvironmentFailure as failure:
+        raise NoHelpers(str(failure)) from None
+    node = cast("Machine", object())  # one that shares no sockets
+    found = with_reasons(NodeNetworks(lambda: [node], partial(try_commands, engine)).capabilities())
+    return sorted((found | {"clock": NEEDS_THIS_MACHINE, "kill, stop, pause": Capability(available=True)}).items())
