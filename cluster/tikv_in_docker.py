@@ -217,6 +217,8 @@ class DockerCluster(TikvCluster):
             await self._create(on_step)
         self._logs_since = time.time()
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
+        if self.disks:
+            await self.disks.sync()
         self.facts |= await self._image_ids()
         if self.zoned:
             self.facts |= await self.zoned.begin(on_step)

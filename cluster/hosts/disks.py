@@ -36,6 +36,10 @@ class ServerDisks:
         self._disks = disks
         self._overflows: dict[str, ServerExit] = {}  # by node, with times since 1970
 
+    async def sync(self) -> None:
+        """Write everything to the disks, so that a power loss takes only what the servers write from now on."""
+        await asyncio.gather(*(disk.call(disk.files.sync) for disk in self._disks().values()))
+
     async def cut_power(self, node: str, after_start_ms: int = 0) -> Evidence:
         """Kill the server, then discard what it has not synced; verified by the loss of such a write.
 

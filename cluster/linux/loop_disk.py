@@ -219,6 +219,11 @@ class LoopDisk:
         with self.opened_probe() as probe:
             return os.read(probe, BLOCK) != witness
 
+    def sync(self) -> None:
+        """Write everything to the disk."""
+        self.freeze()
+        self.thaw()
+
     def shut_down(self) -> None:
         """Let the file system write nothing more, until it is mounted again."""
         self._control(_SHUT_DOWN, _WITHOUT_FLUSH)
