@@ -1,0 +1,136 @@
+"""What the faults of disks mean for servers that end by themselves."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorumquake.checkers.server_exits import ServerExits
+from quorumquake.cluster.hosts.exits import explain_exit
+from quorumquake.cluster.tikv.habits import TikvHabits
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.op import INFO, NEMESIS, Op
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.known import accept
+from quorumquake.harness.known_file import general_text, read_known
+
+TIME = "[2026/08/22 10:00:02.000 +00:00]"
+ROUTINE = f'{TIME} [INFO] [db.rs:1] ["verifying the checksum of a file"]'
+MANIFEST = (
+    f'{TIME} [FATAL] [main.go:282] ["run server failed"] '
+    "[error=\"[PD:leveldb:ErrLevelDBOpen]leveldb: manifest corrupted (field 'comparer'): missing\"]"
+)
+NO_QUORUM = f'{TIME} [FATAL] [main.go:282] ["run server failed"] [error="context deadline exceeded"]'
+NO_SPACE = f'{TIME} [ERROR] [db.rs:7] ["cannot append"] [err="No space left on device (os error 28)"]'
+
+
+def panic(message):
+    return f'{TIME} [FATAL] [lib.rs:563] ["{message}"] [backtrace="0: pd_client::checksum"] [location=a.rs:1]'
+
+
+FULL = panic("raft log: IO error: No space left on device")
+HANGS = panic("fail-fast: TiKV self-killed due to disk unavailability")
+DEFECT = panic("applied index 9 is above the last index 5")
+
+
+def ended(*log, at_s=15, code=1, node="kv1", **fields):
+    cause, lines = explain_exit(code, [ROUTINE, *log], TikvHabits(None))
+    return ServerExit(at_s * SECOND, node, code, cause, lines, **{"restarted": 40 * SECOND, **fields})
+
+
+def failing(*log, **fields):
+    return ended(*log, **{"at_s": 21, "failed_starts": 3, "restarted": None, **fields})
+
+
+def judged(kind, *exits, verified=True, healed=True):
+    """The verdict after a fault of kv1 from 10 s to 20 s."""
+    done = {"id": 1, "targets": ["kv1"], "evidence": {"verified": verified}}
+    steps = [(10, "start", {"id": 1}), (11, "start", done), (19, "stop", {"id": 1}), (20, "stop", done)]
+    ops = [Op(0, at * SECOND, NEMESIS, INFO, f"{verb}-{kind}", value) for at, verb, value in steps]
+    return ServerExits(exits).check(History.from_ops(ops if healed else ops[:2], PlainEncoder()), CheckContext())
+
+
+@pytest.mark.parametrize(
+    ("kind", "exit_", "valid"),
+    [
+        ("disk-full", ended(FULL), True),
+        ("disk-full", ended(NO_SPACE, *[ROUTINE] * 20, DEFECT), True),
+        ("disk-full", ended(HANGS), True),
+        ("disk-stall", ended(HANGS, at_s=21), True),  # it could end only after the thaw
+        ("disk-full", ended(DEFECT), False),
+        ("disk-stall", ended(DEFECT), False),
+        ("power-loss", ended(DEFECT, at_s=25), False),
+        ("disk-stall", ended(FULL), "unknown"),
+        ("disk-full", ended(FULL, node="kv2"), "unknown"),
+        ("disk-full", ended(FULL, at_s=9), "unknown"),
+        ("disk-full", ended(FULL, at_s=35), "unknown"),
+        ("disk-full", ended(FULL, restarted=None), "unknown"),
+        ("disk-full", ended(code=137), "unknown"),
+        ("kill", ended(HANGS), "unknown"),
+    ],
+)
+def test_an_exit_is_excused_only_by_a_fault_of_its_disk_that_its_log_names(kind, exit_, valid):
+    verdict = judged(kind, exit_)
+    assert verdict.valid == valid
+    assert exit_.describe() in verdict.note
+
+
+@pytest.mark.parametrize(
+    ("kind", "exit_", "valid"),
+    [
+        ("power-loss", failing(MANIFEST, ROUTINE), False),
+        ("disk-full", failing(DEFECT), False),
+        ("power-loss", failing(MANIFEST, restarted=30 * SECOND), True),
+        ("power-loss", failing(MANIFEST, failed_starts=1), "unknown"),
+        ("power-loss", failing(MANIFEST, node="kv2"), "unknown"),
+        ("power-loss", failing(NO_QUORUM), "unknown"),
+        ("power-loss", failing(panic("failed to get timestamp from PD")), "unknown"),
+        ("power-loss", failing(DEFECT, at_s=5), "unknown"),  # it failed before
+        ("power-loss", failing(), "unknown"),
+        ("disk-full", failing(FULL), "unknown"),
+        ("kill", failing(MANIFEST), "unknown"),
+    ],
+)
+def test_a_server_that_cannot_start_is_an_anomaly_only_if_its_own_data_is_the_reason(kind, exit_, valid):
+    verdict = judged(kind, exit_)
+    assert verdict.valid == valid
+    assert verdict.counts == ({"unreadable-data": 1} if valid is False else {})
+
+
+@pytest.mark.parametrize("fault", [{"verified": False}, {"healed": False}])
+def test_the_fault_must_be_verified_and_healed(fault):
+    assert judged("power-loss", failing(MANIFEST), **fault).valid == "unknown"
+
+
+def test_a_disk_that_fills_by_itself_makes_the_run_unknown_whatever_its_server_does():
+    full = ServerExit(14 * SECOND, "kv1", 0, "full", ["3 of 8192 MB are free"])
+    for exits in ([], [ended(DEFECT)], [failing(MANIFEST)]):
+        verdict = judged("power-loss", full, *exits)
+        assert verdict.valid == "unknown"
+        assert "the disk of kv1 was full at 14.0 s, although no fault had filled it" in verdict.note
+    assert judged("power-loss", full, ended(DEFECT, node="kv2")).valid is False
+
+
+def test_the_drafted_entry_accepts_this_damage_and_no_other():
+    (anomaly,) = judged("power-loss", failing(MANIFEST)).anomalies
+    assert "manifest corrupted" in anomaly.explanation
+    known = [KnownAnomaly(anomaly.name, general_text(anomaly), "https://example.com/1", "2099-12-31")]
+
+    def accepted(*exits):
+        return accept(Results(verdicts=[judged("power-loss", *exits)], stage="judged"), known).valid
+
+    assert accepted(failing(MANIFEST, at_s=22, failed_starts=9)) is True
+    assert accepted(failing(DEFECT)) is False
+    assert accepted(failing(MANIFEST), failing(NO_QUORUM, node="kv2")) == "unknown"
+
+
+def test_an_entry_for_every_failed_start_is_refused(tmp_path):
+    file = tmp_path / "known.toml"
+    file.write_text('[[known]]\nanomaly = "unreadable-data"\ntext = "gave up 3 times"\nlink = "x"\nuntil = 2099-12-31')
+    with pytest.raises(UsageError, match="would cover every such anomaly"):
+        read_known(file)
