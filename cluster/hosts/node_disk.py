@@ -140,7 +140,7 @@ class NodeDisk:
     async def fill(self, reserve_s: float) -> Evidence:
         """Fill the disk into the server's reserve, and after so many seconds to its end; verified by a failed write."""
         reserve = self.files.reserve() if reserve_s else 0
-        steps = []
+        steps, refuses = [], False
         for leave in (reserve * 3 // 4, reserve // 4, 0) if reserve else (0,):  # a server may act on half its reserve
             async with self.unhindered():
                 await self.call(self.files.fill, leave)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from quorumquake.checkers.server_exits import ServerExits
-from quorumquake.cluster.hosts.exits import explain_exit
+from quorumquake.cluster.hosts.exits import Event, ExitWatch, OrderedStops, explain_exit
 from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
@@ -134,3 +136,26 @@ def test_an_entry_for_every_failed_start_is_refused(tmp_path):
     file.write_text('[[known]]\nanomaly = "unreadable-data"\ntext = "gave up 3 times"\nlink = "x"\nuntil = 2099-12-31')
     with pytest.raises(UsageError, match="would cover every such anomaly"):
         read_known(file)
+
+
+def watched(*logs):
+    """A watch after starts of one server that each ended with this last line, when its etcd had served."""
+    events = []
+    for number, line in enumerate(logs):
+        log = f'{TIME} [INFO] ["ready to serve client requests"]\n{line}'.encode()
+        events += [Event(2 * number + at, "pd1", code, lambda *_, log=log: log) for at, code in ((1, None), (2, 1))]
+    watch = ExitWatch(lambda *_: events, OrderedStops(), TikvHabits(None))
+    asyncio.run(watch.look())
+    return watch
+
+
+def test_the_failed_starts_of_pd_are_one_entry_that_keeps_the_damage():
+    watch = watched(NO_QUORUM, MANIFEST, NO_QUORUM)
+    (entry,) = watch.found(0)
+    assert (entry.failing, entry.failed_starts, entry.reason) == (True, 3, MANIFEST)
+    assert watch.given_up() == {"pd1"}
+
+
+@pytest.mark.parametrize(("line", "again"), [(FULL, {"pd1"}), (HANGS, {"pd1"}), (ROUTINE, set())])
+def test_a_server_that_ended_because_of_its_disk_is_started_again(line, again):
+    assert watched(line).given_up() == again

@@ -10,9 +10,13 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.hosts.docker.disk_folders import ROOT
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from quorumquake.harness.core.given_options import docker_options
 from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.registry import select
 from tests.cluster.docker.shell import SMALL, SMALLEST, cleaning
 from tests.needs import need_disks
 
@@ -62,7 +66,7 @@ async def inject_all_at_once(cluster):
         await verified(faults.skew("kv1", SECOND))
     await verified(faults.pause("kv1"))
     await verified(faults.cut_power("kv1"))
-    await verified(faults.start("kv1"))
+    await cluster.servers["kv1"].order("start")  # it cannot answer while its disk is stalled
     await verified(faults.fill_disk("pd1", True))
     assert [each for each in await cluster.find_exits(0) if each.cause == "full"] == []
     await cluster.close()
@@ -94,6 +98,25 @@ def test_faults_outlast_a_restart_and_another_process_heals_them(shell):
     asyncio.run(fill_without_a_fault(DockerCluster.existing(name)))
     assert shell.run("cluster", "down", name).returncode == 0
     assert traces_of(name) == []
+
+
+@pytest.mark.parametrize(
+    ("disks", "shares_machine", "user", "sentence"),
+    [
+        (True, False, 0, "need a Docker engine that shares this machine"),
+        (True, True, 1000, "need root"),
+        (False, True, 0, "create the cluster with --disks"),
+    ],
+)
+@pytest.mark.usefixtures("docker_engine")
+def test_what_the_faults_lack_is_said_in_one_sentence(monkeypatch, disks, shares_machine, user, sentence):
+    layout = Layout.of("unused", docker_options({"disks": disks}))
+    cluster = DockerCluster(Engine(), layout, "existing", shares_machine=shares_machine)
+    monkeypatch.setattr(cluster.networks, "capabilities", dict)
+    monkeypatch.setattr("os.geteuid", lambda: user)
+    with pytest.raises(EnvironmentFailure, match=f"^nemesis 'power-loss' is not available here: [^.]*{sentence}[^.]*$"):
+        select(["power-loss"], cluster.capabilities())
+    asyncio.run(cluster.close())
 
 
 @cleaning
