@@ -107,9 +107,13 @@ def test_keyspaces_are_apart_and_pd_gets_their_prefix(secure, access):
         ours, other = (qq.connect(secure.url, **asdict(access) | {"keyspace": name}) for name in ("pay", "DEFAULT"))
         api = PdApi([secure.pd_address], 20, access)
         try:
-            txn = await ours.begin("optimistic")
-            await txn.put(b"apart", b"1")
-            await txn.commit()
+            first, second = await ours.begin("optimistic"), await ours.begin("optimistic")
+            for txn in (first, second):
+                assert await txn.get(b"apart") is None
+                await txn.put(b"apart", b"1")
+            await first.commit()
+            with pytest.raises(qq.WriteConflict, match="has written apart"):
+                await second.commit()
             assert [await (await each.begin("optimistic")).get(b"apart") for each in (ours, other)] == [b"1", None]
             await split_at(api, [b"m"])
             return await api.region_of(b"n")

@@ -9,7 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/tikvpb"
 )
 
-// apiVersion is storage.api-version. To the library a keyspace is only a prefix of keys, so nothing else depends on it.
+// apiVersion is storage.api-version. To the library a keyspace is only a prefix of keys.
 var apiVersion int
 
 // asksForV2 is the field api_version = V2 of a request's context, which is newer than the library's protocol.
@@ -32,7 +32,7 @@ func wrongAPI(req *kvrpcpb.GetRequest) *kvrpcpb.GetResponse {
 // apiStream does the same for clients that send many requests over one stream.
 type apiStream struct {
 	tikvpb.Tikv_BatchCommandsServer
-	refusals sync.Map // by the id of the request
+	refusals, primaries sync.Map // by the id of the request
 }
 
 func (s *apiStream) Recv() (*tikvpb.BatchCommandsRequest, error) {
@@ -43,6 +43,10 @@ func (s *apiStream) Recv() (*tikvpb.BatchCommandsRequest, error) {
 				s.refusals.Store(batch.RequestIds[i], refusal)
 			}
 		}
+		if apiVersion == 2 && (req.GetPrewrite() != nil || req.GetPessimisticLock() != nil) {
+			primary := append(req.GetPrewrite().GetPrimaryLock(), req.GetPessimisticLock().GetPrimaryLock()...)
+			s.primaries.Store(batch.RequestIds[i], primary)
+		}
 	}
 	return batch, err
 }
@@ -52,6 +56,23 @@ func (s *apiStream) Send(batch *tikvpb.BatchCommandsResponse) error {
 		if refusal, found := s.refusals.LoadAndDelete(id); found {
 			batch.Responses[i].Cmd = &tikvpb.BatchCommandsResponse_Response_Get{Get: refusal.(*kvrpcpb.GetResponse)}
 		}
+		if primary, found := s.primaries.LoadAndDelete(id); found {
+			completeConflicts(batch.Responses[i].GetPrewrite().GetErrors(), primary.([]byte))
+			completeConflicts(batch.Responses[i].GetPessimisticLock().GetErrors(), primary.([]byte))
+		}
 	}
 	return s.Tikv_BatchCommandsServer.Send(batch)
+}
+
+// completeConflicts adds the keys that the library leaves out. In a keyspace, client-go takes an answer without them for
+// a failed request, and sends it again until its time limit.
+func completeConflicts(failures []*kvrpcpb.KeyError, primary []byte) {
+	for _, failure := range failures {
+		if conflict := failure.GetConflict(); conflict != nil {
+			conflict.Primary = primary
+			if len(conflict.Key) == 0 {
+				conflict.Key = primary
+			}
+		}
+	}
 }
