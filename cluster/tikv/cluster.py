@@ -23,7 +23,6 @@ from quorumquake.cluster.linux.network import TryCommands
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.client_links import ClientLinks
-from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.cluster.tikv.meter import StoreMeter
@@ -86,7 +85,6 @@ class TikvCluster(HostCluster):
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Get a cluster ready whose servers run."""
-        await check_access(self.pd_addresses, self.access)
         await self.get_ready(split_keys, on_step, boot=False)
 
     async def get_ready(self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool) -> None:

@@ -16,6 +16,7 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.listed.file import DOCKER, SSH_URL, HostsFile, ListedNode, hosts_text, read_hosts
 from quorumquake.cluster.hosts.listed.nodes import OF_NETWORKS, OF_SERVERS, ListedNodes
 from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.guest import GuestApi
 from quorumquake.cluster.tikv.pd_api import PdError, parse_pd_url
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
@@ -53,6 +54,7 @@ def draft(url: str, ssh: str | None, compose: str | None, typed: dict[str, Any])
 
 
 async def _ask_pd(url: str, access: Access) -> tuple[int, list[ListedNode]]:
+    await check_access(parse_pd_url(url), access)
     api = GuestApi(parse_pd_url(url), access, HostsFile())
     try:
         return await api.cluster_id(), await api.servers()

@@ -27,7 +27,9 @@ def test_a_failover_loses_commits_unless_the_standby_is_synchronous(tmp_path, sy
         if synchronous:
             query(primary.url, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
         wanted = "sync" if synchronous else "async"
-        wait_for(lambda: wanted in map(lambda row: row[0], query(primary.url, "SELECT sync_state FROM pg_stat_replication")))
+        wait_for(
+            lambda: wanted in map(lambda row: row[0], query(primary.url, "SELECT sync_state FROM pg_stat_replication"))
+        )
         psql = f"{find_program('psql')} -XqAt {standby.url}"
         (tmp_path / "hosts.toml").write_text(FAILOVER.format(standby=psql, primary=primary.process.pid))
         url = primary.url.replace(f":{primary.port}/", f":{primary.port},127.0.0.1:{standby.port}/")

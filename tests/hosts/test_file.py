@@ -95,7 +95,11 @@ def test_what_is_not_allowed_is_refused_before_anything_connects(tmp_path, text,
 
 
 def test_schedule_moves_only_leaders_and_borders(tmp_path):
-    assert set(planned(tmp_path, tiup(stores=5), nemesis="schedule").selection.kinds) == {"leader-transfer", "split", "merge"}
+    assert set(planned(tmp_path, tiup(stores=5), nemesis="schedule").selection.kinds) == {
+        "leader-transfer",
+        "split",
+        "merge",
+    }
 
 
 @settings(max_examples=examples(200))

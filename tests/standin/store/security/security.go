@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"net"
 	"os"
 
 	"google.golang.org/grpc"
@@ -61,12 +60,4 @@ func Serve() grpc.ServerOption {
 		return grpc.EmptyServerOption{}
 	}
 	return grpc.Creds(credentials.NewTLS(settings))
-}
-
-// Wrap is for the listener of an HTTP server.
-func Wrap(listener net.Listener) net.Listener {
-	if settings == nil {
-		return listener
-	}
-	return tls.NewListener(listener, settings)
 }
