@@ -17,6 +17,7 @@ from quorumquake.harness.history.history import History
 
 UPGRADE: Final = "upgrade"  # the operation of the nemesis that replaces a node
 LEAST: Final = 20  # successful operations, for a latency
+_LEADERS: Final = ("leaders_before", "leaders_left", "leaders_back")
 
 Span = tuple[int, int]
 
@@ -43,6 +44,10 @@ class Step(msgspec.Struct, frozen=True, rename={"old": "from", "new": "to"}):
         before: of the operations before the step, without those under faults and earlier steps; None likewise.
         outage_ns: the longest outage that overlaps the step; 0 if none lasted more than a second.
         recovery_ns: from the end of the step until every client had succeeded again; None if one did not.
+        leaders_before: the regions that a store led before the step; None for a member of PD, or if it is not known.
+        leaders_left: those that it still led when it was stopped, likewise; -1 if PD did not say.
+        leaders_back: those that it led at the end of the step, likewise.
+        unready: what the cluster still lacked at the end of the step; empty if it was whole.
     """
 
     node: str
@@ -57,6 +62,15 @@ class Step(msgspec.Struct, frozen=True, rename={"old": "from", "new": "to"}):
     before: Load | None = None
     outage_ns: int = 0
     recovery_ns: int | None = None
+    leaders_before: int | None = None
+    leaders_left: int | None = None
+    leaders_back: int | None = None
+    unready: str = ""
+
+    @property
+    def forced(self) -> bool:
+        """Whether a store was stopped that may still have led regions. Any release then has an outage."""
+        return bool(self.leaders_left)
 
 
 def upgrade_steps(history: History, threads: int = 0) -> list[Step]:
@@ -100,6 +114,7 @@ def _step(fault: InjectedFault, **cost: Any) -> Step:
     plan = fault.plan
     begun = bool(fault.targets)
     recovery = fault.recovery
+    leaders = {name: found for name in _LEADERS if type(found := fault.measured.get(name)) is int}
     return Step(
         node=str(plan.get("node", "")),
         old=str(plan.get("from", "")),
@@ -110,7 +125,8 @@ def _step(fault: InjectedFault, **cost: Any) -> Step:
         verified=fault.verified,
         error="" if fault.error is None else str(fault.error),
         recovery_ns=recovery.last_ns if recovery and not recovery.failed else None,
-        **cost if begun else {},
+        unready=str(fault.measured.get("unready", "")),
+        **(cost | leaders) if begun else {},
     )
 
 

@@ -14,11 +14,13 @@ import msgspec
 from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, on_nemesis, phases, sequence
 from quorumquake.harness.core.generators import time_limit as limited
 from quorumquake.harness.core.interfaces import Context, Generator
+from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.nemesis.client import NemesisClient
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.nemesis.schedule import MARGIN_NS, Schedule
+from quorumquake.nemesis.upgrade import UPGRADE
 
 CALM_NS: Final = 30 * SECOND  # before each fault, so that the cluster elects its leaders and then serves
 CHECK_NS: Final = 5 * SECOND  # between two looks at what the run has shown
@@ -58,7 +60,10 @@ def extension(
 
 
 def until_upgraded(work: Generator, nemesis: NemesisClient, limit_ns: int) -> Generator:
-    """Return a main phase that goes on until all nodes are upgraded, at most for as long again."""
+    """Return a main phase that goes on until all nodes are upgraded, at most for as long again.
+
+    The steps themselves do not count for that, because a store may wait for minutes until its leaders have moved.
+    """
 
     def is_over() -> bool:
         return nemesis.upgrade is None or nemesis.upgrade.is_over
@@ -66,8 +71,8 @@ def until_upgraded(work: Generator, nemesis: NemesisClient, limit_ns: int) -> Ge
     def go_on() -> Generator:
         return sequence() if is_over() else _Until(work, is_over)
 
-    clients = limited(sequence(limited(work, limit_ns), deferred(go_on)), 2 * limit_ns)
-    return any_of(clients, limited(nemesis.generator(), 2 * limit_ns))
+    clients = sequence(limited(work, limit_ns), deferred(go_on))
+    return _BetweenSteps(any_of(clients, nemesis.generator()), 2 * limit_ns)
 
 
 def spread_out(schedule: Schedule, first: Collection[str] = ()) -> Schedule:
@@ -105,3 +110,27 @@ class _Until(Wrapper):
             self._over = self._holds()
             self._next_check = ctx.time + CHECK_NS
         return None if self._over else self.inner.next(ctx)
+
+
+class _BetweenSteps(Wrapper):
+    """Stops after a time that passes only between the steps of an upgrade."""
+
+    def __init__(self, inner: Generator, limit_ns: int) -> None:
+        super().__init__(inner)
+        self._limit_ns = limit_ns
+        self._origin: int | None = None
+        self._step_began: int | None = None
+
+    def next(self, ctx: Context) -> NextOp:
+        """Return the next operation."""
+        self._origin = ctx.time if self._origin is None else self._origin
+        is_over = self._step_began is None and ctx.time >= self._origin + self._limit_ns
+        return None if is_over else self.inner.next(ctx)
+
+    def update(self, op: Op) -> None:
+        """Take note of the steps. One that could not begin has no targets, and its time counts."""
+        super().update(op)
+        if op.process == NEMESIS and op.f == UPGRADE:
+            if self._step_began is not None and op.value.get("targets"):
+                self._limit_ns += op.time - self._step_began
+            self._step_began = None if "evidence" in op.value else op.time

@@ -66,7 +66,9 @@ def describe_step(done: Op) -> str:
     node, new = done.value["node"], done.value["to"]
     if done.error:
         return f"the upgrade stops, and the run goes on with both releases: {node} with {new}: {done.error}"
-    return f"{node} runs {new}, after {sum(done.value['evidence']['measured']['seconds'].values()):.1f} s"
+    measured = done.value["evidence"]["measured"]
+    forced = "; it was stopped before all its leaders had moved" if measured.get("leaders_left") else ""
+    return f"{node} runs {new}, after {sum(measured['seconds'].values()):.1f} s{forced}"
 
 
 class RollingUpgrade:

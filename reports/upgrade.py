@@ -21,8 +21,9 @@ _HEADS: Final = (
     "successes (before)",
     "outage",
     "recovery",
+    "leaders",
 )
-_COLUMNS: Final = ("node", "began", "took", "latency", "before", "outage", "")  # on a terminal
+_COLUMNS: Final = ("node", "began", "took", "latency", "before", "outage", "left", "")  # on a terminal
 COST_HEADS: Final = ("node", "upgrades", "took", "latency before", "latency during", "longest outage")
 _NAME: Final = 40  # characters of a node or a release
 _ERROR: Final = 300
@@ -37,6 +38,7 @@ class NodeCost(msgspec.Struct):
         took_ns: the median time that it took.
         before_ns, during_ns: the medians of the median latencies; None if no run had enough operations.
         outage_ns: the longest outage of all runs.
+        forced: the steps that stopped it while it led regions. The latencies and the outage leave them out.
     """
 
     node: str
@@ -45,6 +47,7 @@ class NodeCost(msgspec.Struct):
     before_ns: int | None
     during_ns: int | None
     outage_ns: int
+    forced: int = 0
 
     @property
     def cells(self) -> tuple[str, ...]:
@@ -52,6 +55,8 @@ class NodeCost(msgspec.Struct):
         done, begun = self.upgrades
         latencies = ["" if found is None else duration(found) for found in (self.before_ns, self.during_ns)]
         outage = duration(self.outage_ns) if self.outage_ns else "none"
+        if self.forced:
+            outage = f"{outage} ({self.forced} forced)" if self.forced < begun else "all forced"
         return printable(self.node, _NAME), f"{done} of {begun}", duration(self.took_ns), *latencies, outage
 
 
@@ -66,9 +71,10 @@ def costs_of(steps: Sequence[Step]) -> list[NodeCost]:
             node=node,
             upgrades=(sum(step.verified for step in own), len(own)),
             took_ns=int(median(step.end_ns - step.start_ns for step in own)),
-            before_ns=_median_latency([step.before for step in own]),
-            during_ns=_median_latency([step.during for step in own]),
-            outage_ns=max(step.outage_ns for step in own),
+            before_ns=_median_latency([step.before for step in own if not step.forced]),
+            during_ns=_median_latency([step.during for step in own if not step.forced]),
+            outage_ns=max((step.outage_ns for step in own if not step.forced), default=0),
+            forced=sum(step.forced for step in own),
         )
         for node, own in sorted(nodes.items(), key=lambda each: (not each[0].startswith("pd"), each[0]))
     ]
@@ -100,7 +106,8 @@ def upgrade_lines(results: Results) -> list[str]:
     if not steps:
         return []
     rows = [_COLUMNS, *map(_columns, steps)]
-    table = ["".join(f"{cell:<9}" for cell in row).rstrip() for row in rows]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    table = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
     return [_words(steps), *table, *_errors(steps)]
 
 
@@ -109,17 +116,31 @@ def _columns(step: Step) -> tuple[str, ...]:
     outage = duration(step.outage_ns) if step.outage_ns else "none"
     began = duration(step.start_ns)
     cells = (began, duration(step.end_ns - step.start_ns), *medians, outage) if step.begun else (began, *"----")
-    return printable(step.node, _NAME), *cells, _state(step)
+    return printable(step.node, _NAME), *cells, _leaders(step.leaders_left), _state(step)
 
 
 def _state(step: Step) -> str:
     """Say how a step ended."""
-    return "verified" if step.verified else "failed" if step.begun else "not begun"
+    if step.verified:
+        return "forced" if step.forced else "verified"
+    return "failed" if step.begun else "not begun"
+
+
+def _leaders(number: int | None) -> str:
+    return "-" if number is None else "?" if number < 0 else f"{number:,}"
 
 
 def _errors(steps: Sequence[Step]) -> list[str]:
-    """Say why steps failed or did not begin."""
-    return [f"{printable(step.node, _NAME)}: {printable(step.error, _ERROR)}" for step in steps if step.error]
+    """Say why steps failed or did not begin, and what they waited for in vain."""
+    return [f"{printable(step.node, _NAME)}: {printable(each, _ERROR)}" for step in steps for each in _left(step)]
+
+
+def _left(step: Step) -> list[str]:
+    left = step.leaders_left or 0
+    led = f"still led {count(left, 'region')}" if left > 0 else "may still have led regions"
+    forced = f"it {led} when it was stopped, which causes an outage with any release"
+    unready = f"the step ended before the cluster was whole: {step.unready}"
+    return [words for words, applies in ((step.error, step.error), (forced, left), (unready, step.unready)) if applies]
 
 
 def upgrade_section(results: Results) -> dict[str, Any]:
@@ -135,6 +156,7 @@ def _cells(step: Step) -> tuple[str, ...]:
     """Return the cells of a row, without its state: see ``_HEADS``."""
     if not step.begun:
         return printable(step.node, _NAME), duration(step.start_ns), *[""] * (len(_HEADS) - 2)
+    leaders = (step.leaders_before, step.leaders_left, step.leaders_back)
     return (
         printable(step.node, _NAME),
         duration(step.start_ns),
@@ -144,6 +166,7 @@ def _cells(step: Step) -> tuple[str, ...]:
         _compared(step, lambda load: f"{load.ok_per_s:.3g}/s"),
         duration(step.outage_ns) if step.outage_ns else "none",
         "not of all clients" if step.recovery_ns is None else duration(step.recovery_ns),
+        "" if step.leaders_left is None else " / ".join(map(_leaders, leaders)),
     )
 
 

@@ -171,6 +171,14 @@ class PdApi:
         except (httpx.HTTPError, ssl.SSLError):
             return False
 
+    async def has_loaded_regions(self, address: str) -> bool:
+        """Return whether this member could lead at once. One before version 8.5.2 does not say, and counts as ready."""
+        try:
+            answer = await self._client.get(self.access.url(address, "/pd/api/v2/ready"))
+        except (httpx.HTTPError, ssl.SSLError) as error:
+            raise PdError(f"{address}: {_text(error)}") from None
+        return not answer.is_server_error
+
     async def stores(self) -> list[StoreInfo]:
         """Return all stores that are not tombstones."""
         found = await self._ask("GET", "/stores")

@@ -1,7 +1,9 @@
 """Replaces servers by those of another release, each as TiUP does it.
 
 A member of PD first resigns if it leads. A store first loses the leadership of all its regions. Then the old server is
-stopped, and one of the new image takes over its name, its network, its configuration and its data.
+stopped, and one of the new image takes over its name, its network, its configuration and its data. The next node
+waits until a member of PD has loaded the regions, or leaders have returned to a store. Like TiUP, the upgrade goes on
+if the leaders do not move in time; the evidence says what was left.
 """
 
 from __future__ import annotations
@@ -22,7 +24,10 @@ from quorumquake.cluster.tikv.versions import ProgramVersion, RunOnce, read_vers
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import START_S
 
-EVICT_S: Final = 30.0  # for the leaders to leave a store, which then stops in any case; TiUP waits up to 600 s
+EVICT_S: Final = 600.0  # for the leaders to leave a store, which then stops in any case: TiUP's --transfer-timeout
+RETURN_S: Final = 400.0  # for two thirds of them to return, as in TiUP
+UNCHANGED_S: Final = 10.0  # without a leader that returns, after which PD seems content
+LOADED_S: Final = 120.0  # for a member of PD to load the regions, as in TiUP
 SERVE_S: Final = float(START_S)  # for the new server to start, and for PD to see it at work
 LEAST_SERVE_S: Final = 10.0  # of that for PD, because the start may take long
 WHOLE_S: Final = 30.0  # for all replicas to catch up
@@ -95,6 +100,7 @@ class NodeUpgrades:
             parts.end("move leaders")
             await self._swap(node, parts)
         else:
+            measured["leaders_before"] = await self._count_leaders(node)
             async with self._without_leaders(node) as left:
                 measured["leaders_left"] = left
                 parts.end("move leaders")
@@ -110,9 +116,42 @@ class NodeUpgrades:
         measured["version"] = version or ""
         if not version or expected not in ("", version):
             return Evidence(verified=False, measured={**measured, **await self._explain(node, version or "", expected)})
-        await until(self.obstacle, lambda found: not found, WHOLE_S)
+        if unready := await self._catch_up(node):
+            measured["unready"] = unready
         parts.end("catch up")
+        if node.host.role != "pd":
+            measured["leaders_back"] = await self._await_leaders(node, measured["leaders_before"])
+            parts.end("leaders return")
         return Evidence(verified=True, measured=measured)
+
+    async def _catch_up(self, node: Server) -> str:
+        """Wait until the cluster is whole again; return what it still lacks."""
+        is_pd = node.host.role == "pd"
+        if is_pd and not await until(lambda: self._api.has_loaded_regions(node.host_port), bool, LOADED_S):
+            return f"{node.name} has not loaded the regions"
+        return await until(self.obstacle, lambda found: not found, WHOLE_S) or ""
+
+    async def _await_leaders(self, node: Server, before: int) -> int:
+        """Wait until a store leads two thirds as many regions as before, or no more return; return their number.
+
+        TiUP does this only from 200 leaders on, which a cluster for tests never has.
+        """
+        most, since = 0, time.monotonic()
+
+        def is_over(count: int) -> bool:
+            nonlocal most, since
+            if count > most:
+                most, since = count, time.monotonic()
+            return count >= before * 2 // 3 or time.monotonic() - since >= UNCHANGED_S
+
+        found = await until(lambda: self._count_leaders(node), is_over, RETURN_S)
+        return most if found is None else found
+
+    async def _count_leaders(self, node: Server, *, movable: bool = False) -> int:
+        """Count the regions that a store leads; with ``movable`` only those that another store could lead."""
+        stores = {each.id for each in await self._api.stores() if each.address == node.host_port}
+        led = [region for region in await self._api.regions() if region.leader in stores]
+        return sum(len(region.stores) > 1 or not movable for region in led)
 
     async def _resign(self, name: str) -> None:
         """Let another member of PD lead, if there is one."""
@@ -123,7 +162,7 @@ class NodeUpgrades:
 
     @contextlib.asynccontextmanager
     async def _without_leaders(self, node: Server) -> AsyncIterator[int]:
-        """Let a store lead no region while the block runs. Yields how many it still leads after ``EVICT_S``."""
+        """Let a store lead no region while the block runs. Yields how many it still leads; -1 if PD does not say."""
         stores = await self._api.stores()
         store = next((each.id for each in stores if each.address == node.host_port), None)
         if store is None:
@@ -132,16 +171,14 @@ class NodeUpgrades:
             yield len(await self._api.regions())
             return
 
-        async def count_leaders() -> int:
-            return sum(region.leader == store for region in await self._api.regions())
-
         async def is_free() -> bool:
             await self._api.stop_evicting(store)
             return True
 
         try:
             await self._api.evict_leaders(store)
-            left = await until(count_leaders, lambda count: not count, EVICT_S)
+            await until(lambda: self._count_leaders(node, movable=True), lambda count: not count, EVICT_S)
+            left = await until(lambda: self._count_leaders(node), lambda _: True, UNDO_S)
             yield -1 if left is None else left
         finally:
             await until(is_free, bool, UNDO_S)

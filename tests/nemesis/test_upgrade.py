@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
@@ -10,10 +11,13 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.generators import each as each_time
+from quorumquake.harness.core.generators import sequence
 from quorumquake.harness.core.interfaces import Context
 from quorumquake.harness.core.op import NEMESIS, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.extension import until_upgraded
 from quorumquake.nemesis.schedule import Schedule, draw_schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import Topology
@@ -131,6 +135,22 @@ def test_a_node_that_does_not_serve_stops_the_upgrade_but_not_the_faults():
     assert [node for node, *_ in play.steps] == ["pd2", "pd3"]
     assert play.state.stopped
     assert any(op.f == "start-pause" and begin > 200 * SECOND for op, begin, _ in play.spans)
+
+
+@pytest.mark.parametrize(("targets", "goes_on"), [(["kv1"], True), ([], False)])
+def test_the_main_phase_waits_for_a_long_step_but_not_for_attempts_that_fail(targets, goes_on):
+    work = each_time(lambda ctx: Op(-1, ctx.time, 0, "invoke", "read"))
+    nemesis = SimpleNamespace(upgrade=RollingUpgrade(TOPOLOGY, Upgrades()), generator=sequence)
+    main = until_upgraded(work, nemesis, 100 * SECOND)
+
+    def works_at(second: int) -> bool:
+        return main.next(Context(second * SECOND, (0,), {0: 0}, Streams(1))) is not None
+
+    assert works_at(0)
+    main.update(step := Op(-1, 50 * SECOND, NEMESIS, "info", UPGRADE, {"node": "kv1"}))
+    assert works_at(600)
+    main.update(done(step, 650 * SECOND, targets=targets))
+    assert (works_at(790), works_at(800)) == (goes_on, False)
 
 
 def test_a_run_that_is_too_short_is_refused():

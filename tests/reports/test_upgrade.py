@@ -18,25 +18,28 @@ from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.history.history import History
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import results_json, run_text
+from quorumquake.reports.upgrade import costs_of, upgrade_lines, upgrade_section
 from tests.reports import made
 
 STEPS = {"pd1": (8, 11), "kv1": (15, 20), "kv2": (26, 30)}  # the first takes over at once, the second one blocks all
 
 
-def upgrade(bank: made.Bank, number: int, node: str, times: tuple[int, int], error: str | None = None) -> None:
+def upgrade(
+    bank: made.Bank, number: int, node: str, times: tuple[int, int], error: str | None = None, **measured: Any
+) -> None:
     """Add a step, from one second to another."""
     begin, end = times
     plan = {"id": number, "node": node, "from": "v8.5.3", "to": "v8.5.4"}
-    evidence = {"verified": error is None, "measured": {"seconds": {"serve": 2.5}}}
+    evidence = {"verified": error is None, "measured": {"seconds": {"serve": 2.5}, **measured}}
     bank.add(begin * SECOND, "nemesis", "info", "upgrade", plan)
     bank.add(end * SECOND, "nemesis", "info", "upgrade", {**plan, "targets": [node], "evidence": evidence}, error)
 
 
-def upgraded_bank(error: str | None = None) -> History:
+def upgraded_bank(error: str | None = None, **of_kv1: Any) -> History:
     """A run of 40 s. Operations take five times as long in the steps; from 16 to 18 s none succeeds."""
     bank = made.Bank()
     for number, (node, times) in enumerate(STEPS.items(), 1):
-        upgrade(bank, number, node, times, error if node == "kv2" else None)
+        upgrade(bank, number, node, times, error if node == "kv2" else None, **(of_kv1 if node == "kv1" else {}))
     bank.fault("partition", 32 * SECOND, 36 * SECOND, ["kv1"], {"dropped": 12})
     spans = [(begin * SECOND, end * SECOND) for begin, end in STEPS.values()]
     bank.run(16 * SECOND, 20 * MS, lambda at: 5.0 if any(a <= at <= b for a, b in spans) else 1.0)
@@ -129,7 +132,7 @@ def test_the_steps_are_no_faults_and_are_in_all_formats(monkeypatch):
     text, page = run_text(results, overview(history)), made.page(results, history)
     assert "1 verified fault (1 partition)" in text
     assert "upgrade:    3 nodes from v8.5.3 to v8.5.4 in 22 s" in text
-    assert re.search(r" kv1 +15 s +5 s +\S+ ms +\S+ ms +2 s +verified\n", text)
+    assert re.search(r" kv1 +15 s +5 s +\S+ ms +\S+ ms +2 s +- +verified\n", text)
     assert max(map(len, text.partition("upgrade:")[2].splitlines()[1:5])) <= 80
     assert "3 nodes from v8.5.3 to v8.5.4 in 22 s." in page
     assert page.count("&#10003; verified") == 4
@@ -146,6 +149,17 @@ def test_a_failed_step_says_why():
     assert re.search(r" kv2 +26 s .*failed\n", text)
     assert "kv2: the new server does not serve" in text
     assert "does not serve: it gives up &lt;b&gt;" in made.page(results, history)
+
+
+def test_a_store_that_still_led_regions_is_shown_and_its_outage_is_not_charged_to_the_release():
+    history = upgraded_bank(leaders_before=7, leaders_left=6, leaders_back=2, unready="some regions lack replicas")
+    text = "\n".join(upgrade_lines(judged(history)))
+    assert re.search(r"kv1 .* 6 +forced\n", text)
+    assert "kv1: it still led 6 regions when it was stopped" in text
+    assert "kv1: the step ended before the cluster was whole: some regions lack replicas" in text
+    assert upgrade_section(judged(history))["rows"][1][0][-1] == "7 / 6 / 2"
+    forced, orderly = upgrade_steps(history)[1], upgrade_steps(upgraded_bank(leaders_left=0))[1]
+    assert [costs_of(steps)[0].cells[-1] for steps in ([forced], [orderly])] == ["all forced", "2 s"]
 
 
 def test_results_without_the_steps_are_shown_without_them():

@@ -44,6 +44,8 @@ class FakeCluster:
         self.versions = dict.fromkeys(["pd1", "pd2", "pd3", *STORES], "1.0.0")
         self.pd_leader = "pd1"
         self.leaders = [1, 2, 3]  # the store that leads each region
+        self.replicas = (1, 2, 3)
+        self.evicts = self.balances = self.loads = True  # whether PD moves leaders away, and back; loads the regions
         self.failing: dict[str, ServerExit] = {}
         self.servers = self.pd = self.api = self.exits = self
         self.upgrades = NodeUpgrades(self, "v2", self.replace)
@@ -114,14 +116,21 @@ class FakeCluster:
         return [StoreInfo(int(name[2]), addresses[name], self.versions[name], "Up", 3) for name in STORES]
 
     async def regions(self) -> list[Region]:
-        return [Region(at, b"", b"", (1, 2, 3), leader, healthy=True) for at, leader in enumerate(self.leaders)]
+        return [Region(at, b"", b"", self.replicas, leader, healthy=True) for at, leader in enumerate(self.leaders)]
 
     async def evict_leaders(self, store_id: int) -> None:
         await self._do(f"evict {store_id}")
-        self.leaders = [2 if leader == store_id else leader for leader in self.leaders]
+        self.before = self.leaders
+        if self.evicts:
+            self.leaders = [2 if leader == store_id else leader for leader in self.leaders]
 
     async def stop_evicting(self, store_id: int) -> None:
         await self._do(f"stop evicting {store_id}")
+        if self.balances and self.calls[-2].startswith("start"):
+            asyncio.get_running_loop().call_later(0.05, setattr, self, "leaders", self.before)
+
+    async def has_loaded_regions(self, _address: str) -> bool:
+        return self.loads
 
 
 @pytest.fixture
@@ -129,14 +138,46 @@ def cluster():
     return FakeCluster()
 
 
-def test_a_store_loses_its_leaders_before_it_stops(cluster):
+def test_a_store_loses_its_leaders_before_it_stops_and_gets_them_back(cluster):
+    cluster.leaders = [1, 1, 1, 2]
     evidence = asyncio.run(cluster.upgrades.upgrade("kv1"))
     assert cluster.calls == ["evict 1", "stop kv1", "replace kv1 kv:v2", "start kv1", "stop evicting 1"]
     assert evidence.verified
     assert evidence.measured | {"seconds": None} == {
-        "seconds": None, "image": "kv:v2", "leaders_left": 0, "version": "2.0.0",
+        "seconds": None, "image": "kv:v2", "version": "2.0.0",
+        "leaders_before": 3, "leaders_left": 0, "leaders_back": 3,
     }  # fmt: skip
-    assert list(evidence.measured["seconds"]) == ["move leaders", "stop", "start", "serve", "catch up"]
+    assert list(evidence.measured["seconds"]) == [
+        "move leaders",
+        "stop",
+        "start",
+        "serve",
+        "catch up",
+        "leaders return",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("node", "lacking", "limit", "left"),
+    [
+        ("kv1", "evicts", "EVICT_S", {"leaders_left": 3}),
+        ("kv1", "balances", "UNCHANGED_S", {"leaders_left": 0, "leaders_back": 0}),
+        ("pd3", "loads", "LOADED_S", {"unready": "pd3 has not loaded the regions"}),
+    ],
+)
+def test_a_step_says_what_it_waited_for_in_vain(monkeypatch, node, lacking, limit, left):
+    cluster = FakeCluster()
+    cluster.leaders = [1, 1, 1, 2]
+    setattr(cluster, lacking, False)
+    monkeypatch.setattr(module, limit, 0.05)
+    evidence = asyncio.run(cluster.upgrades.upgrade(node))
+    assert evidence.verified
+    assert left.items() <= evidence.measured.items()
+
+
+def test_a_store_does_not_wait_for_a_leader_that_has_no_other_replica(cluster):
+    cluster.replicas, cluster.evicts = (1,), False
+    assert asyncio.run(asyncio.wait_for(cluster.upgrades.upgrade("kv1"), 60)).measured["leaders_left"] == 1
 
 
 @pytest.mark.parametrize(("node", "before"), [("pd1", ["resign"]), ("pd3", [])])
