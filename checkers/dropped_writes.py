@@ -12,7 +12,13 @@ from collections.abc import Sequence
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of, f_code
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY, HALF_COMMIT, blame_client, judge_half_commits
+from quorumquake.checkers.client_blame import (
+    CLIENT_ANOMALY,
+    HALF_COMMIT,
+    NOT_READ_BACK,
+    blame_client,
+    judge_half_commits,
+)
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.stats import clients_work
 from quorumquake.harness.core.arrays import Longs
@@ -36,7 +42,7 @@ class DroppedWrites:
         """Judge a ``harness.history.history.History``."""
         calls = calls_of(history, READBACK)
         if not len(calls.invoked):
-            return Verdict(self.name, valid=True, note="no commit was read back")
+            return Verdict(self.name, valid=True, note=NOT_READ_BACK)
         readbacks = [history.op(int(position)) for position in calls.where(calls.outcome == OK_CODE).completed]
         broken = [op for op in readbacks if op.value["missing"]]
 

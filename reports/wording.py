@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, get_args
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.client_blame import CLIENT_CHECKERS, FALSE_FAILURE
+from quorumquake.checkers.client_blame import CLIENT_CHECKERS, FALSE_FAILURE, NOT_READ_BACK
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.cluster.api import CommitMode, ReadFrom
@@ -158,7 +158,8 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
         return f"{passed}{measured} {done}.{ignored}"
     reasons = _reasons(results)
     if client and not reasons:
-        return f"{client}. All other checks passed, but they cannot prove that TiKV kept its promises. {done}."
+        doubt = "" if FALSE_FAILURE in results.counts() else ", but they cannot prove that TiKV kept its promises"
+        return f"{client}. All other checks passed{doubt}. {done}."
     if client:
         reasons.insert(0, client)
     return f"{upper_first('; '.join(reasons)) or 'No checker reached a verdict'}. {done}."
@@ -175,9 +176,8 @@ def reading_words(results: Results) -> str:
 
 def _client_note(results: Results) -> str:
     """What the checkers of the client library found, without a full stop."""
-    return "; ".join(
-        each.note.rstrip(".") for each in results.verdicts if each.checker in CLIENT_CHECKERS and each.note
-    )
+    notes = [each.note.rstrip(".") for each in results.verdicts if each.checker in CLIENT_CHECKERS]
+    return "; ".join(note for note in notes if note and note != NOT_READ_BACK)
 
 
 def _reasons(results: Results) -> list[str]:

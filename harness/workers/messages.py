@@ -30,7 +30,7 @@ class Job(msgspec.Struct, frozen=True):
         addresses: the addresses of PD.
         deadline_ns: the time limit of an operation.
         client: the name of the client library.
-        routes: ``STORE=PROXY`` for each store that is reached through a proxy.
+        routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
         session: how to use an SQL database instead.
         value_size: the size to which values are padded; see ``cluster.padding``.
         access: the paths of the certificates, and the keyspace.

@@ -69,6 +69,12 @@ def test_a_denied_commit_is_found_if_the_operation_tried_again():
     assert judged("set", calls)[0].counts() == {"false-failure": 1}
 
 
+def test_a_run_without_readbacks_does_not_blame_the_client():
+    results, _ = judged("set", added(WROTE, OK))
+    assert headline(msgspec.structs.replace(results, valid=True, verdicts=results.verdicts[-1:])).startswith("Valid: ")
+    assert results.verdicts[-1].checker == "client-anomaly"
+
+
 def test_it_can_be_accepted():
     known = [KnownAnomaly("false-failure", "client-go 1.2.*", "https://example.org/2062", "2099-01-01")]
     results, verdict = judged("set", added(WROTE | SAID), known, client_anomalies="fail")

@@ -64,7 +64,7 @@ def store_opener(
         library: the name of the client library.
         addresses: PD's addresses.
         txn_timeout_s: the time limit of a transaction; tikv-client only limits each request.
-        routes: ``STORE=PROXY`` for each store that is reached through a proxy; only for client-go.
+        routes: ``SERVER=PROXY`` for each server that is reached through a proxy; only for client-go.
         access: the certificates and the keyspace.
 
     Raises:

@@ -110,7 +110,7 @@ class GoProcess(asyncio.Protocol):
     Args:
         program: the path of the program.
         addresses: PD's addresses.
-        routes: ``STORE=PROXY`` for each store that is reached through a proxy.
+        routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
         access: the certificates and the keyspace.
     """
 
