@@ -35,6 +35,7 @@ from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.plots import balance_figure, leader_figure, performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import reach_section
+from quorumquake.reports.reads import reads_section
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.server_exits import exits_in
 from quorumquake.reports.settings import applied_command, applied_settings
@@ -154,6 +155,7 @@ def render_report(
         exits=exits_in(results),
         performance=performance_figure(done, seen.causes, seen.duration_ns) if timed else "",
         outages=_outages(seen.outages),
+        reads=reads_section(history, results, spec),
         kinds=_kinds(history),
         errors=_errors(history, done),
         known=[entry for entry in entries_of([results.known]) if entry.covers],

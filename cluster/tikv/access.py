@@ -20,18 +20,21 @@ if TYPE_CHECKING:
 class Access:
     """The options ``--cacert``, ``--cert``, ``--key`` and ``--keyspace``; each is empty if it was not given.
 
-    The first three are paths. Only paths are passed on or recorded, never the content of the files.
+    The first three are paths. Only paths are passed on or recorded, never the content of the files. ``zone`` is
+    that of the clients, whose replicas client-go prefers.
     """
 
     cacert: str = ""
     cert: str = ""
     key: str = ""
     keyspace: str = ""
+    zone: str = ""
 
     @staticmethod
     def of(spec: RunSpec) -> Access:
         """Return how a run connects."""
-        return Access(spec.cacert, spec.cert, spec.key, spec.keyspace)
+        zone = (spec.client_zone or spec.zones.partition(",")[0]) if spec.client == "client-go" else ""
+        return Access(spec.cacert, spec.cert, spec.key, spec.keyspace, zone)
 
     def words(self) -> list[str]:
         """Return the options as words of a command line."""

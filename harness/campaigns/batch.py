@@ -21,6 +21,7 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.plan import plan_run
 from quorumquake.harness.run import run
 from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.reports.reads import compares_reads, find_reads, measure_reads
 from quorumquake.reports.statistics import measure, overview
 from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
 
@@ -45,6 +46,7 @@ def run_one(spec: RunSpec) -> RunOutcome:
         return msgspec.structs.replace(_INTERRUPTED, folder=str(finished.folder.path), took_s=time.monotonic() - begun)
     seen = overview(finished.history, spec.concurrency)
     unknown = finished.history.ops(INFO_CODE)
+    reads = find_reads(finished.history) if compares_reads(spec.zones, finished.results) else []
     text = finished.failure
     if not text and finished.results.anomalies():
         told = incident_summary(finished.results) if incident_words(finished.results) else ""
@@ -56,7 +58,7 @@ def run_one(spec: RunSpec) -> RunOutcome:
         summary=text or summary(finished.results, seen, names_faults=False),
         anomalies=finished.results.anomaly_names(),
         faults=dict(Counter(fault.kind for fault in faults_of(finished.history) if fault.verified)),
-        measures=measure(finished.history, seen),
+        measures=measure(finished.history, seen) | measure_reads(reads),
         took_s=time.monotonic() - begun,
         known=finished.results.known,
         assumed=finished.results.assumptions(),

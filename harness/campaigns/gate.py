@@ -24,6 +24,7 @@ from quorumquake.harness.core.options import ACCESS, KNOWN, RUN, SERVERS, RunSpe
 from quorumquake.harness.core.toml_file import read_toml
 from quorumquake.harness.plan import plan_run, spec_of, used_client
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
+from quorumquake.reports.reads import READ_MEASURES
 from quorumquake.reports.text import count, say
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
@@ -71,9 +72,9 @@ class Limit(NamedTuple):
     @staticmethod
     def read(text: str) -> Limit:
         """Read a limit; raise a UsageError if it is none."""
-        match = re.fullmatch(r"\s*(\w+)\s*([<>])\s*(\S+)\s*", text)
-        if match is None or match[1] not in MEASURES:
-            names = ", ".join(MEASURES)
+        match = re.fullmatch(r"\s*([\w-]+)\s*([<>])\s*(\S+)\s*", text)
+        if match is None or match[1] not in (*MEASURES, *READ_MEASURES):
+            names = ", ".join([*MEASURES, "staleness", "read-p99", "stale-read-p99 and the like"])
             raise UsageError(f"{text!r} is not a limit such as 'p99 < 200ms'; there are limits for {names}")
         holds = operator.lt if match[2] == "<" else operator.gt
         if match[1] != "throughput":
@@ -204,6 +205,12 @@ def _limited(outcome: RunOutcome, limits: list[Limit]) -> RunOutcome:
         for each in limits
         if each.measure in outcome.measures and not each.holds(outcome.measures[each.measure], each.value)
     ]
+    idle = [each.text for each in limits if each.measure in READ_MEASURES and each.measure not in outcome.measures]
+    if outcome.code == ExitCode.VALID and idle and not broken:
+        summary = f"{idle[0]}, but no such read was measured; see --read-from and --zones"
+        return msgspec.structs.replace(
+            outcome, code=ExitCode.UNKNOWN, headline="A limit was not tested", summary=summary
+        )
     if outcome.code != ExitCode.VALID or not broken:
         return outcome
     return msgspec.structs.replace(

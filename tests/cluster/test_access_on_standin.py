@@ -104,7 +104,8 @@ def test_a_plain_cluster_says_what_to_omit(standin, access, tmp_path):
 
 def test_keyspaces_are_apart_and_pd_gets_their_prefix(secure, access):
     async def main():
-        ours, other = (qq.connect(secure.url, **asdict(access) | {"keyspace": name}) for name in ("pay", "DEFAULT"))
+        files = {"cacert": access.cacert, "cert": access.cert, "key": access.key}
+        ours, other = (qq.connect(secure.url, **files, keyspace=name) for name in ("pay", "DEFAULT"))
         api = PdApi([secure.pd_address], 20, access)
         try:
             first, second = await ours.begin("optimistic"), await ours.begin("optimistic")

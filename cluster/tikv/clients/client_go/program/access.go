@@ -19,6 +19,7 @@ func useAccess(arguments []string) []string {
 	flags.StringVar(&security.ClusterSSLCert, "cert", "", "file of the client's certificate")
 	flags.StringVar(&security.ClusterSSLKey, "key", "", "file of its private key")
 	keyspace := flags.String("keyspace", "", "name of a keyspace, for API version 2")
+	flags.StringVar(&clientZone, "zone", "", "zone of the clients, whose replicas are preferred")
 	flags.Parse(arguments)
 	config.UpdateGlobal(func(all *config.Config) { all.Security = security })
 	if *keyspace != "" {

@@ -115,7 +115,8 @@ func (p *fakePD) GetTS(context.Context) (int64, int64, error) { return time.Now(
 
 func (p *fakePD) GetAllStores(context.Context, ...opt.GetStoreOption) (stores []*metapb.Store, err error) {
 	for i, store := range p.cluster.stores {
-		stores = append(stores, &metapb.Store{Id: uint64(i + 1), Address: store.address})
+		labels := []*metapb.StoreLabel{{Key: "zone", Value: "zone" + strconv.Itoa(i)}}
+		stores = append(stores, &metapb.Store{Id: uint64(i + 1), Address: store.address, Labels: labels})
 	}
 	return stores, nil
 }

@@ -30,6 +30,9 @@ func (s *reader) open(connection *txnkv.Client, snapshot *txnsnapshot.KVSnapshot
 	if flags&flagFollower != 0 {
 		snapshot.SetReplicaRead(kv.ReplicaReadFollower)
 	}
+	if flags&(flagFollower|flagStale) != 0 {
+		preferZone(snapshot)
+	}
 	variables := *kv.DefaultVars
 	variables.Killed = &s.killed
 	snapshot.SetVars(&variables)

@@ -9,7 +9,18 @@ import (
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/txnkv"
+	"github.com/tikv/client-go/v2/txnkv/txnsnapshot"
 )
+
+var clientZone string // empty without zones
+
+// preferZone lets reads that need no leader ask a replica in the zone of the clients, also if it leads. client-go does
+// that for gets and batch gets, but not for scans.
+func preferZone(snapshot *txnsnapshot.KVSnapshot) {
+	if clientZone != "" {
+		snapshot.SetMatchStoreLabels([]*metapb.StoreLabel{{Key: "zone", Value: clientZone}})
+	}
+}
 
 // readReplica reads keys at r.ts from the replica with the number r.limit of each region, in the order of store ids. The
 // reply has a source for each key.
