@@ -27,6 +27,7 @@ from quorumquake.harness.core.time import MILLISECOND
 
 CLIENTS: Final = "clients"  # as the source of a link
 ATTEMPTS: Final = 3  # to measure a round trip; the fastest counts
+_CLOSE_MS: Final = 3  # a result that is so close to the plan needs no further attempt
 _LATE_S: Final = 0.3  # how much longer than planned the first attempt may take; each further one gets twice as much
 
 
@@ -51,6 +52,7 @@ class Delays:
         self._zones: Zones | None = None
         self._zone_of: Mapping[str, str] = {}
         self._slow_ms: dict[str, int] = {}  # what a fault adds to the messages from a node
+        self._otherwise: frozenset[str] = frozenset()  # the nodes that ``networks`` degrades
         self._processes: dict[str, DelayProcess] = {}
         self._lock = asyncio.Lock()
 
@@ -68,19 +70,24 @@ class Delays:
         """
         capabilities = self._networks.capabilities()
         queued = capabilities[QUEUED_DELAY].available and not capabilities["delay"].available
+        rest = msgspec.structs.replace(how, delay_ns=0)
+        has_rest, had_rest = rest != Degradation(), not self._otherwise.isdisjoint(nodes)
+        self._otherwise = self._otherwise.union(nodes) if has_rest else self._otherwise.difference(nodes)
         if not queued or not (how.delay_ns or self._slow_ms.keys() & set(nodes)):
             return await self._networks.degrade(nodes, how)
+        if had_rest:
+            await self._networks.degrade(nodes, Degradation())
         async with self._lock:
             self._slow_ms |= dict.fromkeys(nodes, -(-how.delay_ns // MILLISECOND))
             await self._apply()
             self._slow_ms = {name: ms for name, ms in self._slow_ms.items() if ms}
             present = [node.name for node in self._nodes()]
             others = [CLIENTS, *[name for name in present if name not in nodes][:PEERS]]
-            delayed = await self.measure([(other, name) for name in nodes if name in present for other in others])
-        rest = msgspec.structs.replace(how, delay_ns=0)
-        evidence = await self._networks.degrade(nodes, rest)
-        if rest == Degradation() and how.delay_ns:  # its datagrams do not wait for a delay that it does not know
+            links = [(other, name) for name in nodes if name in present for other in others]
+            delayed = await self.measure([link for link in links if not self._networks.is_cut(link)])
+        if not has_rest:
             return delayed
+        evidence = await self._networks.degrade(nodes, rest)
         return Evidence(evidence.verified and delayed.verified, evidence.measured | delayed.measured)
 
     def _planned_ms(self, source: str, target: str) -> int:
@@ -117,7 +124,7 @@ class Delays:
         """Measure round trips by connection attempts, which the kernel answers also for a dead or frozen server.
 
         The evidence has ``round_trip_ms`` and ``planned_ms`` for each link that answered, and ``silent`` for the
-        others, which a partition may cut. It is verified if some answered, and none too early.
+        others. It is verified if some answered, and none too early.
         """
         nodes = {node.name: node for node in self._nodes()}
         found = await all_of(self._round_trip_ms(nodes.get(a), nodes[b], self._planned_ms(a, b)) for a, b in links)
@@ -147,6 +154,8 @@ class Delays:
                         with contextlib.suppress(ConnectionRefusedError):
                             await asyncio.get_running_loop().sock_connect(stream, (target.address, target.port))
                     times.append(1000 * (time.monotonic() - began))
+                if times and times[-1] < planned_ms + _CLOSE_MS:
+                    break
         finally:
             for each in sockets:
                 each.close()

@@ -152,6 +152,10 @@ class NodeNetworks:
         is_cut = bool(links) and not carrying and all(count > 0 for count in caught.values())
         return Evidence(is_cut and not any(results[link].is_silent for link in reverse), measured)
 
+    def is_cut(self, link: Link) -> bool:
+        """Whether a cut in force drops the messages of this link in either direction."""
+        return not self._cut_links().isdisjoint((link, link[::-1]))
+
     def _cut_links(self) -> set[Link]:
         return {link for cut in self._cuts for link in cut.links}
 

@@ -29,7 +29,7 @@ SPLITS = [b"b", b"c", b"d", b"e"]
         ({"zones": "a,b", "round_trips": "60"}, "round-trips must be times"),
         ({"zones": "a,b", "round_trips": "501ms"}, "at most 500ms"),
         ({"zones": "east,west", "round_trips": "east-wets=5ms"}, "did you mean 'west'"),
-        ({"zones": "east,west", "client_zone": "est"}, "did you mean 'east'"),
+        ({"zones": "east,west", "client_zone": "eastt"}, "did you mean 'east'"),
         ({"round_trips": "5ms"}, "--round-trips needs --zones"),
         ({"zones": "a,b,c,d", "nodes": 3}, "4 zones need at least 4 stores, not 3"),
         ({"zones": "a,b", "cluster": "pd://127.0.0.1:1", "client": "client-go"}, "--zones needs --cluster sim or"),
@@ -69,10 +69,11 @@ def test_a_stale_read_stays_in_the_zone_of_the_clients_and_others_cross_zones():
         await cluster.start([])
         store = cluster.store("client")
         ts = await store.current_timestamp()
+        await read(store, ts, "stale")  # from now on, the leader tells the others which timestamps they can serve
         for leader, round_trip_ms in ((0, 60), (1, 20)):
             assert (await cluster.faults.lead_from(leader)).verified
-            await cluster.clock.sleep_until(cluster.clock.now() + 5 * SECOND)
             await read(store, ts, "leader")  # finds the leader
+            await cluster.clock.sleep_until(cluster.clock.now() + 5 * SECOND)
             assert await read(store, ts, "leader") == (f"kv{leader + 1}", round_trip_ms)
             for _ in range(5):
                 assert await read(store, ts, "stale") == ("kv3", 0)
