@@ -20,7 +20,7 @@ def check_options(spec: RunSpec, usual_locks: str) -> None:
     if spec.simulated or spec.uses_sql:
         raise UsageError("--commit pipelined needs a real TiKV: use --cluster docker or --cluster pd://HOST:PORT")
     if spec.locks not in (None, "optimistic"):
-        raise UsageError(f"--commit pipelined is only for optimistic transactions; omit --locks {spec.locks}")
+        raise UsageError("--commit pipelined is only for optimistic transactions; use --locks optimistic")
     if usual_locks == "pessimistic" and not spec.locks:
         raise UsageError(f"--commit pipelined is only for optimistic transactions, and {spec.workload} uses others")
 

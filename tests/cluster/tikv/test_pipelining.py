@@ -17,7 +17,7 @@ REAL = {"cluster": "pd://127.0.0.1:1", "client": "client-go", "seed": 1}
         ("bank", {}, "needs a real TiKV"),
         ("bank", {"cluster": "postgresql://127.0.0.1:1/db"}, "needs a real TiKV"),
         ("bank", REAL | {"client": "tikv-client"}, "add --client client-go"),
-        ("bank", REAL | {"locks": "mixed"}, "omit --locks mixed"),
+        ("bank", REAL | {"locks": "mixed"}, "use --locks optimistic"),
         ("cache", REAL, "cache uses others"),
     ],
 )
