@@ -114,7 +114,7 @@ def _step(fault: InjectedFault, **cost: Any) -> Step:
     plan = fault.plan
     begun = bool(fault.targets)
     recovery = fault.recovery
-    leaders = {name: found for name in _LEADERS if type(found := fault.measured.get(name)) is int}
+    cost |= {name: found for name in _LEADERS if type(found := fault.measured.get(name)) is int}
     return Step(
         node=str(plan.get("node", "")),
         old=str(plan.get("from", "")),
@@ -126,7 +126,7 @@ def _step(fault: InjectedFault, **cost: Any) -> Step:
         error="" if fault.error is None else str(fault.error),
         recovery_ns=recovery.last_ns if recovery and not recovery.failed else None,
         unready=str(fault.measured.get("unready", "")),
-        **(cost | leaders) if begun else {},
+        **cost if begun else {},
     )
 
 

@@ -127,6 +127,12 @@ def _verdicts(outcomes: Mapping[str, RunOutcome]) -> list[str]:
     return [each.verdict for each in outcomes.values() if not each.missing]
 
 
+def missed_by_all(outcomes: Iterable[RunOutcome]) -> str:
+    """Name what none of the valid runs has reached; empty if there is nothing."""
+    tables = [each.reach for each in outcomes if each.reach and each.code == ExitCode.VALID]
+    return missed_words(total_reach(tables), " in any valid run") if tables else ""
+
+
 def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
     """Return a summary, and an explanation of each run that is not valid."""
     page = Page()
@@ -139,9 +145,7 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
         page.add(f"found: {listed(found)}")
     for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
         page.add(f"in {count(runs, 'valid run')}: {printable(phrase, _TEXT)}")
-    tables = [each.reach for each in outcomes.values() if each.reach and each.code == ExitCode.VALID]
-    if tables and (missed := missed_words(total_reach(tables), " in any valid run")):
-        page.add(missed)
+    page.add(missed_by_all(outcomes.values()))
     interrupted = [outcome for outcome in outcomes.values() if outcome.code == ExitCode.INTERRUPTED]
     if interrupted:
         page.add(f"{len(outcomes) - len(interrupted)} of {count(len(outcomes), 'run')} ended before the interruption")

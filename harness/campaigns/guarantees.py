@@ -27,7 +27,7 @@ from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
 from quorumquake.reports.guarantees import NOT_APPLICABLE, NOT_TESTED, LiveTable, Row, headline, render_guarantees
 from quorumquake.reports.known import known_labels
-from quorumquake.reports.many_runs import RunOutcome, known_in
+from quorumquake.reports.many_runs import RunOutcome, known_in, missed_by_all
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.text import as_json, count, either, say, show, upper_first
 
@@ -86,14 +86,14 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     done = [outcome for each in outcomes.values() for outcome in each]
     for entry in known_in(done):
         say(f"warning: {warning}" if (warning := entry.warning()) else f"known: {entry.name}: {entry.words(len(done))}")
-    show(as_json(list(rows.values())) if typed.get("format") == "json" else _summary(list(rows.values()), page))
+    show(as_json(list(rows.values())) if typed.get("format") == "json" else _summary(list(rows.values()), done, page))
     untested = [ExitCode.UNKNOWN for row in rows.values() if row.verdict == NOT_TESTED]
     return worst_code([*(outcome.code for outcome in done), *untested])
 
 
-def _summary(rows: Sequence[Row], page: Path) -> str:
-    """Return the headline, the option that leaves out what was not tested, and where the page is."""
-    lines = ["", headline(rows)]
+def _summary(rows: Sequence[Row], runs: Sequence[RunOutcome], page: Path) -> str:
+    """Return the headline, what no run reached, the option that leaves out what was not tested, and the page."""
+    lines = ["", headline(rows), *filter(None, [missed_by_all(runs)])]
     others = [row.name for row in rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
     if others and any(row.verdict == NOT_TESTED for row in rows):
         lines.append(f"to test the others alone: --only {','.join(others)}")
