@@ -94,6 +94,7 @@ class DockerCluster(TikvCluster):
         events = self._distant.find_events if self._distant else partial(find_events, engine, layout.name)
         trial = partial(try_commands if shares_machine else distant.try_commands, engine)
         super().__init__(list(self.hosts.values()), client, events, trial)
+        self.meter.shared = False
         self.clocks = ServerClocks(self.servers, self.witness_skew) if shares_machine else None
         membership = SimpleNamespace(add_store=self.add_store, remove_store=self.remove_store)
         self.faults = CombinedFaults(*self.faults.parts, self.clocks, membership)

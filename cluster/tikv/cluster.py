@@ -57,7 +57,7 @@ class TikvCluster(HostCluster):
         self.pd_addresses = tuple(f"{host.address}:{host.port}" for host in hosts if host.role == "pd")
         self.api = PdApi(self.pd_addresses, access=access)
         open_api = partial(PdApi, self.pd_addresses, access=access)
-        self.meter = StoreMeter(open_api, lambda address: self.servers.name_at(address), shared=False)  # noqa: PLW0108
+        self.meter = StoreMeter(open_api, lambda address: self.servers.name_at(address))  # noqa: PLW0108
         super().__init__(hosts, TikvHabits(self.api, self.meter), events, try_commands)
         self.pd = PdFaults(self.api, self.servers.name_at)
         self.client_links = ClientLinks()

@@ -65,7 +65,7 @@ class ExternalCluster:
         self.pd_addresses = parse_pd_url(url) if url else ()
         self.clock = RealClock()
         open_api = partial(PdApi, self.pd_addresses, _PD_TIMEOUT_S, access)
-        self.meter = StoreMeter(open_api, shared=True) if url else None
+        self.meter = StoreMeter(open_api, every_s=0) if url else None
         self.faults = CombinedFaults(reason=f"{REASON}: use --nemesis none, or --hosts")
         self._client = client
         self._open_store: library.OpenStore | None = None

@@ -79,12 +79,18 @@ class StoreMeter:
     Args:
         open_api: returns a client of PD, which the meter closes.
         name_at: returns the name of the store at ``HOST:PORT``.
-        shared: whether the cluster belongs to others. It is then read only at the start and at the end.
+        every_s: the seconds between two readings; 0 if the stores are read only at the start and at the end.
+
+    Attributes:
+        shared: whether others may use the cluster, too.
     """
 
-    def __init__(self, open_api: Callable[[], PdApi], name_at: Callable[[str], str] = str, *, shared: bool) -> None:
-        self.every_s = 0.0 if shared else EVERY_S
-        self._open_api, self._name_at, self._shared = open_api, name_at, shared
+    def __init__(
+        self, open_api: Callable[[], PdApi], name_at: Callable[[str], str] = str, every_s: float = EVERY_S
+    ) -> None:
+        self.every_s = every_s
+        self.shared = True
+        self._open_api, self._name_at = open_api, name_at
         self._api: PdApi | None = None  # while it counts
         self._client: httpx.AsyncClient | None = None
         self._stores: dict[str, _Store] = {}
@@ -120,7 +126,7 @@ class StoreMeter:
             return Reach(counts, "no store answered with its metrics")
         why = "the metrics of the stores lack the series" if None in counts.values() else ""
         gaps = [name for (name, store), each in zip(self._stores.items(), read, strict=True) if store.has_gap(each)]
-        return Reach(counts, why, sorted(gaps), self._shared)
+        return Reach(counts, why, sorted(gaps), self.shared)
 
     async def before_order(self, node: str, order: Order) -> None:
         """Read a store that is about to end, for at most ``BEFORE_END_S``.

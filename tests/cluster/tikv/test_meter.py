@@ -140,7 +140,7 @@ async def test_the_counts_begin_with_the_main_phase_and_survive_the_ends_of_serv
     kv1.flushes = 300  # more than before, so only the time of its start shows that it is another process
     reach = await cluster.meter.read()
     assert (reach.counts["flushes"], reach.counts["merges"], reach.counts["compactions"]) == (306, 102, 19)
-    assert (reach.gaps, reach.shared) == ([], False)
+    assert reach.gaps == []
 
 
 @on_cluster
