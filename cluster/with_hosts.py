@@ -5,16 +5,18 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, ignore_step
-from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.listed.file import read_hosts
 from quorumquake.cluster.hosts.listed.nodes import OF_NETWORKS, OF_SERVERS, ListedNodes
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.guest import GuestApi
 from quorumquake.cluster.tikv.habits import TikvHabits
+from quorumquake.cluster.tikv.meter import StoreMeter
+from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.server_exits import ServerExit
@@ -23,10 +25,13 @@ OWN_FAULT: Final = "own_fault"
 _OF_REGIONS: Final = ("transfer_region_leader", "split_region", "merge_region")
 
 
-class _PanicsOfTikv(Habits):
-    """The log of an exit may go on into the next start, so it cannot show that the server had served."""
+class _RestartedByOthers(TikvHabits):
+    """PD and TiKV, which systemd or an engine starts again."""
 
-    panic = TikvHabits.panic
+    def has_served(self, log: Sequence[str]) -> bool:
+        """The log of an exit may go on into the next start, so it proves nothing."""
+        del log
+        return False
 
 
 class ClusterWithHosts:
@@ -43,10 +48,14 @@ class ClusterWithHosts:
             raise UsageError(
                 f"{path} has the id of a TiKV cluster: add --cluster pd://HOST:PORT, so that it is checked"
             )
-        self.listed = ListedNodes(file, path, _PanicsOfTikv() if cluster.pd_addresses else None)
         self.nodes = tuple(Node(name, node.role) for name, node in file.nodes.items())
         self._api = GuestApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
-        of_pd = [PdFaults(self._api, self._api.name_at)] if self._api else []
+        habits, of_pd, self.meter = None, [], None
+        if self._api is not None:
+            open_api = partial(PdApi, cluster.pd_addresses, access=cluster.access)
+            self.meter = StoreMeter(open_api, self._api.name_at, shared=True)
+            habits, of_pd = _RestartedByOthers(self._api, self.meter), [PdFaults(self._api, self._api.name_at)]
+        self.listed = ListedNodes(file, path, habits)
         self.faults = CombinedFaults(self.listed.servers, self.listed.networks, *of_pd)
         self._needs: Collection[str] = ()
 
@@ -100,7 +109,9 @@ class ClusterWithHosts:
                 try:
                     await asyncio.get_running_loop().getaddrinfo(name, host.port)
                 except socket.gaierror:
-                    self._cluster.routes.insert(0, f"{name}:{host.port}={host.address}:{host.port}")
+                    if self._cluster.proxy is not None:  # it connects by the name
+                        raise EnvironmentFailure(f"add `{host.address} {name}` to /etc/hosts for this fault") from None
+                    self._cluster.routes.append(f"{name}:{host.port}={host.address}:{host.port}")
 
     async def require_calm(self) -> None:
         """Raise an EnvironmentFailure unless all servers run, and this run still has them reserved."""

@@ -16,9 +16,9 @@ def ask_pd(path):
 
 
 def test_the_bank_is_valid_under_verified_faults_and_other_clusters_are_refused(
-    bed, standin_binaries, docker_engine, tmp_path
+    bed, standin_binaries, standin_images, tmp_path
 ):
-    url, shell, file = bed.add_tikv(standin_binaries), Shell(tmp_path, ("", "", "")), tmp_path / "hosts.toml"
+    url, shell, file = bed.add_tikv(standin_binaries), Shell(tmp_path, standin_images), tmp_path / "hosts.toml"
     drafted = wait_for(lambda: (text := shell.run("hosts", url, "--ssh", "tidb").stdout).count("[nodes.") == 6 and text)
     assert '"/tidb-deploy/pd-2379/log/pd.log"' in drafted
     run = ("run", "bank", "--cluster", url, "--hosts", file, "--rate", "40", "--concurrency", "6", "--seed", "1")

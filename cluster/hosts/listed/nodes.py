@@ -71,7 +71,8 @@ class ListedNodes:
             await lease.begin()
         except JobExists:
             raise JobExists(
-                f"another run uses {name}: wait until it ends, or for {LEASE_S} s if it was killed"
+                f"another run uses {name}: wait until it ends; if it was killed, wait {LEASE_S} s or run "
+                f"`quorumquake cluster heal --hosts {self.path}`"
             ) from None
         self._reserved[name] = lease
 
@@ -142,8 +143,11 @@ class ListedNodes:
             try:
                 await self._reserve(name)
             except JobExists:  # that of a run which was killed ends soon
+                host = self.hosts[name]
                 if time.monotonic() > deadline:
-                    raise
+                    if await host.renew_job(host.job_prefix + _RUN):
+                        raise
+                    await host.end_job(host.job_prefix + _RUN)  # it was created, but never ran
                 await asyncio.sleep(1)
         for job in await self._fault_jobs(name):
             await self.hosts[name].end_job(job)
