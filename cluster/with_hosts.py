@@ -18,7 +18,7 @@ from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.pd_operations import PdFaults
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.server_exits import ServerExit
 
 OWN_FAULT: Final = "own_fault"

@@ -27,15 +27,12 @@ def test_a_failover_loses_commits_unless_the_standby_is_synchronous(tmp_path, sy
         if synchronous:
             query(primary.url, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
         wanted = "sync" if synchronous else "async"
-        wait_for(
-            lambda: wanted in map(lambda row: row[0], query(primary.url, "SELECT sync_state FROM pg_stat_replication"))
-        )
+        wait_for(lambda: query(primary.url, f"SELECT 1 FROM pg_stat_replication WHERE sync_state = '{wanted}'"))
         psql = f"{find_program('psql')} -XqAt {standby.url}"
         (tmp_path / "hosts.toml").write_text(FAILOVER.format(standby=psql, primary=primary.process.pid))
         url = primary.url.replace(f":{primary.port}/", f":{primary.port},127.0.0.1:{standby.port}/")
         options = ("--hosts", "hosts.toml", "--nemesis", "failover", "--time-limit", "16", "--seed", "1")
         done = quorumquake("run", "bank", "--cluster", f"{url}?target_session_attrs=read-write", *options, cwd=tmp_path)
-    print(done.stdout + done.stderr)
     assert done.returncode == (ExitCode.VALID if synchronous else ExitCode.ANOMALY), done.stdout + done.stderr
     assert "failover" in done.stdout
     assert ("lost" in done.stdout) != synchronous

@@ -116,4 +116,3 @@ def test_the_bank_is_valid_over_tls_on_servers_with_names_of_their_own_network(s
         )
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     assert verified_kinds(shell.newest()) == {"partition", "kill", "pause"}
-    print(done.stdout + done.stderr)

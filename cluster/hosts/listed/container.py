@@ -12,7 +12,7 @@ import json
 import os
 import secrets
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -41,15 +41,19 @@ _PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 class ContainerHost(ListedHost):
     """A node with ``reach = "docker:"``. Its ``address`` follows the container's, which may change at a start."""
 
-    def __init__(self, name: str, listed: ListedNode, engine: Callable[[], Engine]) -> None:
+    def __init__(self, name: str, listed: ListedNode) -> None:
         super().__init__(name, listed)
-        self._engine = engine
+        self._connection: Engine | None = None
         self._container = listed.container
         self._url = f"http://engine/containers/{listed.container}"
         self._inspected: dict[str, Any] = {}
         self._log_time = 0.0
         self._tools: tuple[Lease, str] | None = None  # a helper for commands, and the start whose network it has
         self._finding_tools = asyncio.Lock()
+
+    def _engine(self) -> Engine:
+        self._connection = self._connection or Engine()
+        return self._connection
 
     async def _call(self, method: str, *arguments: Any, **options: Any) -> Any:
         engine = self._engine()
@@ -236,6 +240,8 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
         await super().close()
         with contextlib.suppress(EnvironmentFailure):  # it ends by itself
             await self._end_tools()
+        if self._connection is not None:
+            self._connection.close()
 
 
 def _seconds(time: str) -> float:

@@ -7,7 +7,7 @@ import functools
 import time
 from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.listed.file import DOCKER, HostsFile, ListedNode
@@ -20,9 +20,6 @@ from quorumquake.cluster.hosts.listed.systemd import SystemdHost
 from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 
-if TYPE_CHECKING:
-    from quorumquake.cluster.hosts.docker.engine import Engine
-
 OF_SERVERS: Final = ("kill", "stop", "pause")
 OF_NETWORKS: Final = ("partition", "degrade")
 _RUN: Final = "run"  # the job that reserves a node
@@ -34,26 +31,14 @@ class ListedNodes:
     def __init__(self, file: HostsFile, path: Path, habits: Habits | None = None) -> None:
         self.file = file
         self.path = path
-        self._engine: Engine | None = None
         connection = functools.cache(Ssh)
         self.hosts = {
-            name: self._container(name, node)
-            if node.reach == DOCKER
-            else SystemdHost(name, node, connection(node.reach))
+            name: _container(name, node) if node.reach == DOCKER else SystemdHost(name, node, connection(node.reach))
             for name, node in file.nodes.items()
         }
         self.servers = ListedServers(self.hosts, habits or Habits(), file, path.resolve().parent)
         self.networks = PortNetworks(self.hosts)
         self._reserved: dict[str, Lease] = {}
-
-    def _container(self, name: str, node: ListedNode) -> ListedHost:
-        from quorumquake.cluster.hosts.listed.container import ContainerHost, Engine  # noqa: PLC0415 (slow)
-
-        def engine() -> Engine:
-            self._engine = self._engine or Engine()
-            return self._engine
-
-        return ContainerHost(name, node, engine)
 
     async def reserve(self) -> None:
         """Reserve the nodes until ``close``, by a job on each. Reserves those again whose lease has ended.
@@ -170,5 +155,9 @@ class ListedNodes:
         reserved, self._reserved = self._reserved, {}
         await asyncio.gather(*(lease.end() for lease in reserved.values()), return_exceptions=True)
         await asyncio.gather(*(host.close() for host in self.hosts.values()), return_exceptions=True)
-        if self._engine is not None:
-            self._engine.close()
+
+
+def _container(name: str, node: ListedNode) -> ListedHost:
+    from quorumquake.cluster.hosts.listed.container import ContainerHost  # noqa: PLC0415 (slow)
+
+    return ContainerHost(name, node)
