@@ -248,7 +248,7 @@ _OF_DATA: Final = {
     "returned-key": Description("scans", "Deleted key returned",
         "A read returned a key with a value that had been deleted before.", STRONG_SNAPSHOT_ISOLATION),
     "skipped-key": Description("scans", "Skipped key",
-        "A scan left out a key of its range, which existed and which other reads found.", STRONG_SNAPSHOT_ISOLATION),
+        "A scan left out a key of its range, although the key existed.", STRONG_SNAPSHOT_ISOLATION),
     "wrong-scan": Description("scans", "Wrong scan",
         "A scan returned keys outside of its range, in the wrong order, twice, or more than its limit."),
     "lost-value": Description("values", "Lost long value",

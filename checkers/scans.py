@@ -100,6 +100,7 @@ class Case(NamedTuple):
     read: Read
     key: Any
     write: Write | None = None
+    found_again: bool = False  # whether another read returned the missing value, no earlier than this one began
 
 
 class Lives:
@@ -148,10 +149,15 @@ class Lives:
             values.append(self._by_end[key][place - 1][1] if place else INITIAL)
         return values
 
-    def may_be_deleted(self, key: int, value: int, read: Read) -> bool:
-        """Return whether an operation can have deleted a value before a read."""
-        is_open = self._silent.get(key, math.inf) < read.op.index
-        return is_open or any(map(read.may_see, self._deletes.get((key, value), ())))
+    def missing(self, read: Read) -> Iterator[Version]:
+        """Yield the values that a read lacks, although no operation can have deleted them before it."""
+        for key in read.covered:
+            if key in read.found or self._silent.get(key, math.inf) < read.op.index:
+                continue
+            for value in self.latest_values(key, read):
+                if not any(map(read.may_see, self._deletes.get((key, value), ()))):
+                    yield key, value
+                    break
 
     def judge_value(self, key: int, value: Any, read: Read) -> Case | None:
         """Return what is wrong with a value that a read returned."""
@@ -170,20 +176,23 @@ class Lives:
 
 
 def find_cases(history: History) -> Iterator[list[Case]]:
-    """Yield the cases of each read that have the same anomaly, in the order of the history."""
+    """Yield the cases of each read that have the same anomaly, in the order of the history.
+
+    A scan has skipped a missing key, unless several reads miss that value and none finds it again: then it is lost.
+    """
     lives, reads = Lives(history), list(_reads(history))
     last_seen = {version: read.op.index for read in reads for version in read.found.items()}
-    for read in reads:
+    missing = [list(lives.missing(read)) for read in reads]
+    misses = Counter(version for versions in missing for version in versions)
+    for read, versions in zip(reads, missing, strict=True):
         if read.is_scan and _flaw(read.op.value):
             yield [Case(WRONG_SCAN, read, None)]
             continue
         cases = [case for key, value in read.found.items() if (case := lives.judge_value(key, value, read))]
-        for key in read.covered:
-            for value in lives.latest_values(key, read) if key not in read.found else ():
-                if not lives.may_be_deleted(key, value, read):
-                    is_skipped = read.is_scan and last_seen.get((key, value), -1) > read.begin
-                    cases.append(Case(SKIPPED_KEY if is_skipped else LOST_KEY, read, key, lives.insert_of(key, value)))
-                    break
+        for key, value in versions:
+            found_again = last_seen.get((key, value), -1) > read.begin
+            name = SKIPPED_KEY if read.is_scan and (found_again or misses[key, value] == 1) else LOST_KEY
+            cases.append(Case(name, read, key, lives.insert_of(key, value), found_again))
         for anomaly in dict.fromkeys(case.anomaly for case in cases):
             yield [case for case in cases if case.anomaly == anomaly]
 
@@ -203,7 +212,9 @@ def _reads(history: History) -> Iterator[Read]:
 
 def _covered(scan: Mapping[str, Any]) -> range:
     """Return the part of its range that a scan has passed before it reached its limit."""
-    if len(scan["found"]) < scan["limit"] or _flaw(scan):
+    if _flaw(scan):
+        return range(0)
+    if len(scan["found"]) < scan["limit"]:
         return range(scan["start"], scan["end"])
     last = scan["found"][-1][0]
     return range(last, scan["end"]) if scan["reverse"] else range(scan["start"], last)
@@ -249,9 +260,10 @@ def _explain(history: History, case: Case) -> str:
         return f"{got}, which no operation inserted there"
     other = "the set-up" if write is _SETUP else f"the toggle at index {history.number(write.begin)}"
     absent = f"although {other} had inserted it and no operation can have deleted it since"
+    absent += ", and another read still found it" * case.found_again
     return {
         RETURNED_KEY: f"{got}, although {other} had deleted that value",
-        SKIPPED_KEY: f"skipped key {key}, {absent}, and another read still found it",
+        SKIPPED_KEY: f"skipped key {key}, {absent}",
         LOST_KEY: f"did not find key {key}, {absent}",
         "stale-read": f"{got}, although {other} had inserted a newer one",
         "G1a": f"{got} of {other}, which failed",

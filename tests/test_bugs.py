@@ -24,6 +24,8 @@ AT_ONCE = """skip-write-conflict drop-secondary conflict-with-itself committed-t
 SHORTER = {
     **{bug: {"time_limit": 4} for bug in AT_ONCE.split()},
     "read-index-skips-locks": {"time_limit": 8},
+    "delete-mark-dropped": {"time_limit": 4},
+    "reverse-scan-skips": {"time_limit": 15},
     "future-timestamp": {"time_limit": 8},
     "cleaned-after-snapshot": {"time_limit": 14},
     "locked-despite-conflict": {"time_limit": 10, "seed": 3},

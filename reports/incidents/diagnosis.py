@@ -17,6 +17,7 @@ from quorumquake.reports.incidents import symptoms
 from quorumquake.reports.incidents.bank import is_bank, read_bank
 from quorumquake.reports.incidents.coincidences import coincidences
 from quorumquake.reports.incidents.general import as_sentence, general_sentences, is_about_money, kind_of
+from quorumquake.reports.incidents.scans import scan_incidents
 from quorumquake.reports.incidents.sentences import Narrator, has_times, keys_of, stores_of
 from quorumquake.reports.incidents.sources import calls_at, read_versions
 from quorumquake.reports.incidents.symptoms import NEAR_NS, Group, find_groups
@@ -29,6 +30,7 @@ _WINDOWS: Final = 4  # around anomalies, if the history is too long to read it a
 # Causes come before what they can lead to. Kinds of one rank are ordered by their number of cases.
 _RANKS: Final = {symptoms.TIMESTAMPS: 0, symptoms.FAILED_WRITE: 1, symptoms.STALE_READS: 3}
 _RANK_OF_LOSSES: Final = 2
+_CAUSES: Final = (symptoms.TIMESTAMPS, symptoms.FAILED_WRITE, symptoms.LOST_UPDATE)
 
 
 def with_incidents(results: Results, history: History, kind: str) -> Results:
@@ -58,6 +60,9 @@ class _Diagnosis:
     def incidents(self) -> list[Incident]:
         versions, whole = self._read()
         groups = self._proved(find_groups(versions, self._history.time))
+        scans = list(scan_incidents(self._history, {at: self._anomalies[at] for at in self._places}, self._faults))
+        if scans:  # these say more exactly what the reads got wrong
+            groups = [group for group in groups if group.kind in _CAUSES]
         sizes: Counter[str] = Counter()
         for group in groups:
             sizes[group.kind] += len(group.cases)
@@ -74,6 +79,7 @@ class _Diagnosis:
             if near:
                 near[0].append(at)
         found = [self._incident(group, proof, narrator) for group, proof in zip(groups, proofs, strict=True)]
+        found += scans[: MOST_INCIDENTS - len(found)]
         return [*found, *self._general({name for incident in found for name in incident.anomalies})]
 
     def _invocations(self, anomaly: Anomaly) -> set[int]:

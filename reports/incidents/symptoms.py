@@ -20,6 +20,8 @@ LOST_UPDATE: Final = "lost-update"
 STALE_READS: Final = "stale-reads"
 FAILED_WRITE: Final = "failed-write-shows"
 TIMESTAMPS: Final = "timestamps-out-of-order"
+DELETED_KEYS: Final = "deleted-keys-return"
+SKIPPED_KEYS: Final = "skipped-keys"
 NO_RECOVERY: Final = "no-recovery"
 OTHER: Final = "other"
 

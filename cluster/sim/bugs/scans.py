@@ -1,0 +1,67 @@
+"""Planted bugs that need deleted keys or reverse scans."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+from weakref import WeakKeyDictionary
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.sim import wire
+from quorumquake.cluster.sim.bugs.bug import Bug
+from quorumquake.cluster.sim.client_rpc import RegionCache, Route
+from quorumquake.cluster.sim.snapshot import SimSnapshot
+from quorumquake.cluster.sim.tikv import TikvServer
+
+DELETE_MARK_DROPPED: Final = Bug(
+    "delete-mark-dropped",
+    "A compaction drops the mark of a deletion, but not the older version that the mark hides.",
+    "rocksdb#2722, tikv#8339 (deleted keys appear again after a compaction)",
+    expects=("returned-key",),
+    workload="scans",
+)
+
+
+@DELETE_MARK_DROPPED.replaces(TikvServer, "_report_all")
+def _compact_wrongly(right: Callable[[TikvServer], None], server: TikvServer) -> None:
+    """Compact at each round of heartbeats. The record stays as that of a lock, so its transaction stays committed."""
+    for peer in server._peers.values():
+        for records in peer.machine.data.write.values():
+            if records and records[-1].kind == "delete":
+                records[-1] = replace(records[-1], kind="lock")
+    right(server)
+
+
+REVERSE_SCAN_SKIPS: Final = Bug(
+    "reverse-scan-skips",
+    "A reverse scan goes on in the previous region when it reaches a border that a merge has removed.",
+    "client-go#747 (a reverse scan skips a range when regions merge)",
+    expects=("skipped-key",),
+    needs=("schedule",),
+    workload="scans",
+)
+_borders: Final[WeakKeyDictionary[RegionCache, set[bytes]]] = WeakKeyDictionary()
+
+
+@REVERSE_SCAN_SKIPS.replaces(RegionCache, "add")
+def _remember_the_border(
+    right: Callable[..., Route], cache: RegionCache, region: wire.Region, leader: str | None
+) -> Route:
+    _borders.setdefault(cache, set()).add(region.start)
+    return right(cache, region, leader)
+
+
+@REVERSE_SCAN_SKIPS.replaces(SimSnapshot, "_read")
+async def _stop_at_the_old_border(
+    right: Callable[..., Awaitable[Any]], snapshot: SimSnapshot, route: Route, command: wire.Read, *others: Any
+) -> Any:
+    """In client-go the merge must fall between two requests to PD. Here the first scan after the merge is wrong."""
+    if not (isinstance(command, wire.Scan) and command.reverse):
+        return await right(snapshot, route, command, *others)
+    borders = _borders[snapshot._connection.cache]
+    old = [key for key in borders if command.start < key < command.end]
+    answer = await right(snapshot, route, replace(command, start=max(old, default=command.start)), *others)
+    if isinstance(answer, wire.PairsResult):
+        borders.difference_update(old)
+    return answer
