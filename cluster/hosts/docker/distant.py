@@ -11,7 +11,7 @@ import secrets
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import docker.errors
 import msgspec
@@ -25,7 +25,7 @@ from quorumquake.cluster.hosts.docker.ownership import in_use, lock_name, lock_s
 from quorumquake.cluster.hosts.docker.tunnel import Tunnel
 from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import ServerState
-from quorumquake.cluster.linux.machine import CommandResult, Machine
+from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -181,10 +181,9 @@ def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[Comm
         return [helper.submit(helper.run(command)).result() for command in commands]
 
 
-def with_reasons(found: Mapping[str, Capability]) -> dict[str, Capability]:
-    """Give the distance as the reason for the faults that a cluster lacks because of it."""
-    lacking = [name for name in _NEED_THIS_MACHINE & found.keys() if not found[name].available]
-    return {**found, **dict.fromkeys(lacking, NEEDS_THIS_MACHINE)}
+def without_local_faults(found: Mapping[str, Capability]) -> dict[str, Capability]:
+    """Take away the faults that need the processes or the sockets of the nodes."""
+    return {name: NEEDS_THIS_MACHINE if name in _NEED_THIS_MACHINE else each for name, each in found.items()}
 
 
 def distant_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
@@ -197,6 +196,5 @@ def distant_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
         try_commands(engine, [["env"]])
     except EnvironmentFailure as failure:
         raise NoHelpers(str(failure)) from None
-    node = cast("Machine", object())  # one that shares no sockets
-    found = with_reasons(NodeNetworks(lambda: [node], partial(try_commands, engine)).capabilities())
+    found = without_local_faults(NodeNetworks(list, partial(try_commands, engine)).capabilities())
     return sorted((found | {"clock": NEEDS_THIS_MACHINE, "kill, stop, pause": Capability(available=True)}).items())
