@@ -53,7 +53,7 @@ class ClusterWithHosts:
         habits, of_pd, self.meter = None, [], None
         if self._api is not None:
             open_api = partial(PdApi, cluster.pd_addresses, access=cluster.access)
-            self.meter = StoreMeter(open_api, self._api.name_at, shared=True)
+            self.meter = StoreMeter(open_api, self._api.name_at, every_s=0)
             habits, of_pd = _RestartedByOthers(self._api, self.meter), [PdFaults(self._api, self._api.name_at)]
         self.listed = ListedNodes(file, path, habits)
         self.faults = CombinedFaults(self.listed.servers, self.listed.networks, *of_pd)

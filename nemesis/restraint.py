@@ -50,7 +50,7 @@ def narrow(schedule: Schedule, file: HostsFile, rest_ns: int) -> Schedule:
         least_s = (len(first) + len(final) + 1) * (SHORTEST_NS + STEPS_NS) // SECOND
         raise UsageError(f"with --hosts, faults come one after another: these need --time-limit {least_s}s or more")
     rest_ns = min(rest_ns, (share - SHORTEST_NS) // 2)
-    end = limit - len(final) * share - share // 2 - (0 if first else share // 2)
+    end = limit - len(final) * share - (share // 2 if first else 0)
     faults, free_at = [fault for fault in schedule.faults if not fault.duration], 0
     for fault in (*first, *again):
         duration = min(fault.duration, share - rest_ns) if fault in first else fault.duration
