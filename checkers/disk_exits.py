@@ -49,7 +49,7 @@ class DiskExits:
             return False
         if not any(fault.verified for fault in faults) or not all(fault.healed or fault.error for fault in faults):
             return False
-        panics = ended.cause == "crash" and not ended.blames_disk and not _OF_OTHERS.search(ended.reason)
+        panics = ended.cause == "crash" and not ended.disk_error and not _OF_OTHERS.search(ended.reason)
         return ended.names_damage or (panics and faults[0].start_ns < ended.time)
 
     def last_fault_before(self, ended: ServerExit) -> int:

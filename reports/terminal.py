@@ -313,7 +313,8 @@ def _add_availability(page: Page, seen: Overview, leaders: Sequence[LeaderChange
 def _add_exits(page: Page, results: Results) -> None:
     """Add the servers that ended by themselves; if they did not recover, with the end of their logs."""
     for each in exits_in(results):
-        lines = [] if each.recovered else [each.reason] if each.names_damage else each.lines[:_LOG_LINES]
+        of_disk = each.reason if each.names_damage else "" if each.cause == "crash" else each.disk_error
+        lines = [] if each.recovered else [of_disk] if of_disk else each.lines[:_LOG_LINES]
         page.entry("server", f"{printable(each.describe(), _NOTE)}{'; its log:' if lines else ''}")
         for line in lines:
             page.add(printable(line, _LOG_LINE), indent=_MARGIN)

@@ -141,7 +141,7 @@ class ExitWatch:
         """Return the servers to start again: those that crashed, or gave up their start or their disk, just now."""
         latest = time.time_ns() - RESTART_AFTER_NS
         down = [each for each in list(self._exits) if each.restarted is None]
-        crashed = [each.node for each in down if each.cause == "crash" or each.blames_disk]
+        crashed = [each.node for each in down if each.cause == "crash" or each.disk_error]
         ended = {node: self._last_exit.get(node, latest) for node in (*self.failing, *crashed)}
         return {node for node, at in ended.items() if self._last_start.get(node, 0) < at < latest}
 

@@ -79,12 +79,12 @@ class ServerExit(msgspec.Struct):
     def names_damage(self) -> bool:
         """Whether the server ended because it found its files damaged."""
         is_error = self.exit_code != KILLED and not _ROUTINE.search(self.reason)
-        return is_error and bool(_DAMAGE.search(self.reason)) and not self.blames_disk
+        return is_error and bool(_DAMAGE.search(self.reason)) and not self.disk_error
 
     @property
-    def blames_disk(self) -> bool:
-        """Whether its log says that its disk is full or hangs."""
-        return any(DISK_FULL.search(line) or DISK_HANGS.search(line) for line in self.lines)
+    def disk_error(self) -> str:
+        """The line of its log which says that its disk is full or hangs; empty if there is none."""
+        return next((line for line in self.lines if DISK_FULL.search(line) or DISK_HANGS.search(line)), "")
 
     def describe(self) -> str:
         """Say what happened, in a sentence without a full stop: ``kv2 crashed at 12.3 s (exit code 1)``."""
