@@ -53,6 +53,8 @@ class ServerDisks:
                 await asyncio.sleep(after_start_ms / 1000)
             killed = await self._servers.kill(node)
             lost = killed.verified and await server.alone(lambda: disk.call(disk.files.lose_power))
+        if killed.verified:
+            self._servers.in_doubt.add(node)
         return Evidence(lost, {**killed.measured, "unsynced_write_lost": lost})
 
     async def stall_disk(self, node: str, on: bool) -> Evidence:

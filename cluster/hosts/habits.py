@@ -31,7 +31,7 @@ class Habits:
         return False
 
     async def is_up(self, role: str, host_port: str) -> bool:
-        """Return whether a server that accepts connections has completed its start. Asked after failed starts."""
+        """Return whether a server that accepts connections has completed its start. Asked only in doubt."""
         del role, host_port
         return True
 

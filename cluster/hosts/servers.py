@@ -37,6 +37,7 @@ class Servers:
 
     Attributes:
         exits: finds those that end by themselves.
+        in_doubt: those whose data may be damaged. Until they serve again, an open port is no proof of a start.
         on_end: gets the number of each process that a fault has ended.
     """
 
@@ -45,6 +46,7 @@ class Servers:
         self._stops = OrderedStops()
         self._servers = {host.name: Server(host, self._stops, habits) for host in hosts}
         self.exits = ExitWatch(events, self._stops, habits)
+        self.in_doubt: set[str] = set()
         self.on_end: Callable[[int], None] = lambda _: None
 
     def __getitem__(self, name: str) -> Server:
@@ -96,7 +98,7 @@ class Servers:
         evidence.measured |= {"answers": answers, "answered_after_ms": round((time.monotonic() - began) * 1000)}
         # An answer is not required, because other faults may prevent it. But the server may have ended meanwhile.
         state = await self[node].state()
-        runs = state.status == "running" and not self._is_damaged(node)
+        runs = state.status == "running" and not self._is_damaged(node) and node not in self.in_doubt
         return Evidence(runs, {**evidence.measured, "after": _measured(state)})
 
     async def revive(self, node: str) -> None:
@@ -104,7 +106,11 @@ class Servers:
         await self.watch()
         ended = node in self.exits.failing or (await self[node].state()).status == "dead"
         if ended and not self._stops.is_down(node):
+            self.in_doubt.add(node)
             await self.start(node)
+
+    def _may_fail(self, node: str) -> bool:
+        return node in self.in_doubt or node in self.exits.failing
 
     def _failed_starts(self, node: str) -> int:
         return self.exits.failing[node].failed_starts if node in self.exits.failing else 0
@@ -139,11 +145,13 @@ class Servers:
         await asyncio.gather(*(node.start_again() for node in self if node.name in given_up))
 
     async def _note_service(self, node: Server) -> bool:
-        if not self.exits.has_served(node.name) and await node.answers():
-            is_failing = node.name in self.exits.failing
-            if not is_failing or await self._habits.is_up(node.host.role, node.host_port):
-                self.exits.note_service(node.name)
+        if not self.exits.has_served(node.name) and await node.answers() and await self._is_up(node):
+            self.exits.note_service(node.name)
+            self.in_doubt.discard(node.name)
         return self.exits.has_served(node.name)
+
+    async def _is_up(self, node: Server) -> bool:
+        return not self._may_fail(node.name) or await self._habits.is_up(node.host.role, node.host_port)
 
     async def _wait_for_service(self, name: str) -> bool:
         """Wait until a server that was just started accepts connections; return whether it does.
@@ -157,7 +165,7 @@ class Servers:
             if self._is_damaged(name) and self._failed_starts(name) >= failed_before + 2:
                 return False
             passed = time.monotonic() - began
-            if passed > (RESTARTS_S if name in self.exits.failing else ANSWER_S):
+            if passed > (RESTARTS_S if self._may_fail(name) else ANSWER_S):
                 return False
             if (await node.state()).status == "dead":
                 await self.watch()
