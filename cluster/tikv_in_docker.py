@@ -102,7 +102,8 @@ class DockerCluster(TikvCluster):
             self.disks = ServerDisks(
                 self.servers, lambda: {h.name: h.disk for h in self.hosts.values() if h.disk and h.network}
             )
-            self.clocks.traceable = self.disks.unhindered
+            if self.clocks:
+                self.clocks.traceable = self.disks.unhindered
             self.faults = CombinedFaults(*self.faults.parts, self.disks)
         self.delays = Delays(self.networks, self.reachable)
         self.zoned: ZonedCluster | None = None

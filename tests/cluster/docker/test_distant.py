@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 import subprocess
 import sys
 
@@ -191,10 +192,10 @@ def test_doctor_and_run_name_what_works_there(shell):
     found = {each["subject"]: each for each in json.loads(shell.run("doctor", "--format", "json").stdout)}
     assert "through a tunnel" in found["docker"]["text"]
     assert [found[f"fault: {name}"]["state"] for name in ("partition", "clock", "delay")] == ["ok", *["missing"] * 2]
-    for fault in ("clock", "network"):
+    for fault in ("clock", "network", "power-loss"):
         refused = shell.run("run", "bank", "--cluster", "docker", "--nemesis", fault, *SMALLEST, *shell.images)
         assert refused.returncode == ExitCode.ENVIRONMENT
-        assert distance.NEEDS_THIS_MACHINE.reason in " ".join(refused.stderr.split())
+        assert re.search("Docker engine (does not share|that shares) this machine", " ".join(refused.stderr.split()))
 
 
 @pytest.mark.parametrize("ahead_ns", [-(10**12), 10**12])
