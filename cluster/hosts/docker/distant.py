@@ -197,4 +197,5 @@ def distant_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
     except EnvironmentFailure as failure:
         raise NoHelpers(str(failure)) from None
     found = without_local_faults(NodeNetworks(list, partial(try_commands, engine)).capabilities())
-    return sorted((found | {"clock": NEEDS_THIS_MACHINE, "kill, stop, pause": Capability(available=True)}).items())
+    found |= dict.fromkeys(("clock", "disks"), NEEDS_THIS_MACHINE)
+    return sorted((found | {"kill, stop, pause": Capability(available=True)}).items())

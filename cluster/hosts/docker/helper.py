@@ -28,6 +28,7 @@ from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, NODE, 
 from quorumquake.cluster.hosts.docker.ownership import temporary_folder
 from quorumquake.cluster.linux import netns
 from quorumquake.cluster.linux.clock.clocks import ProcessClocks
+from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, TIMED_OUT, CommandResult
 from quorumquake.cluster.linux.netns import find_program, is_privileged, no_own_namespace
 from quorumquake.cluster.linux.network import NodeNetworks
@@ -205,6 +206,7 @@ def local_capabilities() -> list[tuple[str, Capability]]:
     else:
         found = dict.fromkeys(("partition", "degrade", *ASPECTS), reason)
     found |= {"clock": ProcessClocks().capability(), "kill, stop, pause": reason}
+    found["disks"] = Capability(False, why) if (why := why_no_disks()) else reason
     if engine:
         engine.close()
     return sorted(found.items())
