@@ -28,12 +28,13 @@ faults = [
 
 
 def verified(shell):
-    """The starts and stops of faults that are verified so far, in order."""
+    """The evidence of each fault that is verified so far, by its kind and its target. Their order is not certain."""
     with contextlib.suppress(OSError, UsageError):
         lines = shell.newest().history.read_text().split("\n")[:-1]
         ops = [json.loads(line) for line in lines if '"evidence"' in line]
-        return [op for op in ops if op["value"]["evidence"]["verified"]]
-    return []
+        starts = [op for op in ops if op["f"].startswith("start-") and op["value"]["evidence"]["verified"]]
+        return {(op["f"].removeprefix("start-"), *op["value"]["targets"]): op["value"]["evidence"] for op in starts}
+    return {}
 
 
 def wait_for(condition):
@@ -58,12 +59,14 @@ async def look(cluster):
 def test_the_faults_of_zones_are_verified_and_a_killed_harness_leaves_nothing(shell):
     require("iptables")
     (shell.folder / "zones.toml").write_text(SCENARIO)
-    harness = shell.start("run", "--scenario", "zones.toml", "--cluster", "docker", *shell.images, *SMALLEST)
-    wait_for(lambda: harness.poll() is not None or "start-delay" in [op["f"] for op in verified(shell)])
+    harness = shell.start(
+        "run", "--scenario", "zones.toml", "--cluster", "docker", *shell.images, *SMALLEST, "--concurrency", "1"
+    )
+    wait_for(lambda: harness.poll() is not None or len(verified(shell)) == 3)
     assert harness.poll() is None, harness.communicate()
     faults = verified(shell)
-    assert {tuple(op["value"]["targets"]) for op in faults if op["f"] == "start-zone-loss"} == {("kv2",), ("kv3",)}
-    (delay,) = (op["value"]["evidence"]["measured"] for op in faults if op["f"] == "start-delay")
+    assert set(faults) == {("zone-loss", "kv2"), ("zone-loss", "kv3"), ("delay", "kv1")}
+    delay = faults["delay", "kv1"]["measured"]
     (name,) = shell.clusters()
     cluster = DockerCluster.existing(name)
     if not cluster.capabilities()["delay"].available:  # otherwise netem has done it
