@@ -26,6 +26,7 @@ OTHERS: Final = ""  # stands for all addresses without a rule of their own
 
 Table = Mapping[str, int]  # the delay in milliseconds by the address of the source
 
+_SOURCE: Final = importlib.resources.files("quorumquake.cluster.linux").joinpath("delay_program.py").read_text()
 _JUMP: Final = f"INPUT ! -i lo -j {CHAIN}"
 _RULE: Final = re.compile(rf"^-A {CHAIN} (?:-s ([\d.]+)/32 )?-j (?:RETURN|NFQUEUE --queue-num (\d+))", re.MULTILINE)
 
@@ -55,10 +56,9 @@ async def write_table(node: Machine, table: Table) -> None:
         raise EnvironmentFailure(f"the packet filter of {node.name} does not contain the delays that were written")
 
 
-def _program() -> tuple[str, str]:
-    """Return the interpreter and the source of the program. A helper container sees no virtual environment."""
-    source = importlib.resources.files("quorumquake.cluster.linux").joinpath("delay_program.py").read_text()
-    return str(Path(getattr(sys, "_base_executable", "") or sys.executable).resolve()), source
+def _python() -> str:
+    """Return the interpreter for the program. A helper container sees no virtual environment."""
+    return str(Path(getattr(sys, "_base_executable", "") or sys.executable).resolve())
 
 
 class DelayProcess:
@@ -102,12 +102,11 @@ class DelayProcess:
 
     async def _start(self) -> asyncio.StreamWriter:
         node, loop = self._node, asyncio.get_running_loop()
-        python, source = _program()
         unused, listener = await node.open_sockets(1)
         with unused, listener:
             listener.listen()
             port = str(listener.getsockname()[1])
-            await run_checked(node, [python, "-I", "-S", "-", PROGRAM, node.address, port], source)
+            await run_checked(node, [_python(), "-I", "-S", "-", PROGRAM, node.address, port], _SOURCE)
             connection, _ = await loop.sock_accept(listener)
         answers, self._orders = await asyncio.open_connection(sock=connection)
         self._answers = asyncio.Queue()

@@ -22,6 +22,7 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.api import Cut, Degradation
+from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.hosts.docker import helper as helper_container
 from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
 from quorumquake.cluster.hosts.docker.helper import HelpedNamespace, local_capabilities
@@ -36,7 +37,7 @@ from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.core.options import DockerOptions
 from tests.cluster.docker.shell import cleaning
-from tests.cluster.linux.namespaces import inside, require
+from tests.cluster.linux.namespaces import delay_processes, inside, require
 
 pytestmark = [pytest.mark.long, cleaning]
 
@@ -176,6 +177,25 @@ def test_a_user_without_root_can_degrade_the_network(nodes):
     for how in (Degradation(loss_ppm=300_000), Degradation(kbit=2000), Degradation()):
         made = as_user(lambda how=how: with_networks(lambda networks: networks.degrade(["kv1"], how)))
         assert made.verified, made
+
+
+def test_a_user_without_root_can_keep_zones_apart(nodes):
+    async def main():
+        cluster = DockerCluster.existing(NAME)
+        try:
+            await cluster.find_networks()
+            await cluster.delays.place(Zones.of("near,far", "100ms"), {"pd1": "near", "kv1": "far"})
+            evidence = await cluster.delays.measure([("clients", "kv1"), ("kv1", "pd1")])
+            await cluster.delays.end()
+            return evidence, await cluster.delays.residue()
+        finally:
+            await cluster.close()
+
+    evidence, residue = as_user(lambda: asyncio.run(main()))
+    assert evidence.verified, evidence
+    assert {found["planned_ms"] for link, found in evidence.measured.items() if link != "silent"} == {100}
+    assert residue == []
+    assert delay_processes(nodes) == []
 
 
 def test_a_user_without_root_needs_helpers_and_cannot_change_clocks(nodes):
