@@ -78,11 +78,14 @@ class ZonedCluster:
         await self._delays.place(self.zones, self._zone_of)
         last_store = {node.zone: node.name for node in self.locate(self._cluster.nodes) if node.role == "tikv"}
         links = [*((CLIENTS, node) for node in self._zone_of), *combinations(last_store.values(), 2)]
+        problem = ""
         for _ in range(_MEASUREMENTS):
             evidence = await self._delays.measure(links)
-            if evidence.verified and "silent" not in evidence.measured:
+            silent = evidence.measured.get("silent")
+            if evidence.verified and not silent:
                 return {link: found["round_trip_ms"] for link, found in evidence.measured.items()}
-        raise EnvironmentFailure(f"the round trips between the zones are not as planned: {evidence.measured}")
+            problem = f"there is no answer on {', '.join(silent)}" if silent else "a round trip is too short"
+        raise EnvironmentFailure(f"the zones are not as far apart as planned: {problem}")
 
     async def admit(self, node: str) -> None:
         """Put a store that has joined into the zone of its label. Raises PdError and EnvironmentFailure."""

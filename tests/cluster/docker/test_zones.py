@@ -75,6 +75,7 @@ def test_the_faults_of_zones_are_verified_and_a_killed_harness_leaves_nothing(sh
     assert labels == {"kv1": "east", "kv2": "west", "kv3": "edge"}
     assert len(delay_processes(nodes)) == 4
     harness.kill()
+    harness.wait()
     wait_for(lambda: not delay_processes(nodes))
     assert shell.run("cluster", "clean").returncode == 0
     assert shell.clusters() == []
