@@ -3,7 +3,7 @@
 A discipline affects what leaves the node. So only messages from the node are late, and a round trip is delayed once.
 A limited rate alone needs tbf, everything else needs netem. netem was never tested: the kernels of the project's
 machines lack it. So the tests check the commands only against the grammar of ``tc``. Every run verifies the result by
-measuring it (``network.py``).
+measuring it (``network.py``). ``delays.py`` can delay without netem.
 
 Loss is the task of ``netfilter.py``, which works in both directions, counts, and is available on every machine.
 """
