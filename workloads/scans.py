@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.scans import INITIAL, LEFT_OUT, TOGGLE, find_wrong_scans, measure_scans
 from quorumquake.cluster.api import Snapshot, Txn
-from quorumquake.cluster.api.store_abilities import scans_reverse
+from quorumquake.cluster.api.store_abilities import ScansReverse, scans_reverse
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import READ, STALE_READ
 from quorumquake.harness.core.rng import Stream
@@ -88,11 +88,10 @@ class Scans(TxnWorkload):
 
     async def _scan(self, client: TxnClient, reader: Txn | Snapshot, value: dict[str, Any]) -> None:
         """Scan a range. No client scans stale replicas, so a stale read also gets the keys from these."""
-        bytes_of, scan = self._keyspace.bytes_of, reader.scan
-        if value["reverse"] and scans_reverse(reader):
-            scan = reader.scan_reverse
-        elif value["reverse"]:
+        bytes_of = self._keyspace.bytes_of
+        if value["reverse"] and not scans_reverse(reader):
             value |= {"reverse": False, LEFT_OUT: "reverse"}
+        scan = cast("ScansReverse", reader).scan_reverse if value["reverse"] else reader.scan
         pairs = await scan(bytes_of(value["start"]), bytes_of(value["end"]), value["limit"])
         value["found"], client.notes["reads"] = self._decode(pairs)
         if client.modes.get("read_from") == "stale":

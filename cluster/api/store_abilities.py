@@ -42,7 +42,7 @@ class ScansReverse(Protocol):
         ...
 
 
-def scans_reverse(reader: Txn | Snapshot) -> TypeGuard[ScansReverse]:
+def scans_reverse(reader: Txn | Snapshot) -> bool:
     """Return whether a transaction or a snapshot is of this kind."""
     return hasattr(reader, "scan_reverse")
 

@@ -91,7 +91,7 @@ class SqlStore:
             how = how._replace(level=claims.REPEATABLE_READ)
         return await self.read(body, how)
 
-    async def read(self, body: Callable[[Txn], Awaitable[T]], how: Begin, kind: type[SqlTxn] = SqlTxn) -> T:
+    async def read(self, body: Callable[[SqlTxn], Awaitable[T]], how: Begin, kind: type[SqlTxn] = SqlTxn) -> T:
         """Run ``body`` and commit: PostgreSQL's serializable promises nothing about reads that are rolled back."""
         txn = await self._begin(how, kind)
         try:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import itertools
 
+import pytest
+
 from quorumquake.cluster.api.store_abilities import scans_reverse
 from tests.cluster.sim.clients import in_latest, write
 from tests.contract.differences import expected
@@ -45,5 +47,22 @@ def test_a_reverse_scan_sees_the_own_writes_of_its_transaction(world):
         if scans_reverse(txn):
             assert await txn.scan_reverse(a, end, 2) == [(c, b"2"), (b, b"1")]
         await txn.rollback()
+
+    world.run(work)
+
+
+@pytest.mark.tikv_only
+def test_a_reverse_scan_sees_nothing_that_was_committed_after_its_timestamp(world):
+    async def work(world, cluster):
+        store, prefix = cluster.store("a"), world.keys()[1]
+        a, b, c, end = (prefix + b"/%d" % number for number in range(4))
+        await write(store, {a: b"1", b: b"1"})
+        snapshot = await store.snapshot(await store.current_timestamp())
+        txn = await store.begin("optimistic")
+        await txn.delete(b)
+        await txn.put(c, b"2")
+        await txn.commit()
+        if scans_reverse(snapshot):
+            assert await snapshot.scan_reverse(a, end, 9) == [(b, b"1"), (a, b"1")]
 
     world.run(work)

@@ -31,7 +31,18 @@ def test_a_failover_loses_commits_unless_the_standby_is_synchronous(tmp_path, sy
         psql = f"{find_program('psql')} -XqAt {standby.url}"
         (tmp_path / "hosts.toml").write_text(FAILOVER.format(standby=psql, primary=primary.process.pid))
         url = primary.url.replace(f":{primary.port}/", f":{primary.port},127.0.0.1:{standby.port}/")
-        options = ("--hosts", "hosts.toml", "--nemesis", "failover", "--time-limit", "24", "--rate", "40", "--seed", "1")
+        options = (
+            "--hosts",
+            "hosts.toml",
+            "--nemesis",
+            "failover",
+            "--time-limit",
+            "24",
+            "--rate",
+            "40",
+            "--seed",
+            "1",
+        )
         done = quorumquake("run", "bank", "--cluster", f"{url}?target_session_attrs=read-write", *options, cwd=tmp_path)
     assert done.returncode == (ExitCode.VALID if synchronous else ExitCode.ANOMALY), done.stdout + done.stderr
     assert "failover" in done.stdout
