@@ -25,7 +25,7 @@ class GuestApi(PdApi):
 
     def __init__(self, addresses: Sequence[str], access: Access, file: HostsFile) -> None:
         super().__init__(addresses, access=access)
-        self.keys = (b"", b"")
+        self.keys: tuple[bytes, bytes] = (b"", b"")
         self._file = file
         self._sees_neighbours = False
 

@@ -1,5 +1,8 @@
 """Hosts with a small server each, and the hosts file for them."""
 
+import os
+from pathlib import Path
+
 import pytest
 
 from quorumquake.harness.history.faults import faults_of
@@ -41,6 +44,7 @@ def small_servers(bed):
 @pytest.fixture
 def as_user(bed, monkeypatch):
     """The home folder with the key and the known hosts of the bed."""
+    monkeypatch.setenv("XDG_CACHE_HOME", os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache"))
     monkeypatch.setenv("HOME", str(bed.home))
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
 

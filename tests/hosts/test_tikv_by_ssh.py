@@ -3,12 +3,19 @@
 import httpx
 import pytest
 
+from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.core.errors import ExitCode
 from tests.cluster.docker.shell import Shell
 from tests.hosts.bed import address, wait_for
 from tests.hosts.fixtures import verified_kinds
 
 pytestmark = [pytest.mark.xdist_group("tikv-by-ssh"), pytest.mark.usefixtures("as_user")]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _client_go(standin_binaries):
+    """Built while Go still finds its modules in the true home folder."""
+    build_program()
 
 
 def ask_pd(path):
