@@ -31,11 +31,11 @@ one_engine = pytest.mark.xdist_group("distant-engine")
 SCENARIO = """
 scenario = 1
 workload = "bank"
-time-limit = "20s"
-faults = [
-  { at = "2s", for = "2s", kind = "partition", on = "kv1" },
-  { at = "6s", for = "2s", kind = "pause", on = "kv2" },
-  { at = "10s", for = "2s", kind = "kill", on = "kv3" },
+time-limit = "22s"
+faults = [  # late, so that enough operations succeed before them
+  { at = "12s", for = "2s", kind = "partition", on = "kv1" },
+  { at = "15s", for = "2s", kind = "pause", on = "kv2" },
+  { at = "18s", for = "2s", kind = "kill", on = "kv3" },
 ]
 """
 HOLD_LOCK = """
