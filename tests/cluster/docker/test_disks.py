@@ -166,6 +166,6 @@ def test_pd_does_not_survive_a_power_loss_soon_after_a_restart(shell):
 
 def test_a_store_that_does_not_sync_loses_acknowledged_writes_in_a_power_loss(shell):
     (shell.folder / "kv.toml").write_text("[standin]\nsync-writes = false\n")
-    fault = 'at = "4s", for = "1s", kind = "power-loss", on = "stores"'
-    until_anomaly(shell, *scenario(shell, "set", 8, fault), "--kv-config", "kv.toml", *TWO_NODES)
+    fault = 'at = "3s", for = "1s", kind = "power-loss", on = "stores"'
+    until_anomaly(shell, *scenario(shell, "set", 12, fault), "--kv-config", "kv.toml", *TWO_NODES)
     assert any("lost" in name for verdict in shell.results()["verdicts"] for name in verdict.get("counts", ()))
