@@ -22,6 +22,7 @@ RENEW_S: Final = 3.0
 APPLY_S: Final = 50.0  # a server may take 40 s to stop, and the nemesis waits for 60
 
 _APPLIED: Final = "quorumquake applied it:"
+_OVER: Final = "quorumquake: the lease is over"
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -47,6 +48,7 @@ trap 'over=1' TERM
 {{ sh -c {shlex.quote(self.apply)} </dev/null 2>&1; printf '\\n{_APPLIED} %s\\n' "$?"; }} &
 applying=$!
 while [ -z "$over" ] && [ "$left" -gt 0 ]; do sleep 1 & wait "$!"; left=$((left - 1)); done
+echo '{_OVER}'
 """
 
 
@@ -92,8 +94,8 @@ class Lease:
         Raises:
             EnvironmentFailure: the job does not start, or its command fails.
         """
-        self._began = self._renewed = time.monotonic()
         await self.node.start_job(self.job)
+        self._began = self._renewed = time.monotonic()
         self._renewing = asyncio.create_task(self._keep(), name=f"lease on {self.node.name}")
         while self.job.controls != "nothing":
             output = await self.node.job_output(self.job.name)
@@ -142,6 +144,8 @@ class Lease:
         """
         self.abandon()
         if self.job.controls != "nothing":
+            is_over = _OVER in await self.node.job_output(self.job.name)  # it may still be undoing the fault
+            self._lost = self._lost or is_over
             await self._renew()  # shows that the job has run until now
         lapse = self.lapse
         if not lapse or self.job.controls != "nothing":  # else it may be the job of another run by now
