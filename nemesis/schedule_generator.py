@@ -121,7 +121,7 @@ class ScheduleGenerator:
             return False
         starting = [other for other, _ in self._open.values() if not _is_stop(other)]
         fault = self._faults[op.value["id"]]
-        is_held = self.held or (self._one_at_a_time and fault.duration > 0 and not self.is_quiet)
+        is_held = self.held or (self._one_at_a_time and fault.duration > 0 and self._has_lasting())
         if is_held or any(_is_exclusive(other) for other in starting) or (starting and _is_exclusive(op)):
             return True
         if not self._real or not FAULTS[fault.kind].recovery_ms:
@@ -129,6 +129,11 @@ class ScheduleGenerator:
         if fault.kind not in self._verified and not self._fits(fault, now + POLL_NS):
             return False  # its last chance
         return not self._clients.recovered and now - self._clients.disturbed_at < self._patience
+
+    def _has_lasting(self) -> bool:
+        """Whether a lasting fault starts, is in force or stops."""
+        is_changing = any(self._faults[op.value["id"]].duration for op, _ in self._open.values())
+        return is_changing or any(_is_stop(op) for *_, op in self._due)
 
     def update(self, op: Op) -> None:
         """Receive the operations of the clients, and the results of our own."""

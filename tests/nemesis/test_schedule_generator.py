@@ -26,9 +26,9 @@ PAUSE = PlannedFault(2, "pause", 6 * SECOND, 5 * SECOND, {"on": "one", "nodes": 
 ORIGIN = 100 * SECOND  # of the main phase
 
 
-def play(faults, fails, took=SECOND // 100, limit_s=math.inf) -> list[tuple[int, str]]:
+def play(faults, fails, took=SECOND // 100, limit_s=math.inf, **options) -> list[tuple[int, str]]:
     """Run all operations, each of which takes ``took``; ``fails(time, f)`` decides whether it fails."""
-    generator = ScheduleGenerator(Schedule(tuple(faults), limit_s * SECOND))
+    generator = ScheduleGenerator(Schedule(tuple(faults), limit_s * SECOND), **options)
     time, done = ORIGIN, []
     while True:
         op = generator.next(Context(time, (NEMESIS,), {NEMESIS: NEMESIS}, Streams(1)))
@@ -53,6 +53,12 @@ def test_operations_start_at_their_times():
         (6, "start-pause"),
         (11, "stop-pause"),
     ]
+
+
+def test_with_hosts_a_lasting_fault_waits_for_the_one_before_and_an_own_one_is_tried_once():
+    own = PlannedFault(3, "own:failover", 7 * SECOND, SECOND, {})
+    done = play([PAUSE, own], lambda _time, f: f == "start-own:failover", one_at_a_time=True)
+    assert [f for _, f in done] == ["start-pause", "stop-pause", "start-own:failover", "stop-own:failover"]
 
 
 def test_a_failed_operation_is_retried():
