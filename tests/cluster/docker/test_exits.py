@@ -162,7 +162,8 @@ def test_failed_starts_in_a_row_are_one_entry_until_the_server_serves(monkeypatc
         assert found.recovered
         assert found.restarted == 8 * SECOND
         # Now it has served, and a panic is a crash.
-        events.append((99, "die", "kv1", 1))
+        events.append((101, "die", "kv1", 1))
+        monkeypatch.setattr(time, "time_ns", lambda: 102 * SECOND)
         await watch.look()
         assert [(each.failed_starts, each.cause) for each in watch.found(0)] == [(2, "crash"), (0, "crash")]
         assert watch.given_up() == set()
