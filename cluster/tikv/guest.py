@@ -110,6 +110,8 @@ class GuestApi(PdApi):
         for name, node in self._file.nodes.items():
             if node.role in ("pd", "tikv") and (name, node.role) not in known:
                 raise UsageError(f"{path}: PD knows no {node.role} at {node.address}:{node.ports[0]}, as {name} says")
+            for role in {role for each, role in known if each == name} - {node.role}:
+                raise UsageError(f"{path}: PD knows {name} as a {role}, so its role must be {role}, not {node.role}")
             if node.role == "tikv" and replicas < 3 and not self._file.majority:
                 raise UsageError(f"{path}: with max-replicas = {replicas}, a fault of a store needs `majority = true`")
 

@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import json
+from pathlib import Path
 
 import httpx
 import pytest
@@ -70,6 +71,8 @@ def test_a_mistake_in_the_file_gets_a_sentence(tmp_path, old, new, words):
 
 def test_a_drafted_file_reads_back(tmp_path):
     (tmp_path / "a.toml").write_text(f"cluster-id = {2**63 + 5}\n{tiup()}logs = ['/a \"b\"']\n")
+    (tmp_path / "c.toml").write_text((tmp_path / "a.toml").read_text().replace('"tikv"', '"TiKV"'))
+    assert read_hosts(tmp_path / "c.toml") == read_hosts(tmp_path / "a.toml")
     (tmp_path / "b.toml").write_text(hosts_text(read_hosts(tmp_path / "a.toml")))
     assert read_hosts(tmp_path / "b.toml") == read_hosts(tmp_path / "a.toml")
 
@@ -193,3 +196,11 @@ def test_tiflash_and_tombstones_are_no_nodes_and_a_store_that_is_down_degrades_t
     monkeypatch.setattr("quorumquake.cluster.tikv.guest.SETTLE_S", 0.01)
     with pytest.raises(EnvironmentFailure, match="degraded: the store a:20160 is Down"):
         asyncio.run(api.require_sound())
+
+
+def test_a_service_can_have_nodes_of_any_role(tmp_path):
+    text = "".join(node(f"web{n}", "web", n, 8000) for n in (1, 2, 3)) + FAILOVER
+    options = {"target": "http://127.0.0.1:8000", "cluster": None, "nemesis": "kill,partition,failover"}
+    options["mapping"] = str(Path(__file__).parents[2] / "examples/payments/payments.toml")
+    faults = planned(tmp_path, text, "http", **options).schedule.faults
+    assert {fault.kind for fault in faults} == {"kill", "partition", "own:failover"}

@@ -96,7 +96,8 @@ def read_hosts(path: Path) -> HostsFile:
         UsageError: it cannot be read, or something in it is wrong.
     """
     content, where = read_toml(path), f"{path}: "
-    nodes = dict(_tables(content, "nodes", ListedNode, where))
+    listed = _tables(content, "nodes", ListedNode, where)
+    nodes = {name: msgspec.structs.replace(node, role=node.role.lower()) for name, node in listed}
     faults = dict(_tables(content, "faults", OwnFault, where))
     file = msgspec.structs.replace(
         _convert({**content, "nodes": {}, "faults": {}}, HostsFile, where), nodes=nodes, faults=faults
