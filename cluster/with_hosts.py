@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, ignore_step
-from quorumquake.cluster.hosts.listed.file import read_hosts
+from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.listed.file import HostsFile, read_hosts
 from quorumquake.cluster.hosts.listed.nodes import OF_NETWORKS, OF_SERVERS, ListedNodes
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.guest import GuestApi
@@ -42,12 +43,15 @@ class ClusterWithHosts:
     """
 
     def __init__(self, cluster: ExternalCluster, path: Path) -> None:
-        self._cluster = cluster
-        self.hosts_file = file = read_hosts(path)
+        self._path, file = path, read_hosts(path)
         if file.cluster_id and not cluster.pd_addresses:
             raise UsageError(
                 f"{path} has the id of a TiKV cluster: add --cluster pd://HOST:PORT, so that it is checked"
             )
+        self._join(cluster, file)
+
+    def _join(self, cluster: ExternalCluster, file: HostsFile) -> None:
+        self._cluster, self.hosts_file = cluster, file
         self.nodes = tuple(Node(name, node.role) for name, node in file.nodes.items())
         self._api = GuestApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
         habits, of_pd, self.meter = None, [], None
@@ -55,9 +59,12 @@ class ClusterWithHosts:
             open_api = partial(PdApi, cluster.pd_addresses, access=cluster.access)
             self.meter = StoreMeter(open_api, self._api.name_at, every_s=0)
             habits, of_pd = _RestartedByOthers(self._api, self.meter), [PdFaults(self._api, self._api.name_at)]
-        self.listed = ListedNodes(file, path, habits)
+        self.listed = self._nodes_of(file, habits)
         self.faults = CombinedFaults(self.listed.servers, self.listed.networks, *of_pd)
         self._needs: Collection[str] = ()
+
+    def _nodes_of(self, file: HostsFile, habits: Habits | None) -> ListedNodes:
+        return ListedNodes(file, self._path, habits)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)
@@ -90,8 +97,7 @@ class ClusterWithHosts:
             EnvironmentFailure: it cannot be reached, is in use or is degraded.
         """
         await self._cluster.start(split_keys, on_step)
-        if self._api is not None:
-            await self._api.require_listed_cluster(self.listed.path)
+        await self._require_listed_cluster()
         on_step("examining and reserving the nodes")
         await self.listed.prepare(self._needs)
         if self._api is not None:
@@ -101,6 +107,10 @@ class ClusterWithHosts:
                 on_step("splitting off the regions of this run")
                 await self._api.separate(split_keys)
             await self.faults.look()
+
+    async def _require_listed_cluster(self) -> None:
+        if self._api is not None:
+            await self._api.require_listed_cluster(self._path)
 
     async def _route_names(self) -> None:
         """Lead client-go to servers whose names are known only inside their network, as those of Compose are."""

@@ -48,6 +48,8 @@ def make_cluster(spec: RunSpec) -> Cluster:
 
 
 def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Any:
+    if spec.hosts and spec.cluster_choice.in_kubernetes:
+        raise UsageError("on Kubernetes the nodes are found by their labels: omit --hosts")
     cluster = _without_hosts(spec, proxy)
     if not spec.hosts:
         return cluster
@@ -69,6 +71,8 @@ def _without_hosts(spec: RunSpec, proxy: Proxy | None) -> Cluster:
             return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency, deep=spec.deep, zones=zones)
         case "docker":
             return _in_docker(spec).in_zones(zones)
+        case "k8s":
+            return _in_kubernetes(spec, proxy)
         case "sql":
             return SqlCluster(session_of(spec), proxy)
         case "pd" | "unknown":  # it refuses all URLs but its own
@@ -86,6 +90,14 @@ def _in_docker(spec: RunSpec) -> Any:
             dataclasses.replace(spec.docker, disks=disks), client=spec.client, upgrade_to=spec.upgrade_to
         )
     return DockerCluster.existing(spec.cluster_choice.place, spec.client)
+
+
+def _in_kubernetes(spec: RunSpec, proxy: Proxy | None) -> Any:
+    from quorumquake.cluster.tikv_in_kubernetes import KubernetesCluster  # noqa: PLC0415 (only needed here)
+
+    if not spec.image:
+        raise UsageError(f"only a file names {spec.cluster}: give --image to allow a run there")
+    return KubernetesCluster(spec, proxy)
 
 
 def _with_service(spec: RunSpec, proxy: Proxy | None) -> Any:

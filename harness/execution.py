@@ -97,8 +97,8 @@ def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine | None
     try:
         with live.stop.on_signals(), batch_scheduling() if live.pool else contextlib.nullcontext():
             outcome = plan.cluster.run(live.phases())
-            recorded.interrupted = outcome.interrupted and not live.fail_fast.found()
-            recorded.failure = live.mistake
+            recorded.interrupted = outcome.interrupted and not live.fail_fast.found() and not live.alarm
+            recorded.failure = EnvironmentFailure(live.alarm) if live.alarm else live.mistake
     except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
         failure = explain(error, plan.workload)
         if not live.recorder.ops:
@@ -253,9 +253,14 @@ class LiveRun:
             if self.pool is not None:  # a simulated run ends soon
                 self._watcher.say(f"an operation ended with an error in its code: {self.mistake}")
 
+    @property
+    def alarm(self) -> str:
+        """Why the cluster is in danger, so that the run must end now; empty if it is not."""
+        return getattr(self._cluster, "alarm", "")
+
     def _should_stop(self) -> bool:
         self._watcher.tick()
-        return self.stop.requested or self.fail_fast.found()
+        return self.stop.requested or self.fail_fast.found() or bool(self.alarm)
 
     async def _start(self) -> None:
         """Start the cluster and set up the workload."""

@@ -15,7 +15,13 @@ from quorumquake.cluster.service import SERVICE
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.library import LibraryChoice, choose_library, describe_library, require_access
+from quorumquake.cluster.tikv.clients.library import (
+    CLIENT_GO,
+    LibraryChoice,
+    choose_library,
+    describe_library,
+    require_access,
+)
 from quorumquake.harness.clusters import faults_on_hosts, make_cluster, obstacle
 from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
@@ -25,6 +31,7 @@ from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import TRACEPARENT
+from quorumquake.harness.core.version import own_version
 from quorumquake.harness.database import for_database
 from quorumquake.harness.deep import deep_defaults, elections_of, require_depth
 from quorumquake.harness.judge import require_models
@@ -94,7 +101,7 @@ def plan_run(spec: RunSpec) -> Plan:
     selection = select(spec.nemesis, cluster.capabilities(), cluster.nodes)
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
     schedule = _schedule_of(spec, selection, topology)
-    if spec.hosts:
+    if spec.is_guest:
         schedule = _on_hosts(spec, schedule, cluster, Keyspace(workload.name, run_id))
     if spec.upgrade_to and spec.docker:
         upgrade = UpgradePlan.of(spec.docker.version, spec.upgrade_to, topology, spec.time_limit_ns)
@@ -226,6 +233,13 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
         raise unknown_name("bug", bug, BUGS)
     if fields["hosts"]:
         names = faults_on_hosts(fields["hosts"], names)
+    if cluster.in_kubernetes:
+        if ALL in (names or ()):
+            raise UsageError("on Kubernetes, name each fault that you allow, such as --nemesis partition,kill,pause")
+        fields["client"] = fields["client"] or CLIENT_GO  # the image has it
+        fields["image"] = fields["image"] or (
+            f"quorumquake:{own_version().partition('+')[0]}" if "cluster" in typed else ""
+        )
     if names is None:
         names = BUGS[bug].needs if bug else (ALL,) if cluster.owned else ()
     if fields["client"] is None:

@@ -21,7 +21,7 @@ from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.judge_run import judge_run
 from quorumquake.harness.plan import Plan
 from quorumquake.harness.scenario import scenario_of, write_scenario
-from quorumquake.harness.stored_run import write_spec
+from quorumquake.harness.stored_run import load_history, read_results, write_spec
 from quorumquake.reports.html import write_report
 from quorumquake.reports.progress import LiveLine
 
@@ -45,6 +45,18 @@ def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
     spec, watcher = plan.spec, watcher or Watcher()
     folder = RunFolder.create(Path(spec.out), plan.workload.name, f"seed{spec.seed}")
     watcher.say(f"recording to {folder.path}")
+    if not spec.cluster_choice.in_kubernetes:
+        return run_here(plan, folder, watcher)
+    from quorumquake.harness.kubernetes import run_in_job  # noqa: PLC0415 (only needed here)
+
+    run_in_job(plan, folder, watcher.say)
+    results = read_results(folder)
+    return Finished(folder, results, load_history(folder, spec), ExitCode(results.exit_code), results.failure)
+
+
+def run_here(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine) -> Finished:
+    """Do the same in this process, and in an empty folder."""
+    spec = plan.spec
     write_spec(folder, spec, plan.cluster, plan.trace_seed)
     claim = claim_of(spec, plan.workload)
     folder.write_json(folder.results, Results(stage="running", workload=spec.workload, claim=claim))
@@ -78,10 +90,12 @@ def _note_failure(results: Results, failure: Exception | None) -> None:
 
 def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
     """An error if the cluster goes on running, and the journal has faults that may still be in force."""
-    left = open_entries(folder.journal) if spec.cluster_choice.kept or spec.hosts else []
+    left = open_entries(folder.journal) if spec.cluster_choice.kept or spec.is_guest else []
     if not left:
         return None
     kinds = ", ".join(dict.fromkeys(entry.fault for entry in left))
+    if spec.cluster_choice.in_kubernetes:
+        return EnvironmentFailure(f"these faults were not seen to end: {kinds}. Their leases end them; check the pods")
     if spec.hosts:
         heal = f"`quorumquake cluster heal --hosts {spec.hosts}`"
         return EnvironmentFailure(

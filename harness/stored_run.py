@@ -33,6 +33,7 @@ def read_spec(folder: RunFolder) -> RunSpec:
         _refuse_newer(content, folder.spec)
         if workload_folder := content.get("workload_folder"):
             use_source_folder(str(workload_folder))
+        content.pop("image", None)  # it gets rights in a cluster, so only the user may name it
         return RunSpec.of({**content, "hosts": UNNAMED_HOSTS} if content.get("hosts") else content)
     except OSError as error:
         raise UsageError(f"cannot read {folder.spec}: {error.strerror}") from None

@@ -48,7 +48,7 @@ def narrow(schedule: Schedule, file: HostsFile, rest_ns: int) -> Schedule:
     share = limit // (len(first) + len(final) + 1)  # of each kind in the first round, with the rest before it
     if lasting and share < SHORTEST_NS + STEPS_NS:
         least_s = (len(first) + len(final) + 1) * (SHORTEST_NS + STEPS_NS) // SECOND
-        raise UsageError(f"with --hosts, faults come one after another: these need --time-limit {least_s}s or more")
+        raise UsageError(f"on this cluster, faults come one after another: these need --time-limit {least_s}s or more")
     rest_ns = min(rest_ns, (share - SHORTEST_NS) // 2)
     end = limit - len(final) * share - (share // 2 if first else 0)
     faults, free_at = [fault for fault in schedule.faults if not fault.duration], 0
@@ -79,7 +79,7 @@ def _require_kinds(schedule: Schedule, file: HostsFile) -> None:
     kinds = [fault.kind for fault in schedule.faults]
     require_names("own fault", [kind.removeprefix(OWN) for kind in kinds if is_own(kind)], file.faults)
     if RollingRestart.kind in kinds:
-        raise UsageError("with --hosts there is no rolling restart: use --nemesis stop")
+        raise UsageError("on this cluster there is no rolling restart: use --nemesis stop")
 
 
 def _hit(kind: str, targets: Sequence[str], file: HostsFile) -> list[str]:

@@ -36,10 +36,14 @@ class Server:
     def __init__(self, host: Host, stops: OrderedStops, habits: Habits) -> None:
         self.host = host
         self.name = host.name
-        self.host_port = f"{host.address}:{host.port}"
         self._stops = stops
         self._habits = habits
         self._one_call = asyncio.Lock()
+
+    @property
+    def host_port(self) -> str:
+        """Where it listens now."""
+        return f"{self.host.address}:{self.host.port}"
 
     async def order(self, order: Order) -> ServerState:
         """Give an order; return the state that follows, or the last one if that does not come in time.

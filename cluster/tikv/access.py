@@ -15,6 +15,8 @@ from quorumquake.harness.core.errors import UsageError
 if TYPE_CHECKING:
     from quorumquake.harness.core.options import RunSpec
 
+MOUNTED: Final = Path("/var/lib/quorumquake-tls")  # the client's secret, in the Job of a run on Kubernetes
+
 
 @dataclass(frozen=True)
 class Access:
@@ -34,6 +36,8 @@ class Access:
     def of(spec: RunSpec) -> Access:
         """Return how a run connects."""
         zone = (spec.client_zone or spec.zones.partition(",")[0]) if spec.client == "client-go" else ""
+        if spec.cluster_choice.in_kubernetes and MOUNTED.is_dir():
+            return Access(*(str(MOUNTED / name) for name in ("ca.crt", "tls.crt", "tls.key")), keyspace=spec.keyspace)
         return Access(spec.cacert, spec.cert, spec.key, spec.keyspace, zone)
 
     def words(self) -> list[str]:

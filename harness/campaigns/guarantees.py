@@ -48,7 +48,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     chosen = _choose(typed.get("only", ()), deep=typed.get("deep", False))
     if (bug := typed.get("bug", "")).startswith(APPLICATION) and bug not in mistakes():
         raise unknown_name("application mistake", bug, mistakes())
-    if "nemesis" in typed and not typed.get("hosts"):
+    if "nemesis" in typed and not typed.get("hosts") and not cluster_in(typed).in_kubernetes:
         raise UsageError("--nemesis needs --hosts here: on other clusters, each promise has its own faults")
     seed = typed.get("seed", secrets.randbits(32))
     folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "guarantees", f"seed{seed}").path
@@ -123,9 +123,9 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
         names = tuple(
             name
             for name in spec.nemesis
-            if possible is None or name in possible or (spec.hosts and not guarantee.nemesis)
+            if possible is None or name in possible or (spec.is_guest and not guarantee.nemesis)
         )
-        yield dataclasses.replace(spec, nemesis=names, extends=not cluster.simulated and not spec.hosts)
+        yield dataclasses.replace(spec, nemesis=names, extends=not cluster.simulated and not spec.is_guest)
 
 
 def _obstacle(specs: Sequence[RunSpec]) -> str:

@@ -17,7 +17,7 @@ from quorumquake.harness.check import in_run_folder, is_bare_history, judge_hist
 from quorumquake.harness.cli.history_commands import history_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.given_options import read_file
-from quorumquake.harness.core.options import CERTIFICATES, OUT, RUN, HistoryOptions, RunSpec
+from quorumquake.harness.core.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, HistoryOptions, RunSpec
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.history import History
@@ -126,6 +126,8 @@ def _compare_with_recorded(recorded: Recorded, finished: Finished, spec: RunSpec
 def _carry_out(plan: Plan, form: str | None) -> Finished:
     spec = plan.spec
     faults = f"faults: {', '.join(spec.nemesis)}" if spec.nemesis else "no faults"
+    if spec.cluster_choice.in_kubernetes:
+        say(plan.cluster.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
     _name_skipped(plan)
     if judges_only_timestamps(plan.workload):
@@ -178,7 +180,7 @@ def replay(target: str, typed: dict[str, Any]) -> ExitCode:
         if not RUN["cacert"].applies(spec.cluster_choice):
             raise UsageError(f"--{next(iter(files))} is for a run with {RUN['cacert'].needs}")
         spec = dataclasses.replace(spec, **files)
-    spec = dataclasses.replace(spec, hosts=typed.get("hosts", spec.hosts))
+    spec = dataclasses.replace(spec, **{name: typed[name] for name in (*HOSTS, *KUBERNETES) if name in typed})
     if file := typed.get("known"):
         spec = dataclasses.replace(spec, known=file, accepted=read_known(Path(file)))
     else:

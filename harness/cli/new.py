@@ -1,14 +1,16 @@
-"""``quorumquake new``: writes files to begin with: a workload that works, or the examples of the documentation."""
+"""``quorumquake new``: writes files to begin with: a workload, the examples, or the rights on Kubernetes."""
 
 from __future__ import annotations
 
 import importlib.util
 import keyword
 import re
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.cluster_choice import KUBERNETES_NAME
+from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.install_hint import install_hint
 
 _EXAMPLES: Final = Path(__file__).parents[2] / "examples"  # a link in a checkout, a copy in a wheel
@@ -48,6 +50,32 @@ def new_workload(name: str, folder: Path) -> str:
 
 The second command has a planted bug, and must find an anomaly.
 The last one needs pytest: {install_hint("pytest")}"""
+
+
+def new_k8s(namespace: str, nemeses: Sequence[str] | None, folder: Path) -> str:
+    """Write the rights for these nemeses, or for all, to ``folder``; return the next steps.
+
+    Raises:
+        UsageError: a name is wrong, or the file exists.
+    """
+    from quorumquake.cluster.hosts.pods.rights import STARTER, rights_text  # noqa: PLC0415 (slow, only needed here)
+    from quorumquake.nemesis.registry import ALL, NEMESES  # noqa: PLC0415
+
+    if not KUBERNETES_NAME.fullmatch(namespace):
+        raise UsageError(f"the name of a namespace has small letters, digits and dashes, unlike {namespace!r}")
+    names = list(NEMESES) if nemeses is None or ALL in nemeses else nemeses
+    require_names("nemesis", names, NEMESES)
+    needs = {need for name in names for fault in NEMESES[name].faults for need in fault.needs}
+    path = folder / f"quorumquake-{namespace}.yaml"
+    if path.exists():
+        raise UsageError(f"{path.name} exists already: remove it, or run this command in another folder")
+    path.write_text(rights_text(namespace, needs), encoding="utf-8")
+    return f"""\
+{path.name} has the rights of the Job, and a role for those who start it:
+
+    kubectl apply -f {path.name}
+    kubectl -n {namespace} create rolebinding {STARTER} --role {STARTER} --user USER
+    quorumquake run bank --cluster k8s://{namespace}/NAME --image IMAGE --nemesis FAULTS"""
 
 
 def new_examples(folder: Path) -> str:

@@ -26,6 +26,7 @@ from quorumquake.harness.core.options import (
     HOSTS,
     ISOLATION,
     KNOWN,
+    KUBERNETES,
     OF_TABLES,
     OUT,
     OUTPUT,
@@ -161,7 +162,8 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
     },
     ACCESS,
     HOSTS,
-    {"nemesis": dataclasses.replace(RUN["nemesis"], help="With --hosts: the faults that you allow.")},
+    KUBERNETES,
+    {"nemesis": dataclasses.replace(RUN["nemesis"], help="With --hosts or k8s://: the faults that you allow.")},
     GUARANTEES,
     SERVERS,
 )
@@ -229,6 +231,7 @@ def report(**options: Any) -> ExitCode:
     {"known": RUN["known"].with_default("those of the run"), "out": RUN["out"].with_default("that of the run")},
     {name: option.with_default("that of the run") for name, option in CERTIFICATES.items()},
     HOSTS,
+    KUBERNETES,
     _TRACES_OF_RUN,
     OUTPUT,
 )
@@ -313,6 +316,15 @@ def new_workload(name: str) -> ExitCode:
     NAME is that of the workload, such as ticket-sales.
     """
     click.echo(_load("cli.new").new_workload(name, Path.cwd()))
+    return ExitCode.VALID
+
+
+@new.command("k8s")
+@click.argument("namespace")
+@takes({"nemesis": replace(RUN["nemesis"], help="The faults that runs may inject. [default: all of Kubernetes]")})
+def new_k8s(namespace: str, typed: dict[str, Any]) -> ExitCode:
+    """Write the least rights for runs in a namespace of Kubernetes to this folder."""
+    click.echo(_load("cli.new").new_k8s(namespace, typed.get("nemesis"), Path.cwd()))
     return ExitCode.VALID
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import Final, Literal
 
@@ -11,7 +12,8 @@ SIMULATED: Final = "sim"
 NEW_IN_DOCKER: Final = "docker"
 NO_CLUSTER: Final = "none"  # the service at --target has a cluster that the harness does not know
 KEPT: Final = "docker:"  # precedes the name of a cluster that `quorumquake cluster up` has started
-CLUSTER_FORMS: Final = f"sim, docker, docker:NAME, pd://HOST:PORT[,HOST:PORT...], {DATABASE_URLS}"
+CLUSTER_FORMS: Final = f"sim, docker, docker:NAME, k8s://NAMESPACE/NAME, pd://HOST:PORT[,HOST:PORT...], {DATABASE_URLS}"
+KUBERNETES_NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 
 
 @dataclass(frozen=True)
@@ -30,7 +32,7 @@ class ClusterChoice:
         sql: it is an SQL database.
     """
 
-    kind: Literal["sim", "docker", "pd", "sql", "none", "unknown"]
+    kind: Literal["sim", "docker", "pd", "k8s", "sql", "none", "unknown"]
     title: str = ""
     place: str = ""
     owned: bool = False
@@ -39,6 +41,11 @@ class ClusterChoice:
     kept: bool = False
     real_tikv: bool = False
     sql: bool = False
+
+    @property
+    def in_kubernetes(self) -> bool:
+        """Whether it runs under TiDB Operator; ``place`` is then ``NAMESPACE/NAME``."""
+        return self.kind == "k8s"
 
 
 _BY_NAME: Final = {
@@ -58,6 +65,8 @@ def parse_cluster(text: str) -> ClusterChoice:
     if text.startswith(KEPT):
         title = "the cluster {} in Docker" if place else _BY_NAME[NEW_IN_DOCKER].title
         return ClusterChoice("docker", title, place, owned=True, kept=True, real_tikv=True)
+    if re.fullmatch(f"k8s://{KUBERNETES_NAME.pattern}/{KUBERNETES_NAME.pattern}", text):
+        return ClusterChoice("k8s", "the cluster {} in Kubernetes", place.lstrip("/"), real_tikv=True)
     kind = "pd" if text.startswith("pd://") else "unknown"
     return ClusterChoice(kind, "the cluster at {}" if text else "", place.lstrip("/"), real_tikv=True)
 

@@ -63,8 +63,10 @@ def read_file(explicit: Path | None, folder: Path) -> dict[str, Any]:
         content = content.get("tool", {}).get("quorumquake", {})
         if not isinstance(content, dict):
             raise UsageError(f"{path}: [tool.quorumquake] must be a table")
-    if explicit is None and "hosts" in content:
-        raise UsageError(f"{path}: hosts cannot come from a file that was found automatically; give --hosts FILE")
+    for name in ("hosts", "image"):
+        if explicit is None and name in content:
+            option = f"--{name} {RUN[name].type.metavar}"
+            raise UsageError(f"{path}: {name} cannot come from a file that was found automatically; give {option}")
     return read_options(content, IN_FILE, f"{path}: ", "key")
 
 

@@ -55,6 +55,7 @@ SIM: Final = "--cluster sim"
 DOCKER: Final = "--cluster docker"
 REAL: Final = "a real cluster (--cluster docker or pd://HOST:PORT)"
 PD: Final = "--cluster pd://HOST:PORT"
+K8S: Final = "--cluster k8s://NAMESPACE/NAME"
 RUNNING: Final = "a cluster that runs already (--cluster pd://, postgresql:// or mysql://, or --target URL)"
 SQL: Final = "an SQL database (--cluster postgresql://... or mysql://...)"
 
@@ -94,7 +95,8 @@ class Option:
     def applies(self, cluster: ClusterChoice) -> bool:
         """Whether the option has an effect on this cluster."""
         has = {SIM: cluster.simulated, DOCKER: cluster.new_servers, REAL: cluster.real_tikv, SQL: cluster.sql}
-        has[PD] = cluster.kind == "pd"
+        has[PD] = cluster.kind == "pd" or (cluster.in_kubernetes and self.name == "keyspace")
+        has[K8S] = cluster.in_kubernetes
         has[RUNNING] = not cluster.owned
         return not self.needs or has[self.needs]
 
@@ -196,7 +198,7 @@ class RunSpec:
 
     workload: str
     cluster: str = cluster_option(
-        SIMULATED, CLUSTER, "The cluster: simulated, in Docker, or running at pd://, postgresql:// or mysql://."
+        SIMULATED, CLUSTER, "The cluster: simulated, in Docker, or running at pd://, k8s://, postgresql:// or mysql://."
     )
     nemesis: tuple[str, ...] = fault_option(
         None, NAMES, "Faults to inject, or all, or none. [default: all; at a URL none; with --bug what it needs]"
@@ -241,6 +243,12 @@ class RunSpec:
     cert: str = cluster_option("", FILE, "Certificate of the client, for TLS.", needs=PD, off="")
     key: str = cluster_option("", KEY_FILE, "Private key of that certificate.", needs=PD, off="")
     keyspace: str = cluster_option("", text("NAME"), "Keyspace in a cluster with API version 2.", needs=PD, off="")
+    context: str = cluster_option(
+        "", text("NAME"), "Context of the kubeconfig. [default: the current one]", needs=K8S, off=""
+    )
+    image: str = cluster_option(
+        "", text("IMAGE"), "Image of quorumquake for Kubernetes. [default: quorumquake:VERSION]", needs=K8S, off=""
+    )
     isolation: str | None = cluster_option(
         None, choice(*ISOLATION_LEVELS), "Level of an SQL database. [default: the server's]", needs=SQL, off=None
     )
@@ -344,6 +352,11 @@ class RunSpec:
     def cluster_choice(self) -> ClusterChoice:
         """What the text in ``cluster`` means."""
         return parse_cluster(self.cluster)
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether its faults hit the nodes of a cluster that is not ours, so that they are restrained."""
+        return bool(self.hosts) or self.cluster_choice.in_kubernetes
 
     @property
     def simulated(self) -> bool:
@@ -455,6 +468,7 @@ OUT: Final = {"out": RUN["out"]}
 TRACES: Final = {"trace-url": RUN["trace-url"]}
 HOSTS: Final = {"hosts": RUN["hosts"]}
 UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file
+KUBERNETES: Final = {name: RUN[name] for name in ("context", "image")}
 KNOWN: Final = {"known": RUN["known"]}
 CERTIFICATES: Final = {name: RUN[name] for name in ("cacert", "cert", "key")}
 ACCESS: Final = {**CERTIFICATES, "keyspace": RUN["keyspace"]}

@@ -6,7 +6,7 @@ import ipaddress
 import re
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, ClassVar, Final, TypeVar
 
 import msgspec
 
@@ -64,6 +64,8 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
         majority: whether a fault may hit more than a minority.
     """
 
+    NEEDS_MAJORITY: ClassVar[str] = "which needs `majority = true` in the hosts file"
+
     cluster_id: int = 0
     majority: bool = False
     nodes: Mapping[str, ListedNode] = {}
@@ -83,9 +85,9 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
             hit = [name for name in peers if name in names]
             if 2 * len(hit) >= len(peers):
                 share = f"{len(hit)} of the {len(peers)} nodes" if len(peers) > 1 else "the only node"
-                return f"it would hit {share} with the role {role}, which needs `majority = true` in the hosts file"
+                return f"it would hit {share} with the role {role}, {self.NEEDS_MAJORITY}"
             if role == "tikv" and len(hit) > 1:  # however many stores there are
-                return "two stores can be the majority of a region, which needs `majority = true` in the hosts file"
+                return f"two stores can be the majority of a region, {self.NEEDS_MAJORITY}"
         return ""
 
 

@@ -71,6 +71,11 @@ class ListedHost(ABC):
         self._last = life
         return life.state
 
+    @property
+    def serves(self) -> bool:
+        """Whether the server was running at the last call of ``state``."""
+        return self._last is not None and self._last.state.status == "running"
+
     async def _note_exit(self, at: int, ended: Life | None) -> None:
         log = await self._keep_log()
         code = ended.state.exit_code if ended else await self._earlier_exit_code(log)
@@ -138,13 +143,13 @@ class ListedHost(ABC):
     def job_for(self, order: Order) -> Job:
         """Return the job for ``kill``, ``stop`` or ``pause``."""
 
-    @abstractmethod
     def own_job(self, name: str, start: str, stop: str) -> Job:
-        """Return the job for commands of the user."""
+        """Return the job for commands of the user, which only a node of a file can have."""
+        raise NotImplementedError
 
-    @abstractmethod
     async def run_own(self, command: str) -> CommandResult:
         """Run a command of the user where the server runs."""
+        raise NotImplementedError
 
     @abstractmethod
     async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:

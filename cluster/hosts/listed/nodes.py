@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -26,17 +26,27 @@ _RUN: Final = "run"  # the job that reserves a node
 
 
 class ListedNodes:
-    """The nodes of ``file``, which is at ``path``. Nothing connects before it is needed."""
+    """The nodes of ``file``, which is at ``path``. Nothing connects before it is needed.
 
-    def __init__(self, file: HostsFile, path: Path, habits: Habits | None = None) -> None:
+    ``hosts`` and ``servers`` are for nodes that are reached in another way than a file can say.
+    """
+
+    def __init__(
+        self,
+        file: HostsFile,
+        path: Path,
+        habits: Habits | None = None,
+        hosts: Mapping[str, ListedHost] | None = None,
+        servers: type[ListedServers] = ListedServers,
+    ) -> None:
         self.file = file
         self.path = path
         connection = functools.cache(Ssh)
-        self.hosts = {
+        self.hosts = hosts or {
             name: _container(name, node) if node.reach == DOCKER else SystemdHost(name, node, connection(node.reach))
             for name, node in file.nodes.items()
         }
-        self.servers = ListedServers(self.hosts, habits or Habits(), file, path.resolve().parent)
+        self.servers = servers(self.hosts, habits or Habits(), file, path.resolve().parent)
         self.networks = PortNetworks(self.hosts)
         self._reserved: dict[str, Lease] = {}
 

@@ -1,0 +1,1 @@
+"""Servers in the pods of Kubernetes. Only this package knows its API."""

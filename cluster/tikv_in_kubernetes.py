@@ -1,0 +1,173 @@
+"""TiKV under TiDB Operator: a cluster with hosts whose nodes are found by their labels (docs/kubernetes.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import time
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, ClassVar, Final
+
+from msgspec.structs import replace
+
+from quorumquake.cluster.api import OnStep, ignore_step
+from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.listed.file import HostsFile, ListedNode
+from quorumquake.cluster.hosts.pods.api import Namespace
+from quorumquake.cluster.hosts.pods.helpers import NAME, Helpers
+from quorumquake.cluster.hosts.pods.host import PodHost
+from quorumquake.cluster.hosts.pods.job import OWN_POD, OWN_UID
+from quorumquake.cluster.hosts.pods.pod import Pod
+from quorumquake.cluster.hosts.pods.rights import require_rights, rights_of_job
+from quorumquake.cluster.hosts.pods.servers import PodNodes
+from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.tikv.access import MOUNTED, Access
+from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.pd_api import PdError
+from quorumquake.cluster.with_hosts import ClusterWithHosts
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.options import RunSpec
+
+DOWN_S: Final = 120.0  # after 5 minutes, Operator v1 deletes an unhealthy member of PD with its volume
+_LOOK_S: Final = 5.0
+_ROLES: Final = ("pd", "tikv")
+_SELECTORS: Final = (  # of Operator v1 and v2
+    "app.kubernetes.io/managed-by=tidb-operator,app.kubernetes.io/instance={name},app.kubernetes.io/component={role}",
+    "pingcap.com/managed-by=tidb-operator,pingcap.com/cluster={name},pingcap.com/component={role}",
+)
+
+
+class _Pods(HostsFile, frozen=True):
+    NEEDS_MAJORITY: ClassVar[str] = "which quorumquake never does on Kubernetes"
+
+
+class KubernetesCluster(ClusterWithHosts):
+    """The cluster at ``k8s://NAMESPACE/NAME``. It can plan a run anywhere, but starts only in the Job.
+
+    Attributes:
+        secret: the name of the client's secret and its path in the Job; None without TLS.
+        alarm: why the run must end now; else empty.
+
+    Raises:
+        UsageError: there is no such cluster.
+        EnvironmentFailure: Kubernetes does not answer or refuses.
+    """
+
+    def __init__(self, spec: RunSpec, proxy: Proxy | None) -> None:
+        namespace, _, self.cluster_name = spec.cluster_choice.place.partition("/")
+        self.is_inside = OWN_POD in os.environ
+        self.space = Namespace(namespace, "" if self.is_inside else spec.context)
+        self._image = spec.image
+        with ThreadPoolExecutor(1) as thread:  # the caller may have an event loop
+            self.pods = thread.submit(asyncio.run, _find_pods(self.space, self.cluster_name)).result()
+        has_tls = any(pod.volume_at("/var/lib/pd-tls") for pod in self.pods)
+        self.secret = (f"{self.cluster_name}-cluster-client-secret", str(MOUNTED)) if has_tls else None
+        self.alarm = ""
+        self._guard: asyncio.Task[None] | None = None
+        file = _Pods(nodes={pod.name: _listed(pod) for pod in self.pods})
+        url = ",".join(f"{node.advertised}:{node.ports[0]}" for node in file.nodes.values() if node.role == "pd")
+        self._join(ExternalCluster(f"pd://{url}", spec.client, proxy, Access.of(spec)), file)
+
+    def _nodes_of(self, file: HostsFile, habits: Habits | None) -> PodNodes:
+        helpers = Helpers(self.space, self._image, (os.environ.get(OWN_POD, ""), os.environ.get(OWN_UID, "")))
+        hosts = {pod.name: PodHost(pod, file.nodes[pod.name], helpers) for pod in self.pods}
+        self._pod_nodes = PodNodes(file, hosts, habits or Habits())
+        return self._pod_nodes
+
+    def whereabouts(self) -> str:
+        """Return the line that says what the run will touch."""
+        context = self.space.context or "of this pod"
+        return f"context {context}, namespace {self.space.name}, pods {', '.join(pod.name for pod in self.pods)}"
+
+    async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
+        """Also make sure that the Job has the rights for its faults."""
+        await require_rights(self.space, rights_of_job(self._needs), f"the service account {NAME}")
+        await self.listed.require_running()
+        await super().start(split_keys, on_step)
+        self._guard = asyncio.create_task(self._watch_health(), name="health watch")
+
+    async def _require_listed_cluster(self) -> None:
+        """Labels can be shared by mistake, so PD must know each pod. Take its names, which may have a domain."""
+        assert self._api is not None
+        try:
+            servers, replicas = await self._api.servers(), await self._api.replicas()
+        except PdError as error:
+            raise EnvironmentFailure(f"PD does not answer: {error}") from None
+        nodes: Any = self.hosts_file.nodes
+        for name, node in nodes.items():
+            own = f"{node.advertised.removesuffix('.svc')}."
+            known = [each for each in servers if each.role == node.role and f"{each.address}.".startswith(own)]
+            if not known:
+                raise UsageError(f"the pod {name} has the labels of {self.cluster_name}, but PD does not know it")
+            nodes[name] = replace(node, advertised=known[0].address)
+        if replicas < 3 and self._needs:
+            raise UsageError(f"with max-replicas = {replicas}, one store is the majority of a region: use no faults")
+
+    async def _route_names(self) -> None:
+        """Do nothing: clients must follow the names, because the addresses change."""
+
+    async def _watch_health(self) -> None:
+        """Raise the alarm when a node has been down for ``DOWN_S``, whether by a fault or not."""
+        since: dict[str, float] = {}
+        while not self.alarm:
+            await asyncio.sleep(_LOOK_S)
+            now = time.monotonic()
+            since = {name: since.get(name, now) for name in await self._down()}
+            if late := [name for name, began in since.items() if now - began >= DOWN_S]:
+                self.alarm = f"{late[0]} was down for {DOWN_S:g} s, so the run has ended all faults: look after it now"
+        self._pod_nodes.servers.given_up = True
+
+    async def _down(self) -> list[str]:
+        """Return the nodes that do not run, or that PD misses: this is what the Operator goes by."""
+        assert self._api is not None
+        down = [name for name, host in self._pod_nodes.pods.items() if not host.serves]
+        with contextlib.suppress(Exception):  # the watch must go on
+            async with asyncio.timeout(3 * _LOOK_S):
+                down += [each.name for each in await self._api.members() if not each.healthy]
+                return down + [self._api.name_at(s.address) for s in await self._api.stores() if s.state != "Up"]
+        return [*down, "PD"]
+
+    async def stop(self) -> None:
+        """Also disconnect from Kubernetes."""
+        if self._guard is not None:
+            self._guard.cancel()
+        try:
+            await super().stop()
+        finally:
+            await self.space.close()
+
+    def describe(self) -> dict[str, Any]:
+        """Add the images of the servers."""
+        return super().describe() | {"images": {pod.name: pod.container["image"] for pod in self.pods}}
+
+
+async def _find_pods(space: Namespace, name: str) -> list[Pod]:
+    found: dict[str, Pod] = {}
+    try:
+        for role in _ROLES:
+            for selector in (each.format(name=name, role=role) for each in _SELECTORS):
+                pods = (Pod(each, role, selector) for each in await space.find("pods", labelSelector=selector))
+                found |= {pod.name: pod for pod in pods if pod.container}
+    finally:
+        await space.close()
+    for role in _ROLES:
+        if not any(pod.role == role for pod in found.values()):
+            where = f"the namespace {space.name}" + (f" of the context {space.context}" if space.context else "")
+            raise UsageError(f"{where} has no pod that TiDB Operator has labelled as {role} of the cluster {name}")
+    return [found[pod] for pod in sorted(found)]
+
+
+def _listed(pod: Pod) -> ListedNode:
+    """Operator v1 calls TiKV's port ``server``. For PD, that is the name of the port for its peers."""
+    spec: Mapping[str, Any] = pod.raw["spec"]
+    ports = sorted(
+        pod.container.get("ports", ()), key=lambda port: [port.get("name") != n for n in ("client", "server")]
+    )
+    if not ports or not spec.get("subdomain") or "podIP" not in pod.raw["status"]:
+        raise EnvironmentFailure(f"the cluster is degraded: the pod {pod.name} has no address, name or port")
+    host = f"{spec.get('hostname', pod.name)}.{spec['subdomain']}.{pod.raw['metadata']['namespace']}"
+    host += ".svc" * (_SELECTORS[0].partition("=")[0] in pod.selector)
+    numbers = tuple(port["containerPort"] for port in ports)
+    return ListedNode(pod.role, pod.raw["status"]["podIP"], numbers, "", container=pod.name, advertised=host)
