@@ -304,8 +304,10 @@ def _add_availability(page: Page, seen: Overview, leaders: Sequence[LeaderChange
     recoveries = [(fault.recovery.last_ns or 0, fault) for fault in seen.faults if fault.recovery]
     slowest, fault = max(recoveries, key=lambda entry: entry[0], default=(0, None))
     if fault is not None and slowest > NOTABLE_NS:
-        words = f"every client succeeded again within {duration(slowest)} after a fault"
-        page.entry("recovery", f"{words} (slowest: {printable(fault.kind, 20)})")
+        never = max(each.recovery.failed for each in seen.faults if each.recovery)
+        words = f"succeeded again within {duration(slowest)} after a fault (slowest: {printable(fault.kind, 20)})"
+        but = f", but after one, {count(never, 'client')} never did"
+        page.entry("recovery", f"clients {words}{but}" if never else f"every client {words}")
     if moves := leader_moves(leader_terms(leaders), seen.causes):
         page.entry("leaders", f"{count(len(moves), 'change')}: {leaders_words(moves)}")
 

@@ -223,3 +223,10 @@ def test_healing_ends_each_fault() -> None:
     assert [(fault.removal, fault.removal_verified) for fault in found] == [
         ({"state": "running"}, False), ({"state": "gone"}, False),
     ]  # fmt: skip
+
+
+def test_a_client_that_never_recovers_is_not_said_to() -> None:
+    history, _ = history_of([[(0, 1, "ok"), (6000, 1, "ok")], [(3000, 1, "fail")], []], [(100, 100, True)])
+    text = " ".join(run_text(made.results(), overview(history)).split())
+    assert "every client" not in text
+    assert "but after one, 1 client never did" in text

@@ -83,8 +83,9 @@ class ContainerHost(ListedHost):
         del log
         engine, state = self._engine(), self._inspected["State"]
         period = (int(_seconds(state["FinishedAt"])) - 1, f"{_seconds(state['StartedAt']):.6f}")
-        filters, api = {"container": self._container, "event": "die"}, engine.api
-        ends = await engine.call(lambda: list(api.events(*period, filters, decode=True)))  # pyright: ignore[reportArgumentType]
+        filters = {"container": self._container, "event": "die"}
+        api: Any = engine.api  # its types allow only whole seconds, but the engine accepts fractions
+        ends = await engine.call(lambda: list(api.events(*period, filters, decode=True)))
         return int(ends[-1]["Actor"]["Attributes"]["exitCode"]) if ends else UNKNOWN_EXIT
 
     def job_for(self, order: Order) -> Job:

@@ -77,7 +77,7 @@ class SystemdHost(ListedHost):
 
     async def _life(self) -> Life:
         result = await self._ssh.run(["sh", "-c", _STATE, self._unit])
-        shown = dict(line.partition("=")[::2] for line in result.out.splitlines())
+        shown: dict[str, str] = dict(re.findall(r"^(\w+)=(.*)", result.out, re.MULTILINE))
         if shown.get("LoadState") != "loaded":
             why = f"systemd says {shown['LoadState']}" if "LoadState" in shown else result.complaint
             raise EnvironmentFailure(f"{self._ssh.url} has no unit {self._unit} for {self.name} ({why})")
