@@ -32,6 +32,12 @@ def _call(*command, **options):
     return subprocess.run(command, check=True, capture_output=True, text=True, **options).stdout
 
 
+def _cgroups():
+    """Ours in each hierarchy. A search would meet those of other tests, which come and go."""
+    places = (Path("/sys/fs/cgroup", hierarchy, CGROUP) for hierarchy in ("", "unified", "systemd"))
+    return [place for place in places if place.exists()]
+
+
 class Bed:
     def __init__(self, folder):
         self.folder, self.home = folder, folder / "home"
@@ -65,7 +71,7 @@ class Bed:
     def __exit__(self, *_):
         self._process.kill()
         self._process.wait()
-        for cgroup in (*Path("/sys/fs/cgroup").glob(CGROUP), *Path("/sys/fs/cgroup").glob(f"*/{CGROUP}")):
+        for cgroup in _cgroups():
             remove = ["find", cgroup, "-depth", "-type", "d", "-delete"]
             wait_for(lambda remove=remove: not subprocess.run(remove, capture_output=True, check=False).returncode)
         shutil.rmtree(self.folder, ignore_errors=True)
@@ -90,8 +96,13 @@ class Bed:
         return False
 
     def _init_of(self, number):
-        files = Path("/sys/fs/cgroup").glob(f"**/{CGROUP}/h{number}/payload/init.scope/cgroup.procs")
-        return min(int(pid) for file in files for pid in file.read_text().split())
+        files = [cgroup / f"h{number}/payload/init.scope/cgroup.procs" for cgroup in _cgroups()]
+        pids = [pid for file in files if file.exists() for pid in file.read_text().split()]
+        for pid in pids:  # its children are there for a moment, too
+            with contextlib.suppress(OSError):
+                if "\t1\nNSpgid" in Path(f"/proc/{pid}/status").read_text():
+                    return pid
+        raise ValueError(f"h{number} has no init")
 
     def sh(self, number, script, **options):
         """Run commands as root on a host, without its network."""
