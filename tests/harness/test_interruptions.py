@@ -73,7 +73,7 @@ def test_a_gate_counts_the_runs_of_the_interrupted_repetition(tmp_path):
     code, output, errors = stop_after(tmp_path, "valid", "gate", "gate.toml", "--junit", "junit.xml")
     assert code == ExitCode.INTERRUPTED
     begun = int(ET.parse(tmp_path / "junit.xml").getroot().get("tests"))
-    first, second = output.splitlines()
+    first, second, *_ = output.splitlines()  # what the runs have not reached follows
     assert first == f"{begun} runs: {begun - 1} valid and 1 interrupted (exit code 130)"
     assert second == f"{begun - 1} of {begun} runs ended before the interruption"
     assert f"interrupted in repetition {begun} of {RUNS}" in errors
