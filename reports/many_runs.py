@@ -145,10 +145,10 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
         page.add(f"found: {listed(found)}")
     for phrase, runs in Counter(phrase for outcome in outcomes.values() for phrase in outcome.assumed).items():
         page.add(f"in {count(runs, 'valid run')}: {printable(phrase, _TEXT)}")
-    page.add(missed_by_all(outcomes.values()))
     interrupted = [outcome for outcome in outcomes.values() if outcome.code == ExitCode.INTERRUPTED]
     if interrupted:
         page.add(f"{len(outcomes) - len(interrupted)} of {count(len(outcomes), 'run')} ended before the interruption")
+    page.add(missed_by_all(outcomes.values()))
     for name, outcome in outcomes.items():
         if outcome.code not in (ExitCode.VALID, ExitCode.INTERRUPTED):
             page.blank()
