@@ -21,7 +21,7 @@ from quorumquake.harness.core.option_types import DURATION, MOMENT, choice, whol
 from quorumquake.harness.core.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.toml_file import read_toml, toml_string
+from quorumquake.harness.core.toml_file import read_toml, toml_value
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
@@ -93,13 +93,13 @@ def scenario_text(scenario: Scenario) -> str:
     spec, recorded = scenario.spec, scenario.recorded
     lines = ["# Repeat this run: quorumquake run --scenario FILE", f"scenario = {FORMAT}"]
     if recorded is not None:
-        lines.append(f"recorded = {_toml(msgspec.to_builtins(recorded))}")
-    lines += ["", f"workload = {_toml(spec.workload)}"]
+        lines.append(f"recorded = {toml_value(msgspec.to_builtins(recorded))}")
+    lines += ["", f"workload = {toml_value(spec.workload)}"]
     for name, option in _OPTIONS.items():
         if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
             value = getattr(holder, option.field)
             if value is not None and value is not False and value not in ("", {}):
-                lines.append(f"{name} = {_toml(_time(value * SECOND) if option.type is DURATION else value)}")
+                lines.append(f"{name} = {toml_value(_time(value * SECOND) if option.type is DURATION else value)}")
     if spec.operations is not None:
         lines += ["", _list("operations", map(_operation_table, spec.operations))]
     lines += ["", _list("faults", map(_fault_table, spec.faults or ()))]
@@ -107,7 +107,7 @@ def scenario_text(scenario: Scenario) -> str:
 
 
 def _list(name: str, tables: Iterable[Mapping[str, Any]]) -> str:
-    return "\n".join([f"{name} = [", *(f"  {_toml(table)}," for table in tables), "]"])
+    return "\n".join([f"{name} = [", *(f"  {toml_value(table)}," for table in tables), "]"])
 
 
 def _operation_table(op: PlannedOp) -> dict[str, Any]:
@@ -130,24 +130,6 @@ def _fault_table(fault: PlannedFault) -> dict[str, Any]:
 def _time(ns: float) -> str:
     seconds, rest = divmod(round(ns), SECOND)
     return f"{seconds}.{rest:09}".rstrip("0").rstrip(".") + "s"
-
-
-def _toml(value: Any) -> str:
-    """Return a value as TOML, in one line."""
-    if isinstance(value, Mapping):
-        pairs = (f"{_key(name)} = {_toml(each)}" for name, each in value.items())
-        return f"{{ {', '.join(pairs)} }}" if value else "{}"
-    if isinstance(value, list | tuple):
-        return f"[{', '.join(map(_toml, value))}]"
-    if isinstance(value, str):
-        return toml_string(value)
-    if isinstance(value, float) and value.is_integer():
-        value = int(value)
-    return msgspec.json.encode(value).decode()
-
-
-def _key(name: str) -> str:
-    return name if name.replace("-", "").replace("_", "").isalnum() and name.isascii() else toml_string(name)
 
 
 # Reading.

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Final, TypeVar
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError, require_names
-from quorumquake.harness.core.toml_file import read_toml, toml_string
+from quorumquake.harness.core.toml_file import read_toml, toml_value
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -173,11 +173,5 @@ def hosts_text(file: HostsFile) -> str:
     ]
     for name, node in file.nodes.items():
         lines += ["", f"[nodes.{name}]"]
-        lines += [f"{key} = {_toml(value)}" for key, value in msgspec.to_builtins(node).items()]
+        lines += [f"{key} = {toml_value(value)}" for key, value in msgspec.to_builtins(node).items()]
     return "\n".join(lines)
-
-
-def _toml(value: Any) -> str:
-    if isinstance(value, list | tuple):
-        return f"[{', '.join(map(_toml, value))}]"
-    return toml_string(value) if isinstance(value, str) else str(value)
