@@ -17,7 +17,6 @@ from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sql.cluster import SqlCluster
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.with_hosts import ClusterWithHosts
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.option_types import ASGI, NONE
 from quorumquake.harness.core.options import RUNNING, UNNAMED_HOSTS, RunSpec
@@ -57,6 +56,8 @@ def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Any:
         raise UsageError("this run had a hosts file, which a run folder cannot name: give --hosts again")
     if not isinstance(cluster, ExternalCluster):
         raise UsageError(f"--hosts needs {RUNNING}")
+    from quorumquake.cluster.with_hosts import ClusterWithHosts  # noqa: PLC0415 (only needed here)
+
     return ClusterWithHosts(cluster, Path(spec.hosts))
 
 
