@@ -89,7 +89,7 @@ class ContainerHost(ListedHost):
         return int(ends[-1]["Actor"]["Attributes"]["exitCode"]) if ends else UNKNOWN_EXIT
 
     def job_for(self, order: Order) -> Job:
-        """The engine does not apply its restart policy to a container that it was told to kill or stop."""
+        """The job kills or stops the container through the engine, which then does not restart it."""
         post = f"{_CURL} -X POST {self._url}"
         start, resume = f"{post}/start", f"{post}/unpause || {_CURL} {self._url}/json | grep -q '\"Paused\":false'"
         apply, undo = {
