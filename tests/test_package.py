@@ -107,7 +107,7 @@ def test_the_build_installs_go_if_that_of_the_user_is_too_old(version, needed, t
     go = tmp_path / "go"
     go.write_text(f"#!/bin/sh\necho go{version}\n")
     go.chmod(0o755)
-    monkeypatch.setattr(build, "_go_commands", lambda: iter([str(go)]))
+    monkeypatch.setattr("quorumquake.harness.core.go_program._go_commands", lambda: iter([str(go)]))
     monkeypatch.syspath_prepend(str(ROOT))
     from hatch_build import ClientGoHook
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 import subprocess
 from typing import Final
 
-from quorumquake.harness.core.go_program import READER, built_program
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.history.columns import Chunk, unpack_chunks
 from quorumquake.harness.history.format import Format, JsonLines
+from quorumquake.harness.history.native_build import reader_program
 from quorumquake.harness.history.source import Source
 
 _WORTHWHILE: Final = 4 << 20  # bytes; Python reads less before the program has started
@@ -22,8 +22,8 @@ def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chu
     """Return all operations in chunks; None if Python must read them."""
     if not isinstance(form, JsonLines) or form.foreign or source.size < _WORTHWHILE or not _is_known(encoder):
         return None
-    program = built_program(READER)
-    if not program.exists():
+    program = reader_program()
+    if program is None:
         return None
     command = [program, encoder.name]
     try:

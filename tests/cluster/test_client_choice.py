@@ -6,6 +6,7 @@ import pytest
 
 from quorumquake.cluster.tikv.clients import library, tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
+from quorumquake.harness.core import go_program
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.plan import make_spec, used_client
@@ -27,8 +28,8 @@ def machine(tmp_path, monkeypatch):
         monkeypatch.setattr(build, "built_program", lambda _: tmp_path / "program")
         if program:
             (tmp_path / "program").touch()
-        monkeypatch.setattr(build, "_go_commands", lambda: ["go"] if go else [])
-        monkeypatch.setattr(build, "_version_of", lambda _: go)
+        monkeypatch.setattr(go_program, "_go_commands", lambda: ["go"] if go else [])
+        monkeypatch.setattr(go_program, "_version_of", lambda _: go)
         monkeypatch.setattr(tikv_client, "client_version", lambda: tikv)
         library.choose_library.cache_clear()
 

@@ -43,7 +43,7 @@ def only_go(tmp_path, monkeypatch):
         go.write_text(FAKE_GO.format(version=version, log=log))
         go.chmod(0o755)
         monkeypatch.setenv("PATH", f"{go.parent}:/usr/bin:/bin")
-        monkeypatch.setattr(build, "_go_commands", lambda: [str(go)])
+        monkeypatch.setattr(go_program, "_go_commands", lambda: [str(go)])
         return log
 
     return make
@@ -55,7 +55,7 @@ def test_the_program_is_built_once_and_kept(only_go, monkeypatch):
     program = build.build_program(said.append)
     assert program.read_text() == "#!/bin/sh\n"
     assert [sentence.split(",")[0] for sentence in said] == ["building client-go"]
-    monkeypatch.setattr(build, "_go_commands", list)  # no Go is needed any more
+    monkeypatch.setattr(go_program, "_go_commands", list)  # no Go is needed any more
     assert build.build_program(said.append) == program
     assert len(said) == 1
     assert log.read_text() == "build\n" * len(go_program.PROGRAMS)

@@ -1,3 +1,3 @@
 module quorumquake.invalid/reader
 
-go 1.25
+go 1.22

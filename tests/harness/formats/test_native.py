@@ -12,7 +12,6 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.kinds import KINDS
-from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history import native, reader
 from quorumquake.harness.history.format import JsonLines
@@ -32,7 +31,7 @@ pytestmark = pytest.mark.long  # the first test builds the program
 @pytest.fixture(scope="module", autouse=True)
 def program():
     need_go()
-    build_program()
+    assert native.reader_program()
 
 
 @pytest.fixture
@@ -118,10 +117,10 @@ def test_other_formats_are_left_to_python(both, name, kind):
 def test_python_reads_what_the_program_does_not(script, tmp_path, monkeypatch):
     program = tmp_path / "program"
     if script:
-        program.write_text(script.format(program=native.built_program(native.READER)))
+        program.write_text(script.format(program=native.reader_program()))
         program.chmod(0o755)
     monkeypatch.setattr(native, "_WORTHWHILE", 0)
-    monkeypatch.setattr(native, "built_program", lambda _: program)
+    monkeypatch.setattr(native, "reader_program", lambda: program)
     file = tmp_path / "some.jsonl"
     file.write_text("".join(json_histories.lines(random.Random(0), "rw-register", 300)))
     source, encoder = Source.open(file), KINDS["rw-register"].encoder()
