@@ -26,7 +26,7 @@ from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.batch_scheduling import batch_scheduling
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
-from quorumquake.harness.core.generators import on_nemesis, phases
+from quorumquake.harness.core.generators import on_nemesis, phases, unless
 from quorumquake.harness.core.interfaces import Client, Generator, Inspects, StreamsChecks
 from quorumquake.harness.core.interpreter import Outcome, interpret
 from quorumquake.harness.core.lost_errors import warn_of_lost_errors
@@ -98,7 +98,8 @@ def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine | None
         with live.stop.on_signals(), batch_scheduling() if live.pool else contextlib.nullcontext():
             outcome = plan.cluster.run(live.phases())
             recorded.interrupted = outcome.interrupted and not live.fail_fast.found() and not live.alarm
-            recorded.failure = EnvironmentFailure(live.alarm) if live.alarm else live.mistake
+            reason = live.alarm or live.ended_early
+            recorded.failure = EnvironmentFailure(reason) if reason else live.mistake
     except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
         failure = explain(error, plan.workload)
         if not live.recorder.ops:
@@ -155,6 +156,7 @@ class LiveRun:
         self._watcher = watcher
         self.stop = StopRequest(patient=not plan.cluster.deterministic)
         self.warnings: list[str] = []  # about background tasks
+        self.ended_early = ""  # why
         workload = plan.workload
         checker = workload.streaming() if plan.spec.fail_fast and isinstance(workload, StreamsChecks) else None
         self.fail_fast = FailFast(checker)
@@ -258,6 +260,15 @@ class LiveRun:
         """Why the cluster is in danger, so that the run must end now; empty if it is not."""
         return getattr(self._cluster, "alarm", "")
 
+    def end_early(self, reason: str) -> None:
+        """End the main phase now, because this machine cannot go on. Healing and the final reads follow as usual.
+
+        The verdict is about what was recorded. ``reason`` becomes the failure of the run, so its exit code is not 0.
+        """
+        if not self.ended_early:
+            self.ended_early = reason
+            self._watcher.say(f"ending the run early: {reason}")
+
     def _should_stop(self) -> bool:
         self._watcher.tick()
         return self.stop.requested or self.fail_fast.found() or bool(self.alarm)
@@ -332,6 +343,7 @@ class LiveRun:
         judge_main = partial(judge_main_phase, folder) if folder and spec.extends else None
         judge_all = partial(judge_run, folder, known=()) if folder and self._cluster.pd_addresses else None
         main = main_phase(spec, workload, self._nemesis, self._schedule, judge=judge_main, say=self._watcher.say)
+        main = unless(main, lambda: bool(self.ended_early))
         healing = [] if self._nemesis is None else [on_nemesis(self._nemesis.healing())]
         rest = [*healing, *final_phases(spec, workload, judge_all)]
         if self._safe_point is None:

@@ -197,6 +197,11 @@ def time_limit(generator: Generator, duration: int) -> Generator:
     return Modified(generator, next_op)
 
 
+def unless(generator: Generator, is_over: Callable[[], bool]) -> Generator:
+    """Stop as soon as a condition holds. Open operations can finish."""
+    return Modified(generator, lambda ctx: None if is_over() else generator.next(ctx))
+
+
 def stagger(generator: Generator, interval: int, name: str = "stagger") -> Generator:
     """Give one operation per ``interval`` nanoseconds on average, over all threads, with uniformly random gaps.
 
