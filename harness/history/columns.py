@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import os
 import struct
-import sys
 import zlib
 from array import array
 from collections.abc import Iterator, Sequence
@@ -245,40 +244,47 @@ def read_chunks(path: Path, encoder: RowEncoder) -> Iterator[Chunk]:
         OSError: the file cannot be read.
     """
     with open_regular(path) as file:
-        yield from unpack_chunks(file, encoder, os.fstat(file.fileno()).st_size)
+        left = os.fstat(file.fileno()).st_size
+        while left >= _PREFIX.size and len(prefix := file.read(_PREFIX.size)) == _PREFIX.size:
+            magic, size, crc = _PREFIX.unpack(prefix)
+            left -= _PREFIX.size + size
+            if magic != _MAGIC or left < 0:
+                return
+            raw = file.read(size)
+            header = _header(raw, encoder) if zlib.crc32(raw) == crc else None
+            if header is None:
+                return
+            length = _payload_length(header)
+            left -= length
+            if left < 0 or zlib.crc32(payload := file.read(length)) != header.payload_crc:
+                return
+            chunk = _unpack(header, payload)
+            if not _is_consistent(header, chunk.columns):
+                return
+            yield chunk
 
 
-def unpack_chunks(file: IO[bytes], encoder: RowEncoder, left: int = sys.maxsize) -> Iterator[Chunk]:
-    """Do the same with an open file or pipe, of which ``left`` bytes are left at most."""
-    names = column_names(encoder)
-    while left >= _PREFIX.size and len(prefix := file.read(_PREFIX.size)) == _PREFIX.size:
-        magic, size, crc = _PREFIX.unpack(prefix)
-        left -= _PREFIX.size + size
-        if magic != _MAGIC or left < 0:
-            return
-        raw = file.read(size)
-        header = _header(raw) if zlib.crc32(raw) == crc else None
-        if header is None or header.columns != names or len(header.widths) != len(names):
-            return
-        if (header.encoder, header.version) != (encoder.name, encoder.version):
-            return
-        length = _payload_length(header)
-        left -= length
-        if left < 0:
-            return
-        chunk = _unpack(header, file.read(length))
-        if chunk is None:
-            return
-        yield chunk
+def receive_chunk(pipe: IO[bytes], encoder: RowEncoder) -> Chunk:
+    """Read a chunk that the Go program has just made. It has no checksums, and its numbers are not checked.
+
+    Raises:
+        ValueError: it is incomplete, or no chunk of this encoder.
+    """
+    magic, size, _ = _PREFIX.unpack(pipe.read(_PREFIX.size).ljust(_PREFIX.size, b"\0"))
+    header = _header(pipe.read(size), encoder) if magic == _MAGIC else None
+    if header is None:
+        raise ValueError("not a chunk of this encoder")
+    return _unpack(header, pipe.read(_payload_length(header)))
 
 
-def _header(raw: bytes) -> ChunkHeader | None:
+def _header(raw: bytes, encoder: RowEncoder) -> ChunkHeader | None:
     try:
         header = msgspec.json.decode(raw, type=ChunkHeader)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return None
     sound = header.ops > 0 and header.rows >= 0 and all(0 <= width < len(_WIDTHS) for width in header.widths)
-    return header if sound else None
+    fits = (header.encoder, header.version, header.columns) == (encoder.name, encoder.version, column_names(encoder))
+    return header if sound and fits and len(header.widths) == len(header.columns) else None
 
 
 def _count(header: ChunkHeader, name: str) -> int:
@@ -290,16 +296,14 @@ def _payload_length(header: ChunkHeader) -> int:
     return sum(_count(header, name) << width for name, width in columns)
 
 
-def _unpack(header: ChunkHeader, payload: bytes) -> Chunk | None:
-    if zlib.crc32(payload) != header.payload_crc:
-        return None
+def _unpack(header: ChunkHeader, payload: bytes) -> Chunk:
     columns: dict[str, Integers] = {}
     at = 0
     for name, width in zip(header.columns, header.widths, strict=True):
         count = _count(header, name)
         columns[name] = np.frombuffer(payload, _WIDTHS[width], count, at)
         at += count << width
-    return Chunk(header, columns) if _is_consistent(header, columns) else None
+    return Chunk(header, columns)
 
 
 def _is_consistent(header: ChunkHeader, columns: dict[str, Integers]) -> bool:

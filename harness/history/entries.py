@@ -33,6 +33,7 @@ from quorumquake.harness.history.source import Source
 
 UNSET: Final = -1
 HALVES: Final = "halves of characters as codes"  # see ``edn.without_halves``
+GAPS: Final = "gaps in the indices"
 NO_TIMES: Final = "order of the file instead of times"
 NO_INVOCATIONS: Final = "no invocations"
 NO_PROCESSES: Final = "a process for each operation"
@@ -283,5 +284,5 @@ class Assembler:
         if index <= self._last:
             raise ValueError(f"the index is {index} where one above {self._last} should be")
         if index > self._last + 1 and self._last != UNSET:
-            self._source.assume("gaps in the indices")
+            self._source.assume(GAPS)
         self._last = index

@@ -75,12 +75,12 @@ class History:
             self.time = np.maximum.accumulate(np.maximum(given, 0))
             self.times = given if ((given >= 0) & (given < self.time)).any() else None
         self.process = _join(chunks, "process")
-        lengths = _join(chunks, "length")
+        lengths = _join_narrow(chunks, "length")
         self._span = _ends(lengths)
         self.implied: Mask = lengths == 0
         # The number of each entry in the file, if it is not the position.
         self._entry = _ends((lengths > 0).astype(np.int8)) if self.implied.any() else None
-        self.row_start = _ends(_join(chunks, "rows"))
+        self.row_start = _ends(_join_narrow(chunks, "rows"))
         self.fields = {name: _join(chunks, f"field.{name}") for name in encoder.fields}
         self.rows = {name: _join(chunks, f"row.{name}") for name in encoder.row_fields}
         try:
@@ -228,21 +228,25 @@ def _join(chunks: list[Chunk], name: str) -> Longs:
     return np.concatenate([chunk.columns.pop(name) for chunk in chunks], dtype=np.int64)
 
 
+def _join_narrow(chunks: list[Chunk], name: str) -> Integers:
+    return np.concatenate([chunk.columns.pop(name) for chunk in chunks])
+
+
 def _join_f(chunks: list[Chunk]) -> tuple[list[str], Ints]:
     """Replace the name lists of the chunks by a common one."""
     codes: dict[str, int] = {}
-    parts: list[Ints] = []
+    parts: list[Integers] = []
     for chunk in chunks:
-        own = np.array([codes.setdefault(name, len(codes)) for name in chunk.header.f_names], np.int32)
-        parts.append(own[chunk.columns.pop("f")])
-    return list(codes), np.concatenate(parts)
+        own, f = [codes.setdefault(name, len(codes)) for name in chunk.header.f_names], chunk.columns.pop("f")
+        parts.append(f if own == list(range(len(own))) else np.array(own, np.int32)[f])
+    return list(codes), np.concatenate(parts, dtype=np.int32)
 
 
 def _ends(lengths: Integers) -> Longs:
     """Return the running totals, from 0."""
     totals = np.zeros(len(lengths) + 1, np.int64)
-    np.cumsum(lengths, out=totals[1:])
-    return totals
+    totals[1:] = lengths
+    return np.cumsum(totals, out=totals)
 
 
 # Pairs of invocation and completion.
@@ -265,13 +269,7 @@ def pair_up(process: Integers, types: Integers, f: Integers, *, goes_on: bool = 
     Raises:
         Unpaired: see ``pair_up_clients``; never for the nemesis.
     """
-    pair = np.full(len(process), -1, np.int64)
-    clients = np.flatnonzero(process != NEMESIS_CODE)
-    try:
-        of_clients = pair_up_clients(process[clients], types[clients], f[clients], goes_on=goes_on)
-    except Unpaired as error:
-        raise Unpaired(int(clients[error.index]), str(error)) from None
-    pair[clients] = np.where(of_clients < 0, -1, clients[of_clients])
+    pair = pair_up_clients(process, types, f, goes_on=goes_on)
     begun: dict[int, int] = {}
     nemesis = np.flatnonzero(process == NEMESIS_CODE)
     for index, what in zip(nemesis.tolist(), f[nemesis].tolist(), strict=True):
@@ -284,7 +282,7 @@ def pair_up(process: Integers, types: Integers, f: Integers, *, goes_on: bool = 
 
 
 def pair_up_clients(process: Integers, types: Integers, f: Integers, *, goes_on: bool = False) -> Longs:
-    """Do the same for a history without the nemesis.
+    """Do the same for the entries of clients alone.
 
     Sorted by process and time, the entries of a process alternate between invocation and completion.
 
@@ -292,17 +290,12 @@ def pair_up_clients(process: Integers, types: Integers, f: Integers, *, goes_on:
         Unpaired: the first completion without invocation, second open operation of a process, operation of a process
             after its ``info``, or completion with another ``f``.
     """
-    n = len(process)
-    pair = np.full(n, -1, np.int64)
-    order = np.argsort(process, kind="stable")
-    sorted_process = process[order]
-    same = np.zeros(n, bool)  # the entry before is of the same process
-    same[1:] = sorted_process[1:] == sorted_process[:-1]
-    begins = types[order] == INVOKE_CODE
-    begins_before = np.zeros(n, bool)
-    begins_before[1:] = begins[:-1] & same[1:]
-    retired = np.zeros(n, bool)
-    retired[1:] = (types[order[:-1]] == INFO_CODE) & same[1:] & (not goes_on)
+    pair = np.full(len(process), -1, np.int64)
+    order, same = _by_process(process)
+    kinds = types[order]
+    begins = kinds == INVOKE_CODE
+    begins_before = np.append(False, begins[:-1])[: len(order)] & same
+    retired = np.append(False, kinds[:-1] == INFO_CODE)[: len(order)] & same & (not goes_on)
     at = np.flatnonzero(~begins & begins_before)
     second, first = order[at], order[at - 1]
     _refuse_first(
@@ -314,6 +307,17 @@ def pair_up_clients(process: Integers, types: Integers, f: Integers, *, goes_on:
     pair[second] = first
     pair[first] = second
     return pair
+
+
+def _by_process(process: Integers) -> tuple[Integers, Mask]:
+    """Return the clients' entries sorted by process, and for each whether the one before is of the same process."""
+    if process.max(initial=0) < 1 << 15:
+        process = process.astype(np.int16)  # which numpy sorts in linear time
+    order = np.argsort(process, kind="stable")[np.count_nonzero(process == NEMESIS_CODE) :]
+    in_order = process[order]
+    same = np.zeros(len(order), bool)
+    same[1:] = in_order[1:] == in_order[:-1]
+    return order, same
 
 
 def _refuse_first(*problems: tuple[Integers, str]) -> None:

@@ -56,26 +56,46 @@ class Edn:
         """See ``Format``."""
         return skip(text)
 
+    def first_span(self, source: Source) -> int:
+        """Return the position of the first span."""
+        return _Reader(source, 0, 0, Dialect()).at
+
+    def read_first_block(self, source: Source) -> None:
+        """Let the source learn what is assumed for the first block."""
+        warnings = len(source.warnings)
+        with contextlib.suppress(Malformed):
+            next(_Reader(source, 0, 0, Dialect()).blocks(), None)
+        del source.warnings[warnings:]
+
+    def ends_at(self, source: Source, at: int) -> bool:
+        """Whether the history may end at this position, after which no entry follows. If so, add the warnings."""
+        reader = _Reader(source, 0, 0, Dialect())
+        reader.at = at
+        try:
+            return next(reader.blocks(), None) is None
+        except Malformed:
+            return False
+
 
 class _Reader:
     """Reads the operations of a file."""
 
     def __init__(self, source: Source, start: int, first: int, dialect: Dialect) -> None:
         self._source = source
-        self._at = start  # the position of the next span
+        self.at = start  # the position of the next span
         self._assembler = Assembler(source, first, dialect)
         self._closing = b""  # the bracket that closes the list of all operations, if there is one
         self._done = False
-        # The operations of the next block, and the ends of their spans relative to ``_at``.
+        # The operations of the next block, and the ends of their spans relative to ``at``.
         self._raws: list[PartialOp | FullOp] = []
         self._ends: list[int] = []
         self._error: Malformed | None = None
+        self._skip_bracket()
 
     def blocks(self) -> Iterator[Block]:
-        self._skip_bracket()
         size = _BLOCK
         while not self._done:
-            text = self._source.read(self._at, self._at + size)
+            text = self._source.read(self.at, self.at + size)
             final = len(text) < size
             if len(text) > LINE_LIMIT and not closes_collection(text):
                 raise self._too_long(text)
@@ -93,15 +113,15 @@ class _Reader:
                 size = _BLOCK
 
     def _too_long(self, text: bytes) -> Malformed:
-        return Malformed(self._at + skip(text), f"an operation is longer than {LINE_LIMIT >> 20} MiB")
+        return Malformed(self.at + skip(text), f"an operation is longer than {LINE_LIMIT >> 20} MiB")
 
     def _skip_bracket(self) -> None:
         """Skip the opening bracket if all operations are in one list."""
-        text = self._source.read(self._at, self._at + _BLOCK)
+        text = self._source.read(self.at, self.at + _BLOCK)
         begin = skip(text)
         self._closing = _BRACKETS.get(text[begin : begin + 1], b"")
         if self._closing:
-            self._at += begin + 1
+            self.at += begin + 1
 
     def _parse(self, text: bytes, *, final: bool) -> None:
         """Parse the complete operations. If there is none, find out why."""
@@ -138,9 +158,9 @@ class _Reader:
             elif final:
                 self._finish(text, at)
         except EdnError as error:
-            self._error = Malformed(self._at + error.at, str(error))
+            self._error = Malformed(self.at + error.at, str(error))
         except ValueError as error:
-            self._error = Malformed(self._at + skip(text, at), str(error))
+            self._error = Malformed(self.at + skip(text, at), str(error))
         except Unfinished:
             if final:
                 self._finish(text, at)
@@ -148,7 +168,7 @@ class _Reader:
 
     def _close(self, text: bytes, end: int) -> None:
         """Handle the closing bracket of the list of all operations. Nothing may follow it."""
-        at = self._at + end
+        at = self.at + end
         behind = self._source.read(at, at + LINE_LIMIT)
         if text[end - 1 : end] != self._closing:
             self._error = Malformed(at - 1, f"not EDN: {text[end - 1 : end].decode()} closes nothing")
@@ -160,7 +180,7 @@ class _Reader:
         """Handle the end of the file. The last operation may be incomplete."""
         begin = skip(text, at)
         if begin < len(text) and _NEXT.search(text, begin):
-            self._error = Malformed(self._at + begin, "not EDN: the value that begins here does not end")
+            self._error = Malformed(self.at + begin, "not EDN: the value that begins here does not end")
         elif begin < len(text):
             self._source.warn_of_incomplete_line()
         elif self._closing:
@@ -173,12 +193,12 @@ class _Reader:
             self._source.assume(HALVES)
         raws, ends = self._raws, self._ends
         self._raws, self._ends = [], []
-        block = self._assembler.assemble(raws, ends, self._at)
+        block = self._assembler.assemble(raws, ends, self.at)
         if self._assembler.problem:
             begin = ends[self._assembler.taken - 1] if self._assembler.taken else 0
-            self._error = Malformed(self._at + skip(text, begin), self._assembler.problem)
+            self._error = Malformed(self.at + skip(text, begin), self._assembler.problem)
         if block is not None:
-            self._at += ends[self._assembler.taken - 1]
+            self.at += ends[self._assembler.taken - 1]
         return block
 
 

@@ -125,6 +125,10 @@ class OtherFields:
         self._values: dict[str, set[Any]] = {}  # of some fields
         self._repeated: dict[str, None] = {}  # fields that had a value twice
 
+    def ignores(self, name: str) -> bool:
+        """Whether a field of this name means nothing here."""
+        return name in self._ignored
+
     def client_in(self, ext: Mapping[str, Any]) -> int | str | None:
         """Return the client of an entry without a process. A client with several threads has several processes."""
         found = {

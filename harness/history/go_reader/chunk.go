@@ -2,125 +2,98 @@ package main
 
 import (
 	"encoding/binary"
-	"encoding/json"
-	"hash/crc32"
 	"io"
-	"math"
+	"math/bits"
 	"slices"
+	"strconv"
+	"strings"
 )
 
-// header is ChunkHeader in harness/history/columns.py.
-type header struct {
-	Encoder    string   `json:"encoder"`
-	Version    int      `json:"version"`
-	Columns    []string `json:"columns"`
-	Widths     []int    `json:"widths"`
-	FNames     []string `json:"f_names"`
-	Ops        int      `json:"ops"`
-	Rows       int      `json:"rows"`
-	Start      int64    `json:"start"`
-	End        int64    `json:"end"`
-	HistoryCRC uint32   `json:"history_crc"` // 0: these chunks are not kept
-	PayloadCRC uint32   `json:"payload_crc"`
-}
+// The numbers of an entry before those of its encoder, and how many a row has.
+var coreColumns = [...]string{"time", "process", "type", "f", "length", "rows"}
 
-// chunk collects the columns of the entries in a block of lines.
+const rowColumns = 3
+
+// chunk collects the columns of the entries in a block.
 type chunk struct {
-	time, process, kind, f, length, rows []int64
-	fields                               [][]int64
-	ofRows                               [][3]int64
-	column                               []int64 // these two are memory to use again
-	payload                              []byte
+	about
+	fNames             []string
+	start, end         int64   // the bytes of the history
+	core, fields, rows []int64 // the numbers of one entry or row after the other
+	keptFields         int     // these two are the lengths without the entry that is being read
+	keptRows           int
+	payload            []byte // memory to use again
 }
 
-func (c *chunk) addRow(what, key, value int64) {
-	c.ofRows = append(c.ofRows, [3]int64{what, key, value})
+func newChunk(encoder about) *chunk { return &chunk{about: encoder} }
+
+func (c *chunk) addRow(what, key, value int64) { c.rows = append(c.rows, what, key, value) }
+
+// addEntry completes an entry, whose fields and rows were added before.
+func (c *chunk) addEntry(e *entry, length int) {
+	c.core = append(c.core, e.time, e.process, e.kind, e.f.code, int64(length), int64(len(c.rows)-c.keptRows)/rowColumns)
+	c.keptFields, c.keptRows = len(c.fields), len(c.rows)
+	c.end += int64(length)
 }
 
-func (c *chunk) clear() {
-	for _, column := range []*[]int64{&c.time, &c.process, &c.kind, &c.f, &c.length, &c.rows} {
-		*column = (*column)[:0]
+func (c *chunk) undo() { c.fields, c.rows = c.fields[:c.keptFields], c.rows[:c.keptRows] }
+
+// write writes the chunk in the format of columns.bin, and begins the next one. It has no checksums, for no file keeps it.
+func (c *chunk) write(out io.Writer) error {
+	if len(c.core) == 0 {
+		return nil
 	}
-	for number := range c.fields {
-		c.fields[number] = c.fields[number][:0]
-	}
-	c.ofRows = c.ofRows[:0]
-}
-
-// write writes a chunk in the format of columns.bin. The header has the encoder, the names and the span.
-func (c *chunk) write(out io.Writer, about header) error {
+	var names, widths []string
 	payload := c.payload[:0]
-	add := func(column []int64) {
-		width := widthOf(column)
-		about.Widths = append(about.Widths, width)
-		payload = appendColumn(payload, column, width)
-	}
-	for _, column := range slices.Concat([][]int64{c.time, c.process, c.kind, c.f, c.length, c.rows}, c.fields) {
-		add(column)
-	}
-	for number := range len(about.Columns) - len(about.Widths) { // those of rows
-		c.column = c.column[:0]
-		for _, row := range c.ofRows {
-			c.column = append(c.column, row[number])
+	add := func(prefix string, columns []string, table []int64) {
+		for number, name := range columns {
+			column := table[min(number, len(table)):]
+			width := widthOf(column, len(columns))
+			payload = appendColumn(payload, column, len(columns), width)
+			names, widths = append(names, prefix+name), append(widths, strconv.Itoa(width))
 		}
-		add(c.column)
 	}
-	c.payload = payload
-	about.Ops, about.Rows = len(c.time), len(c.ofRows)
-	about.PayloadCRC = crc32.ChecksumIEEE(payload)
-	text, err := json.Marshal(about)
-	if err != nil {
+	add("", coreColumns[:], c.core)
+	add("field.", c.ofEntries, c.fields)
+	add("row.", c.ofRows, c.rows)
+	header := c.header(names, widths)
+	prefix := binary.LittleEndian.AppendUint64([]byte("QQCOLS1\n"), uint64(len(header)))
+	c.payload, c.start = payload, c.end
+	c.core, c.fields, c.rows, c.keptFields, c.keptRows = c.core[:0], c.fields[:0], c.rows[:0], 0, 0
+	if _, err := out.Write(append(prefix, header...)); err != nil {
 		return err
 	}
-	prefix := []byte("QQCOLS1\n")
-	prefix = binary.LittleEndian.AppendUint32(prefix, uint32(len(text)))
-	prefix = binary.LittleEndian.AppendUint32(prefix, crc32.ChecksumIEEE(text))
-	for _, part := range [][]byte{prefix, text, payload} {
-		if _, err := out.Write(part); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := out.Write(payload)
+	return err
 }
 
-// widthOf returns the smallest type that holds all numbers of a column: 1 << width bytes.
-func widthOf(column []int64) int {
-	low, high := int64(0), int64(0)
-	for _, number := range column {
-		low, high = min(low, number), max(high, number)
-	}
-	switch {
-	case low >= math.MinInt8 && high <= math.MaxInt8:
-		return 0
-	case low >= math.MinInt16 && high <= math.MaxInt16:
-		return 1
-	case low >= math.MinInt32 && high <= math.MaxInt32:
-		return 2
-	}
-	return 3
+// header returns ChunkHeader of harness/history/columns.py. No name has a letter that JSON must escape.
+func (c *chunk) header(columns, widths []string) string {
+	number := func(value int64) string { return strconv.FormatInt(value, 10) }
+	return `{"encoder":"` + c.name + `","version":` + strconv.Itoa(c.version) +
+		`,"columns":["` + strings.Join(columns, `","`) + `"],"widths":[` + strings.Join(widths, ",") +
+		`],"f_names":["` + strings.Join(c.fNames, `","`) + `"],"ops":` + strconv.Itoa(len(c.core)/len(coreColumns)) +
+		`,"rows":` + strconv.Itoa(len(c.rows)/rowColumns) + `,"start":` + number(c.start) + `,"end":` + number(c.end) +
+		`,"history_crc":0,"payload_crc":0}`
 }
 
-func appendColumn(payload []byte, column []int64, width int) []byte {
-	at, size := len(payload), len(column)<<width
-	payload = slices.Grow(payload, size)[:at+size]
-	to := payload[at:]
-	switch width {
-	case 0:
-		for place, number := range column {
-			to[place] = byte(number)
-		}
-	case 1:
-		for place, number := range column {
-			binary.LittleEndian.PutUint16(to[place*2:], uint16(number))
-		}
-	case 2:
-		for place, number := range column {
-			binary.LittleEndian.PutUint32(to[place*4:], uint32(number))
-		}
-	default:
-		for place, number := range column {
-			binary.LittleEndian.PutUint64(to[place*8:], uint64(number))
-		}
+// widthOf returns the smallest type that holds every step-th number: 1 << width bytes.
+func widthOf(numbers []int64, step int) int {
+	var used uint64
+	for at := uint(0); at < uint(len(numbers)); at += uint(step) {
+		used |= uint64(numbers[at] ^ numbers[at]>>63)
 	}
-	return payload
+	return bits.Len(uint(bits.Len64(used) / 8))
+}
+
+// appendColumn appends every step-th number. It writes eight bytes of each, and the next one overwrites those too many.
+func appendColumn(payload []byte, numbers []int64, step, width int) []byte {
+	end, size := len(payload), 1<<width
+	payload = slices.Grow(payload, (len(numbers)/step+1)*size+8)
+	payload = payload[:cap(payload)]
+	for at := uint(0); at < uint(len(numbers)); at += uint(step) {
+		binary.LittleEndian.PutUint64(payload[end:end+8], uint64(numbers[at]))
+		end += size
+	}
+	return payload[:end]
 }

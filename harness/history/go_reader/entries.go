@@ -1,7 +1,5 @@
 package main
 
-import "io"
-
 // The codes of types in harness/history/columns.py.
 const (
 	invoke = iota
@@ -10,20 +8,32 @@ const (
 	info
 )
 
-const nemesis = -1 // in the column process
+const (
+	nemesis = -1 // in the column process
+	unset   = -1 // an index or a time that the file does not have
+)
 
 // entry is an invocation or a completion.
 type entry struct {
 	index, time, process int64
 	kind                 int64 // the code of the type
-	f                    int64 // the place of the name in the header
-	name                 string
+	f                    *function
+	keys                 int // those that it has
+
+	hasOtherField bool // with a value
+	hasNewField   bool // one of them is not known to be harmless
+}
+
+// function is a value of f.
+type function struct {
+	name      string
+	isRegular bool
+	code      int64  // its place in the header; -1: none yet
+	text      phrase // as in the file
 }
 
 // isRegular is Op.is_regular in harness/core/op.py.
-func (e *entry) isRegular() bool {
-	return e.process != nemesis && e.name != "readback" && e.name != "stale-read"
-}
+func (e *entry) isRegular() bool { return e.process != nemesis && e.f.isRegular }
 
 // The keys of an entry.
 const (
@@ -37,112 +47,139 @@ const (
 	nodeKey
 	extKey
 
+	otherKey    = 0
 	beforeValue = processKey | typeKey | fKey // what encoders need to know
-	required    = indexKey | timeKey | beforeValue
 )
 
-// lines reads the lines of a history, one block after the other.
-type lines struct {
-	encoder encoder
-	chunk   chunk
-	header  header
-	entry   entry // the last one
-	ops     int64 // so far
-	time    int64 // of the last entry
-	f       map[string]int64
-	members []member // of the entry before, whose keys are most likely those of the next one
-}
-
-// member is a key of an entry, with its quotes and the colon.
+// member is a key of an entry.
 type member struct {
-	text string
-	key  int
+	text  phrase // from the end of the value before it to its own value
+	key   int
+	field *otherField
 }
 
-func newLines(kind encoder) *lines {
-	about := kind.about()
-	names := []string{"time", "process", "type", "f", "length", "rows"}
-	for _, name := range about.fields {
-		names = append(names, "field."+name)
-	}
-	for _, name := range about.ofRows {
-		names = append(names, "row."+name)
-	}
-	return &lines{
-		encoder: kind,
-		chunk:   chunk{fields: make([][]int64, len(about.fields))},
-		header:  header{Encoder: about.name, Version: about.version, Columns: names},
-		f:       map[string]int64{},
-	}
+// entries reads the entries of a history, and collects their columns. After read, call keep or undo.
+type entries struct {
+	encoder encoder
+	chunk   *chunk
+	entry   entry // the last one
+	count   int64 // of those that were kept
+
+	members   [16]member // of the entries before, whose keys are most likely those of the next one
+	kinds     [4]phrase  // by their codes
+	functions map[string]*function
+	frequent  []*function // the first ones
+	txn       *function   // of an entry without f
+	fields    map[string]*otherField
+	nothing   *scanner // has the value of an entry without one
 }
 
-// write writes the chunk of some lines. The last one may lack its line break.
-func (l *lines) write(out io.Writer, text []byte) error {
-	length := len(text)
-	if text[length-1] != '\n' {
-		text = append(text, '\n')
+func newEntries(kind encoder, form syntax) *entries {
+	all := &entries{
+		encoder: kind, chunk: newChunk(kind.about()), nothing: newScanner(form, form.nothing),
+		functions: map[string]*function{}, fields: map[string]*otherField{},
 	}
-	l.chunk.clear()
-	s := &scanner{text: text}
-	for s.at < length {
-		start, rows := s.at, len(l.chunk.ofRows)
-		l.read(s)
-		s.expect('\n')
-		l.chunk.length = append(l.chunk.length, int64(min(s.at, length)-start))
-		l.chunk.rows = append(l.chunk.rows, int64(len(l.chunk.ofRows)-rows))
+	for code, name := range [...]string{invoke: "invoke", ok: "ok", fail: "fail", info: "info"} {
+		all.kinds[code] = phraseOf(form.before + name + form.after)
 	}
-	l.header.Start, l.header.End = l.header.End, l.header.End+int64(length)
-	return l.chunk.write(out, l.header)
+	all.txn = all.function([]byte("txn"))
+	return all
 }
 
 // read reads an entry, whose keys may have any order.
-func (l *lines) read(s *scanner) {
-	e := &l.entry
-	*e = entry{f: e.f, name: e.name}
-	known, value := 0, -1 // value is where a value begins that came too early to encode it
-	s.expect('{')
-	s.space()
-	for place, isMore := 0, true; isMore; place, isMore = place+1, s.more('}') {
-		key := l.keyAt(place, s)
-		if known&key != 0 {
+func (all *entries) read(s *scanner) {
+	e := &all.entry
+	e.index, e.time, e.process, e.f, e.hasOtherField, e.hasNewField = unset, unset, nemesis, all.txn, false, false
+	keys, value, valueEnd := 0, -1, 0 // value is where a value begins that came too early to encode it
+	for place := 0; place == 0 || !s.accept('}'); place++ {
+		m := &all.members[min(place, len(all.members)-1)]
+		if !s.has(&m.text) && !all.readKey(s, m, place == 0) {
+			break
+		}
+		s.space()
+		if keys&m.key != 0 {
 			refuse()
 		}
-		known |= key
-		switch {
-		case key != valueKey:
-			l.readField(e, key, s)
-		case known&beforeValue == beforeValue:
-			l.encoder.add(e, s, &l.chunk)
+		keys |= m.key
+		switch m.key {
+		case indexKey:
+			e.index = s.integer()
+		case timeKey:
+			e.time = s.integer()
+		case processKey:
+			e.process = readProcess(s)
+		case typeKey:
+			e.kind = all.readKind(s)
+		case fKey:
+			e.f = all.readFunction(s)
+		case valueKey:
+			if keys&beforeValue == beforeValue {
+				all.encoder.add(e, s, all.chunk)
+			} else {
+				value = s.at
+				s.skip()
+				valueEnd = s.at
+			}
 		default:
-			value = s.at
-			s.skip(0)
+			if s.isEDN {
+				s.skipEDNField(e, m)
+			} else {
+				s.skipJSONField(m.key)
+			}
 		}
 	}
-	if known&required != required || e.index != l.ops || e.time < l.time || (e.process == nemesis && e.kind != info) {
-		refuse()
+	e.keys = keys
+	if keys&valueKey == 0 {
+		all.nothing.at = 0
+		all.encoder.add(e, all.nothing, all.chunk)
+	} else if end := s.at; value >= 0 {
+		s.at = value
+		if all.encoder.add(e, s, all.chunk); s.at != valueEnd { // of 1.5, it has read the 1
+			refuse()
+		}
+		s.at = end
 	}
-	if known&valueKey == 0 {
-		l.encoder.add(e, &scanner{text: []byte("null\n")}, &l.chunk)
-	} else if value >= 0 {
-		l.encoder.add(e, &scanner{text: s.text, at: value}, &l.chunk)
-	}
-	l.ops, l.time = l.ops+1, e.time
-	l.chunk.time = append(l.chunk.time, e.time)
-	l.chunk.process = append(l.chunk.process, e.process)
-	l.chunk.kind = append(l.chunk.kind, e.kind)
-	l.chunk.f = append(l.chunk.f, e.f)
 }
 
-// keyAt reads the key of the member at this place.
-func (l *lines) keyAt(place int, s *scanner) int {
-	if place < len(l.members) && s.word(l.members[place].text) {
-		return l.members[place].key
+// keep adds the entry to the chunk. Its span has this many bytes.
+func (all *entries) keep(length int) {
+	e := &all.entry
+	if e.f.code < 0 {
+		e.f.code = int64(len(all.chunk.fNames))
+		all.chunk.fNames = append(all.chunk.fNames, e.f.name)
 	}
+	all.chunk.addEntry(e, length)
+	all.encoder.keep()
+	all.count++
+}
+
+// undo forgets what was read of an entry.
+func (all *entries) undo() {
+	all.chunk.undo()
+	all.encoder.undo()
+}
+
+// readKey reads the next key and what stands around it. It returns false at the end of the entry.
+func (all *entries) readKey(s *scanner, m *member, isFirst bool) bool {
 	start := s.at
-	key := keyOf(s.plain())
+	if isFirst {
+		s.expect('{')
+		s.space()
+	} else if !s.more('}') {
+		return false
+	}
+	name := s.name()
 	s.separate(':')
-	l.members = append(l.members[:place], member{string(s.text[start:s.at]), key})
-	return key
+	key := keyOf(name)
+	if key == otherKey {
+		if !s.isEDN || string(name) == "key" { // Python makes a key part of the value
+			refuse()
+		}
+		m.field = all.field(name)
+	}
+	m.key = key
+	s.remember(&m.text, start)
+	return true
 }
 
 func keyOf(name []byte) int {
@@ -166,62 +203,51 @@ func keyOf(name []byte) int {
 	case "ext":
 		return extKey
 	}
-	refuse()
-	return 0
+	return otherKey
 }
 
-func (l *lines) readField(e *entry, key int, s *scanner) {
-	switch key {
-	case indexKey:
-		e.index = s.integer()
-	case timeKey:
-		e.time = s.integer()
-	case processKey:
-		if s.word(`"nemesis"`) {
-			e.process = nemesis
-		} else if e.process = s.integer(); e.process < 0 {
-			refuse()
-		}
-	case typeKey:
-		e.kind = kindOf(s)
-	case fKey:
-		if text := s.plain(); string(text) != e.name || l.ops == 0 {
-			e.f, e.name = l.nameOf(text)
-		}
-	default: // no column has it, but its type must be right
-		next := s.text[s.at]
-		isText, isList, isMap := next == '"', next == '[', next == '{'
-		if !s.null() {
-			if !(key == errorKey && (isText || isList) || key == nodeKey && isText || key == extKey && isMap) {
-				refuse()
-			}
-			s.skip(0)
-		}
+func readProcess(s *scanner) int64 {
+	if s.text[s.at]-'0' < 10 {
+		return s.integer()
 	}
+	if string(s.name()) != "nemesis" {
+		refuse()
+	}
+	return nemesis
 }
 
-func kindOf(s *scanner) int64 {
-	switch {
-	case s.word(`"invoke"`):
-		return invoke
-	case s.word(`"ok"`):
-		return ok
-	case s.word(`"fail"`):
-		return fail
-	case s.word(`"info"`):
-		return info
+func (all *entries) readKind(s *scanner) int64 {
+	for code := range all.kinds {
+		if s.has(&all.kinds[code]) {
+			return int64(code)
+		}
 	}
 	refuse()
 	return 0
 }
 
-// nameOf returns the place of the name of an operation in the header, and the name.
-func (l *lines) nameOf(text []byte) (int64, string) {
-	place, isKnown := l.f[string(text)]
-	if !isKnown {
-		place = int64(len(l.header.FNames))
-		l.f[string(text)] = place
-		l.header.FNames = append(l.header.FNames, string(text))
+func (all *entries) readFunction(s *scanner) *function {
+	start := s.at
+	for _, f := range all.frequent {
+		if s.has(&f.text) && !isInWord[s.text[s.at]] {
+			return f
+		}
+		s.at = start
 	}
-	return place, l.header.FNames[place]
+	f := all.function(s.name())
+	if f.text.length == 0 && len(all.frequent) < 4 {
+		s.remember(&f.text, start)
+		all.frequent = append(all.frequent, f)
+	}
+	return f
+}
+
+func (all *entries) function(name []byte) *function {
+	f := all.functions[string(name)]
+	if f == nil {
+		f = &function{name: string(name), code: -1}
+		f.isRegular = f.name != "readback" && f.name != "stale-read"
+		all.functions[f.name] = f
+	}
+	return f
 }

@@ -12,7 +12,7 @@ const valid = `{"index":0,"time":10,"process":3,"type":"invoke","f":"txn","value
 `
 
 func read(text string) error {
-	return write(strings.NewReader(text), io.Discard, encoders["list-append"]())
+	return readJSON(strings.NewReader(text), io.Discard, newEntries(encoders["list-append"](json), json))
 }
 
 func TestAValidHistoryIsRead(t *testing.T) {

@@ -1,6 +1,9 @@
 package main
 
-import "math"
+import (
+	"encoding/binary"
+	"math"
+)
 
 // A token stands for a key or a value while a history is read: an integer for itself, a string for its number in names.
 // Equal tokens mean equal values.
@@ -22,16 +25,31 @@ const (
 type names struct {
 	numbers map[string]token
 	codes   []int64 // by number; 0: not asked for yet
-	coded   int64
+	coded   []token // in the order of their codes
+	kept    int     // the length of coded without the entry that is being read
 }
 
 func newNames() *names { return &names{numbers: map[string]token{}} }
 
-// next reads a key or a value: an integer, a string or null.
+func (n *names) keep() { n.kept = len(n.coded) }
+
+func (n *names) undo() {
+	for _, t := range n.coded[n.kept:] {
+		n.codes[t-firstName] = 0
+	}
+	n.coded = n.coded[:n.kept]
+}
+
+// next reads a key or a value: an integer, a string, a keyword or null.
 func (n *names) next(s *scanner) token {
-	switch s.text[s.at] {
-	case '"':
-		text := s.plain()
+	eight := binary.LittleEndian.Uint64(s.text[s.at:])
+	if count, number := digits(eight); count&7 != 0 && (byte(eight) != '0' || count == 1) { // a short integer
+		s.at += count
+		return token(number)
+	}
+	switch byte(eight) {
+	case '"', ':':
+		text := s.name()
 		number, isKnown := n.numbers[string(text)]
 		if !isKnown {
 			number = firstName + token(len(n.codes))
@@ -54,16 +72,20 @@ func (n *names) next(s *scanner) token {
 
 // code returns what represents the token in a column.
 func (n *names) code(t token) int64 {
-	if t < firstName {
-		if t == null {
-			return nilCode
-		}
-		return int64(t)
+	if t >= firstName {
+		return n.codeOfName(t)
 	}
+	if t == null {
+		return nilCode
+	}
+	return int64(t)
+}
+
+func (n *names) codeOfName(t token) int64 {
 	code := &n.codes[t-firstName]
 	if *code == 0 {
-		*code = lowestCode + n.coded
-		n.coded++
+		*code = lowestCode + int64(len(n.coded))
+		n.coded = append(n.coded, t)
 	}
 	return *code
 }

@@ -1,27 +1,79 @@
 package main
 
 import (
+	"encoding/binary"
 	"math"
+	"math/bits"
 	"unicode/utf8"
 )
 
-// unusual is the panic that ends the reading of a history with anything that this package does not fully understand.
+// unusual is the panic that ends the reading of an entry with anything that this package does not fully understand.
 type unusual struct{}
 
 func refuse() { panic(unusual{}) }
 
-const maxDepth = 64 // of nested values; Python's limit is higher
+// attempt reports whether read has ended without a refusal.
+func attempt(read func()) (isRead bool) {
+	defer func() {
+		if problem := recover(); problem != nil && problem != (unusual{}) {
+			panic(problem)
+		}
+	}()
+	read()
+	return true
+}
 
-// scanner reads JSON. It refuses text that is not JSON, and some that is: a value that has an unusual form. The text ends
-// with a line break, which no token contains, so the scanner never reads beyond it.
+const (
+	maxDepth = 64 // of nested values; Python's limit is higher
+	padding  = 32 // bytes behind a text, so that the scanner can look at several at once
+)
+
+// syntax is what differs between JSON and EDN in the values that have columns.
+type syntax struct {
+	isEDN         bool
+	comma         byte // usually stands between two elements
+	isBlank       [256]bool
+	before, after string // stand around a name
+	nothing       string // null
+	nullBits      uint32 // the same as a number
+	nullMask      uint32
+}
+
+var (
+	json = syntax{
+		comma: ',', isBlank: setOf(" "), before: `"`, after: `"`,
+		nothing: "null", nullBits: 'n' | 'u'<<8 | 'l'<<16 | 'l'<<24, nullMask: 1<<32 - 1,
+	}
+	edn = syntax{
+		isEDN: true, comma: ' ', isBlank: setOf(" ,\n\r\t"), before: ":",
+		nothing: "nil", nullBits: 'n' | 'i'<<8 | 'l'<<16, nullMask: 1<<24 - 1,
+	}
+)
+
+func setOf(letters string) (set [256]bool) {
+	for _, letter := range []byte(letters) {
+		set[letter] = true
+	}
+	return set
+}
+
+// scanner reads JSON or EDN. It refuses text that is neither, and some that is: a value that has an unusual form. The
+// text ends with zeros, which no token contains, so the scanner never reads beyond it.
+//
+// Most methods do not check that a token ends where they stop: the separator or the bracket behind it shows this.
 type scanner struct {
 	text []byte
 	at   int
+	syntax
 }
 
-// space skips spaces. It leaves other white space to Python.
+func newScanner(form syntax, text string) *scanner {
+	return &scanner{text: append([]byte(text), make([]byte, padding)...), syntax: form}
+}
+
+// space skips blanks. It leaves rare ones to Python.
 func (s *scanner) space() {
-	for s.text[s.at] == ' ' {
+	for s.isBlank[s.text[s.at]] {
 		s.at++
 	}
 }
@@ -42,56 +94,138 @@ func (s *scanner) accept(letter byte) bool {
 	return true
 }
 
-// separate skips a comma or a colon, and the spaces around it.
-func (s *scanner) separate(letter byte) {
-	if !s.accept(letter) {
-		s.space()
-		s.expect(letter)
+// open skips the bracket that begins a list, and returns the one that ends it; 0 if there is no list.
+func (s *scanner) open() byte {
+	if s.accept('[') {
+		return ']'
 	}
-	s.space()
+	if s.isEDN && s.accept('(') {
+		return ')'
+	}
+	return 0
 }
 
-// more skips the comma before another element, or the end of the list or map.
+// list is open for a value that must be a list. It also skips the blanks behind the bracket.
+func (s *scanner) list() byte {
+	end := s.open()
+	if end == 0 {
+		refuse()
+	}
+	s.space()
+	return end
+}
+
+// separate skips what stands between two elements: in JSON this letter, in EDN at least one blank.
+func (s *scanner) separate(letter byte) {
+	start := s.at
+	s.space()
+	if !s.isEDN {
+		s.expect(letter)
+		s.space()
+	} else if s.at == start {
+		refuse()
+	}
+}
+
+// more skips the separator before another element, or the end of the list or map.
 func (s *scanner) more(end byte) bool {
+	next := s.text[s.at : s.at+2]
+	if next[0] == end {
+		s.at++
+		return false
+	}
+	if next[0] == s.comma && next[1] != end && !s.isBlank[next[1]] {
+		s.at++
+		return true
+	}
+	start := s.at
 	s.space()
 	if s.accept(end) {
 		return false
 	}
+	s.at = start
 	s.separate(',')
 	return true
 }
 
-func (s *scanner) null() bool { return s.word("null") }
+// anotherList is a faster more for the usual separator before a list.
+func (s *scanner) anotherList() bool {
+	if next := s.text[s.at : s.at+2]; next[0] != s.comma || next[1] != '[' {
+		return false
+	}
+	s.at++
+	return true
+}
+
+func (s *scanner) close(end byte) {
+	s.space()
+	s.expect(end)
+}
+
+func (s *scanner) null() bool {
+	if binary.LittleEndian.Uint32(s.text[s.at:])&s.nullMask != s.nullBits {
+		return false
+	}
+	s.at += len(s.nothing)
+	return true
+}
 
 func (s *scanner) word(word string) bool {
-	rest := s.text[s.at:]
-	if len(rest) < len(word) || string(rest[:len(word)]) != word {
+	if string(s.text[s.at:s.at+len(word)]) != word {
 		return false
 	}
 	s.at += len(word)
 	return true
 }
 
+// digits returns the number of digits with which eight bytes begin, and their value.
+func digits(eight uint64) (count int, number uint64) {
+	eight ^= 0x3030303030303030
+	count = bits.TrailingZeros64((eight+0x7676767676767676|eight)&0x8080808080808080) >> 3
+	eight <<= uint(64 - 8*count)
+	eight = eight * 2561 >> 8 & 0x00ff00ff00ff00ff
+	eight = eight * 6553601 >> 16 & 0x0000ffff0000ffff
+	return count, eight * 42949672960001 >> 32
+}
+
+var powersOfTen = [9]uint64{1, 10, 100, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8}
+
 // integer reads an integer of 64 bits.
 func (s *scanner) integer() int64 {
-	isNegative := s.accept('-')
-	rest, digits, number := s.text[s.at:], 0, uint64(0)
-	for digits < len(rest) && rest[digits]-'0' < 10 {
-		number = number*10 + uint64(rest[digits]-'0')
-		digits++
+	text := (*[16]byte)(s.text[s.at:])
+	count, number := digits(binary.LittleEndian.Uint64(text[:]))
+	if count == 8 {
+		more, low := digits(binary.LittleEndian.Uint64(text[8:]))
+		count, number = count+more, number*powersOfTen[more]+low
 	}
-	if digits == 0 || digits > 19 || number > math.MaxInt64 || rest[0] == '0' && (digits > 1 || isNegative) {
+	if count == 0 || count == 16 || text[0] == '0' && count > 1 {
+		return s.rareInteger()
+	}
+	s.at += count
+	return int64(number)
+}
+
+func (s *scanner) rareInteger() int64 {
+	isNegative := s.accept('-')
+	rest, count, number := s.text[s.at:], 0, uint64(0)
+	for ; rest[count]-'0' < 10; count++ {
+		number = number*10 + uint64(rest[count]-'0')
+	}
+	if count == 0 || count > 19 || number > math.MaxInt64 || rest[0] == '0' && (count > 1 || isNegative) {
 		refuse()
 	}
-	s.at += digits
+	s.at += count
 	if isNegative {
 		return -int64(number)
 	}
 	return int64(number)
 }
 
-// plain reads a string without escapes, and returns its bytes, which are valid until the next block.
-func (s *scanner) plain() []byte {
+// name reads a keyword or a string without escapes, and returns its bytes, which are valid until the next block.
+func (s *scanner) name() []byte {
+	if s.isEDN && s.accept(':') {
+		return s.bare()
+	}
 	s.expect('"')
 	first, isASCII := s.at, true
 	for {
@@ -114,102 +248,19 @@ func (s *scanner) plain() []byte {
 }
 
 // skip reads a value that has no column.
-func (s *scanner) skip(depth int) {
-	if depth > maxDepth {
-		refuse()
-	}
-	switch s.text[s.at] {
-	case '"':
-		s.skipString()
-	case '[':
-		s.at++
-		s.space()
-		if s.accept(']') {
-			return
-		}
-		for s.skip(depth + 1); s.more(']'); {
-			s.skip(depth + 1)
-		}
-	case '{':
-		s.at++
-		s.space()
-		if s.accept('}') {
-			return
-		}
-		for s.skipMember(depth); s.more('}'); {
-			s.skipMember(depth)
-		}
-	default:
-		if !s.null() && !s.word("true") && !s.word("false") {
-			s.skipNumber()
-		}
+func (s *scanner) skip() {
+	if s.isEDN {
+		s.skipEDN(0)
+	} else {
+		s.skipJSON(0)
 	}
 }
 
-func (s *scanner) skipMember(depth int) {
-	s.skipString()
-	s.separate(':')
-	s.skip(depth + 1)
-}
-
-// skipString reads a string, also with escapes other than those of surrogates.
-func (s *scanner) skipString() {
-	s.expect('"')
-	first := s.at
-	for s.text[s.at] != '"' {
-		letter := s.text[s.at]
-		if letter < ' ' {
-			refuse()
-		}
-		s.at++
-		if letter != '\\' {
-			continue
-		}
-		switch s.text[s.at] {
-		case '"', '\\', '/', 'b', 'f', 'n', 'r', 't':
-			s.at++
-		case 'u':
-			s.at++
-			s.skipHex()
-		default:
-			refuse()
-		}
-	}
-	if !utf8.Valid(s.text[first:s.at]) {
-		refuse()
-	}
-	s.at++
-}
-
-func (s *scanner) skipHex() {
-	for place := range 4 {
-		letter := s.text[s.at] | 0x20 // in lower case; digits stay as they are
-		isDigit := s.text[s.at]-'0' < 10
-		if !isDigit && letter-'a' >= 6 || place == 0 && letter == 'd' {
-			refuse()
-		}
-		s.at++
-	}
-}
-
-// skipNumber reads an integer or a short fraction without an exponent.
-func (s *scanner) skipNumber() {
-	s.accept('-')
+// skipDigits returns their number.
+func (s *scanner) skipDigits() int {
 	first := s.at
 	for s.text[s.at]-'0' < 10 {
 		s.at++
 	}
-	digits := s.at - first
-	if digits == 0 || digits > 18 || s.text[first] == '0' && digits > 1 {
-		refuse()
-	}
-	if s.accept('.') {
-		first = s.at
-		for s.text[s.at]-'0' < 10 {
-			s.at++
-		}
-		if s.at == first || s.at-first > 18 {
-			refuse()
-		}
-	}
+	return s.at - first
 }

@@ -1,10 +1,5 @@
 package main
 
-import (
-	"bytes"
-	"slices"
-)
-
 // The kinds of rows in checkers/txn/columns.py.
 const (
 	writeRow = iota
@@ -18,35 +13,31 @@ const (
 // microOp is a read, or a write of a value.
 type microOp struct {
 	isRead     bool
+	end        byte // its closing bracket
 	key, value token
-}
-
-// list is the longest list that was read of a key.
-type list struct {
-	text     []byte // without the brackets
-	elements []element
-}
-
-type element struct {
-	value token
-	end   int // in the text
+	text       phrase // in the invocation: all of a write, and of a read what stands before its value
 }
 
 // txns encodes transactions as the encoders in checkers/txn/columns.py do.
 type txns struct {
 	*names
-	name, write string
-	ofLists     bool
-	asked       map[int64][]microOp // of each process with an open operation
-	spare       [][]microOp
-	longest     map[token]*list
-	read        list // the last list whose elements were compared
+	name, write     string
+	ofLists         bool
+	ofRead, ofWrite phrase // how micro-operations usually begin
+	calls           calls
+	longest         map[token]*list
+	read            list // the last list whose elements were compared
+
+	// What the entry that is being read has done.
+	call    *call
+	changes []change
 }
 
-func newTxns(name, write string) *txns {
+func newTxns(name, write string, form syntax) *txns {
+	begin := func(f string) phrase { return phraseOf("[" + form.before + f + form.after + string(form.comma)) }
 	return &txns{
-		names: newNames(), name: name, write: `["` + write + `",`, ofLists: write == "append",
-		asked: map[int64][]microOp{}, longest: map[token]*list{},
+		names: newNames(), name: name, write: write, ofLists: write == "append", ofRead: begin("r"), ofWrite: begin(write),
+		calls: calls{others: map[int64]*call{}}, longest: map[token]*list{},
 	}
 }
 
@@ -54,24 +45,37 @@ func (t *txns) about() about {
 	return about{name: t.name, version: 1, ofRows: []string{"what", "key", "value"}}
 }
 
+func (t *txns) keep() {
+	t.names.keep()
+	if t.call != nil {
+		t.calls.toggle(t.call)
+	}
+	t.call, t.changes = nil, t.changes[:0]
+}
+
+func (t *txns) undo() {
+	t.names.undo()
+	for place := len(t.changes) - 1; place >= 0; place-- {
+		*t.changes[place].of = t.changes[place].before
+	}
+	t.call, t.changes = nil, t.changes[:0]
+}
+
 func (t *txns) add(e *entry, value *scanner, to *chunk) {
 	if !e.isRegular() {
-		value.skip(0)
+		value.skip()
 		return
 	}
-	asked, isOpen := t.asked[e.process]
-	if e.kind == invoke {
-		if isOpen {
-			refuse()
-		}
-		t.invoke(e.process, value, to)
-		return
-	}
-	if !isOpen {
+	t.call = t.calls.find(e.process)
+	if (t.call == nil) != (e.kind == invoke) {
 		refuse()
 	}
-	delete(t.asked, e.process)
-	t.spare = append(t.spare, asked[:0])
+	if e.kind == invoke {
+		t.call = t.calls.prepare(e.process)
+		t.invoke(t.call, value, to)
+		return
+	}
+	asked := t.call.asked
 	if e.kind != ok && value.null() {
 		for _, op := range asked {
 			if op.isRead {
@@ -82,181 +86,92 @@ func (t *txns) add(e *entry, value *scanner, to *chunk) {
 		}
 		return
 	}
-	value.expect('[')
-	value.space()
-	if len(asked) == 0 {
-		value.expect(']')
-		return
-	}
-	for place, op := range asked {
-		t.complete(op, e.kind != ok, value, to)
-		if value.more(']') != (place < len(asked)-1) {
+	end := value.list()
+	for place := range asked {
+		if place > 0 && !value.anotherList() && !value.more(end) {
 			refuse()
 		}
+		t.complete(&asked[place], e.kind != ok, value, to)
 	}
+	value.close(end)
 }
 
 // begin reads a micro-operation up to its value.
-func (t *txns) begin(value *scanner) (isRead bool, key token) {
-	if isRead = value.word(`["r",`); !isRead && !value.word(t.write) { // without the spaces that some programs write
-		value.expect('[')
-		value.space()
-		if isRead = value.word(`"r"`); !isRead && !value.word(t.write[1:len(t.write)-1]) {
+func (t *txns) begin(value *scanner, op *microOp) {
+	op.end = ']'
+	if op.isRead = value.has(&t.ofRead); !op.isRead && !value.has(&t.ofWrite) {
+		op.end = value.list()
+		name := value.name()
+		if op.isRead = string(name) == "r"; !op.isRead && string(name) != t.write {
 			refuse()
 		}
 		value.separate(',')
 	}
 	value.space()
-	key = t.next(value)
-	value.separate(',')
-	return isRead, key
+	op.key = t.next(value)
+	if !value.accept(value.comma) {
+		value.separate(',')
+	}
+	value.space()
 }
 
-func (t *txns) invoke(process int64, value *scanner, to *chunk) {
-	var asked []microOp
-	if last := len(t.spare) - 1; last >= 0 {
-		asked, t.spare = t.spare[last], t.spare[:last]
-	}
-	value.expect('[')
-	value.space()
-	if !value.accept(']') {
-		for isMore := true; isMore; isMore = value.more(']') {
-			isRead, key := t.begin(value)
-			given := t.next(value)
-			if isRead != (given == null) {
+func (t *txns) invoke(call *call, value *scanner, to *chunk) {
+	end := value.list()
+	for isMore := !value.accept(end); isMore; isMore = value.anotherList() || value.more(end) {
+		call.asked = append(call.asked, microOp{})
+		op, start := &call.asked[len(call.asked)-1], value.at
+		t.begin(value, op)
+		if op.isRead {
+			value.remember(&op.text, start)
+			if !value.null() {
 				refuse()
 			}
-			if !isRead {
-				to.addRow(writeRow, t.code(key), t.code(given))
-			}
-			value.space()
-			value.expect(']')
-			asked = append(asked, microOp{isRead, key, given})
+			value.close(op.end)
+			continue
 		}
+		if op.value = t.next(value); op.value == null {
+			refuse()
+		}
+		value.close(op.end)
+		value.remember(&op.text, start)
+		to.addRow(writeRow, t.code(op.key), t.code(op.value))
 	}
-	t.asked[process] = asked
 }
 
 // complete reads a micro-operation of a completion.
-func (t *txns) complete(asked microOp, isRecorded bool, value *scanner, to *chunk) {
-	isRead, key := t.begin(value)
-	if isRead != asked.isRead || key != asked.key {
-		refuse()
-	}
-	number := t.code(key)
-	switch {
-	case !isRead:
-		if t.next(value) != asked.value {
+func (t *txns) complete(asked *microOp, isRecorded bool, value *scanner, to *chunk) {
+	end := asked.end
+	if !value.has(&asked.text) {
+		var op microOp
+		if t.begin(value, &op); op.isRead != asked.isRead || op.key != asked.key {
 			refuse()
 		}
-		to.addRow(writeRow, number, t.code(asked.value))
-	case value.null():
-		switch {
-		case isRecorded:
-			to.addRow(unreadRow, number, 0)
-		case t.ofLists:
-			to.addRow(readRow, number, 0)
-		default:
-			to.addRow(readRow, number, nilCode)
+		if end = op.end; !op.isRead {
+			if t.next(value) != asked.value {
+				refuse()
+			}
+			value.close(end)
 		}
+	}
+	key := t.code(asked.key)
+	if !asked.isRead {
+		to.addRow(writeRow, key, t.code(asked.value))
+		return
+	}
+	value.space()
+	switch {
+	case isRecorded && value.null():
+		to.addRow(unreadRow, key, 0)
 	case !t.ofLists:
-		to.addRow(readRow, number, t.code(t.next(value)))
+		to.addRow(readRow, key, t.code(t.next(value)))
+	case value.null():
+		to.addRow(readRow, key, 0)
 	case isRecorded:
 		t.readList(value)
-		to.addRow(recordedRow, number, int64(len(t.read.elements)))
-		t.elements(to, number, t.read.elements)
+		to.addRow(recordedRow, key, int64(len(t.read.elements)))
+		t.elements(to, key, t.read.elements)
 	default:
-		t.addRead(key, number, value, to)
+		t.addRead(asked.key, key, value, to)
 	}
-	value.space()
-	value.expect(']')
-}
-
-// addRead reads a list, and adds those elements that the longest list of its key does not have. Nearly all lists are a
-// prefix of the longest one, or begin with it: then their text is compared instead of their elements.
-func (t *txns) addRead(key token, number int64, value *scanner, to *chunk) {
-	longest := t.longest[key]
-	if longest == nil {
-		longest = &list{}
-		t.longest[key] = longest
-	}
-	known := len(longest.elements)
-	if length := longest.match(value); length >= 0 {
-		to.addRow(readRow, number, int64(length))
-		return
-	}
-	if base := value.at + 1; known > 0 && bytes.HasPrefix(value.text[base:], longest.text) &&
-		value.text[base+len(longest.text)] == ',' {
-		value.at = base + len(longest.text) + 1
-		value.space()
-		t.readElements(value, longest, base)
-		to.addRow(readRow, number, int64(len(longest.elements)))
-		t.elements(to, number, longest.elements[known:])
-		return
-	}
-	t.readList(value)
-	read := &t.read
-	common := 0
-	for common < min(known, len(read.elements)) && read.elements[common].value == longest.elements[common].value {
-		common++
-	}
-	if common < known && common < len(read.elements) {
-		to.addRow(divergingRow, number, int64(len(read.elements)))
-	} else {
-		to.addRow(readRow, number, int64(len(read.elements)))
-	}
-	t.elements(to, number, read.elements[common:])
-	if common == known {
-		*longest, *read = *read, *longest
-	}
-}
-
-// match skips a list that is a prefix of this one and has the same text, and returns its length; otherwise -1.
-func (l *list) match(value *scanner) int {
-	if value.text[value.at] != '[' {
-		refuse()
-	}
-	text := value.text[value.at+1:]
-	end := len(l.text)
-	if !bytes.HasPrefix(text, l.text) || text[end] != ']' {
-		if end = bytes.IndexByte(text, ']'); end < 0 || !bytes.HasPrefix(l.text, text[:end]) {
-			return -1
-		}
-	}
-	length := 0
-	if end > 0 {
-		place, isEnd := slices.BinarySearchFunc(l.elements, end, func(e element, end int) int { return e.end - end })
-		if !isEnd { // the bracket is part of a string, or a number continues
-			return -1
-		}
-		length = place + 1
-	}
-	value.at += end + 2
-	return length
-}
-
-// readList reads a whole list.
-func (t *txns) readList(value *scanner) {
-	t.read = list{t.read.text[:0], t.read.elements[:0]}
-	value.expect('[')
-	value.space()
-	if !value.accept(']') {
-		t.readElements(value, &t.read, value.at)
-	}
-}
-
-// readElements reads the other elements of a list. Its text begins at base.
-func (t *txns) readElements(value *scanner, to *list, base int) {
-	for isMore := true; isMore; isMore = value.more(']') {
-		each := t.next(value)
-		to.elements = append(to.elements, element{each, value.at - base})
-	}
-	end := to.elements[len(to.elements)-1].end
-	to.text = append(to.text, value.text[base+len(to.text):base+end]...)
-}
-
-func (t *txns) elements(to *chunk, key int64, elements []element) {
-	for _, each := range elements {
-		to.addRow(elementRow, key, t.code(each.value))
-	}
+	value.close(end)
 }

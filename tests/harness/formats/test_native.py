@@ -50,6 +50,7 @@ def both(monkeypatch, tmp_path):
             return read[-1]
 
         monkeypatch.setattr(reader, "read_natively", remember)
+        monkeypatch.setattr(native, "_BLOCK", (100, 1000, 1 << 20)[len(content) % 3])
         fast = outcome(file, kind)
         monkeypatch.setattr(reader, "read_natively", lambda *_: None)
         slow = outcome(file, kind)
@@ -90,7 +91,6 @@ def test_the_histories_of_the_corpus(both):
 @pytest.mark.parametrize(
     ("name", "kind"),
     [
-        ("write-skew.edn", "list-append"),
         ("no-processes.edn", "list-append"),
         ("register.log", "register"),
         ("kv-ok.txt", "kv"),
@@ -100,6 +100,18 @@ def test_other_formats_are_left_to_python(both, name, kind):
     is_native, results = both((CORPUS / "formats" / name).read_bytes(), kind)
     assert not is_native
     assert isinstance(results, dict)
+
+
+def test_edn_has_the_same_verdict(both):
+    is_native, results = both((CORPUS / "formats" / "write-skew.edn").read_bytes(), "list-append")
+    assert (is_native, results["valid"]) == (True, False)
+
+
+def test_a_fraction_before_the_type_is_not_read_as_an_integer(both):
+    line = '{"value":%s,"index":%d,"time":0,"process":0,"type":"%s","f":"%s"}\n'
+    entries = [("1.5", "invoke", "write"), ("1.5", "ok", "write"), ("null", "invoke", "read"), ("1.25", "ok", "read")]
+    text = "".join(line % (value, index, *rest) for index, (value, *rest) in enumerate(entries))
+    assert not both(text.encode(), "register")[0]
 
 
 @pytest.mark.parametrize(
