@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -11,10 +11,49 @@ from quorumquake.harness.core.arrays import Codes, Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, OK_CODE
 
+_BITS: Final = 63  # of an int64, without the sign
+
 
 def ranges(begin: Integers, count: Integers) -> Longs:
     """Concatenate the ranges of ``count`` integers that start at ``begin``."""
-    return np.arange(count.sum()) + np.repeat(begin - (np.cumsum(count) - count), count)
+    found = np.repeat(begin - (np.cumsum(count) - count), count)
+    found += np.arange(len(found))
+    return found
+
+
+def sorted_with_order(values: Integers) -> tuple[Longs, Longs]:
+    """Return the values in ascending order, and the place that each one had. Equal values keep their order.
+
+    numpy sorts numbers several times faster than it finds their order. So each value carries its place in its low bits.
+    """
+    bits = len(values).bit_length()
+    low, high = int(values.min(initial=0)), int(values.max(initial=0))
+    if max(-low, high).bit_length() + bits > _BITS:
+        order = np.argsort(values, kind="stable")
+        return values[order].astype(np.int64, copy=False), order
+    packed = np.left_shift(values, bits, dtype=np.int64)
+    order = np.arange(len(values))
+    packed |= order
+    packed.sort()
+    np.bitwise_and(packed, (1 << bits) - 1, out=order)
+    packed >>= bits
+    return packed, order
+
+
+def stable_order(values: Integers) -> Longs:
+    """Return what a stable ``np.argsort`` returns; faster unless the values are a few sorted runs."""
+    return sorted_with_order(values)[1]
+
+
+def distinct(values: NDArray[Any]) -> NDArray[Any]:
+    """Return what ``np.unique`` returns. From numpy 2.3 on, that uses a hash table, which is slow for many values."""
+    values = np.sort(values, axis=None)
+    return values[first_of_each(values)]
+
+
+def starts_of(number: Integers, size: int) -> Longs:
+    """Return where each number from 0 to ``size`` would begin if they were sorted; all are below ``size``."""
+    return running_total(np.bincount(number, minlength=size))
 
 
 def running_total(values: NDArray[Any]) -> NDArray[Any]:
@@ -35,7 +74,10 @@ def running_maximum(values: NDArray[Any]) -> tuple[NDArray[Any], Longs]:
 
 def last_where(mask: Mask) -> Longs:
     """Return for each place the last place up to it where ``mask`` is true; -1 if there is none."""
-    return np.maximum.accumulate(np.where(mask, np.arange(len(mask)), -1))
+    found = np.arange(1, len(mask) + 1)
+    found *= mask
+    found -= 1
+    return np.maximum.accumulate(found, out=found)
 
 
 def next_where(mask: Mask) -> Longs:
@@ -84,7 +126,7 @@ def grouped(places: Longs, key: Integers) -> list[Longs]:
 def last_of_chains(following: NDArray[Any]) -> NDArray[Any]:
     """Return where the chain from each place ends. ``following`` has the next place of each, or the place itself."""
     for _ in range(len(following).bit_length()):  # a cycle has no end
-        further = following[following]
+        further = following.take(following)
         if np.array_equal(further, following):
             break
         following = further

@@ -11,6 +11,7 @@ from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.garbage import no_garbage_collection
 
 SAMPLE: Final = 500  # the kind is detected from so many operations, unless they fit several
 _SHAPES: Final = 50  # later operations that are looked at
@@ -32,7 +33,8 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
         UsageError: no kind fits, or several do.
     """
     rest = (op for op in ops if op.is_regular)
-    clients = list(islice(rest, SAMPLE))
+    with no_garbage_collection():
+        clients = list(islice(rest, SAMPLE))
     if not clients:
         raise UsageError(f"{name} has no operations of clients: name its kind with --kind")
     found = _fitting(clients, name)

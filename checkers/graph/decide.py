@@ -14,7 +14,7 @@ from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.graph.atomicity import Broken, decide_visibility, explain_broken
 from quorumquake.checkers.graph.cycles import find_cycles
-from quorumquake.checkers.graph.dsg import RW, Case, Dependencies, with_orders
+from quorumquake.checkers.graph.dsg import RW, Case, Dependencies, edges_of_pairs, with_orders
 from quorumquake.checkers.graph.explain import Narrator, explain_cycle, explain_refutation
 from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, REALTIME, broken, groups_at, ordered
 from quorumquake.checkers.graph.order_search import Orders, Refutation
@@ -93,9 +93,9 @@ def certain_dependencies(case: Case, chains: Chains | None) -> tuple[Dependencie
     known = case.dependencies()
     if chains is None:
         return known, known
-    pairs = prefix_pairs(case, chains)
-    isolated = with_orders(known, case, *pairs)
-    return isolated if case.prefix else with_orders(known, case, *pairs, label=RW), isolated
+    orders = edges_of_pairs(case, *prefix_pairs(case, chains))
+    isolated = with_orders(known, orders)
+    return isolated if case.prefix else with_orders(known, orders, label=RW), isolated
 
 
 def _detect_cycles(

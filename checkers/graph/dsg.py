@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, grouped, matches
+from quorumquake.checkers.arrays import first_of_each, grouped, matches, ranges, sorted_with_order, starts_of
 from quorumquake.harness.core.arrays import Integers, Ints, Longs, Mask
 
 NONE: Final = -1  # no version, or no transaction
@@ -110,10 +110,10 @@ def dependencies(versions: Versions, read_txn: Ints, read_version: Ints) -> Depe
     other = ~_replaced_by_reader(versions, children, read_txn, read_version)
     if not other.all():
         read_txn, read_version = read_txn[other], read_version[other]
-    wr = _proper(versions.writer[read_version], read_txn)
+    wr = _proper(versions.writer.take(read_version), read_txn)
 
-    child = children.first[read_version]
-    overwritten = child >= 0
+    child = children.first.take(read_version)
+    overwritten = np.flatnonzero(child >= 0)
     rw = _proper(read_txn[overwritten], versions.writer[child[overwritten]])
     if len(children.extra_parent):
         rw = _with(rw, *_extra_overwrites(versions, children, read_txn, read_version))
@@ -121,8 +121,8 @@ def dependencies(versions: Versions, read_txn: Ints, read_version: Ints) -> Depe
 
 
 def _replaced_by_reader(versions: Versions, children: Children, txn: Ints, version: Ints) -> Mask:
-    child = children.first[version]
-    replaced = (child >= 0) & (versions.writer[child] == txn)
+    child = children.first.take(version)
+    replaced = (child >= 0) & (versions.writer.take(child) == txn)
     if len(children.extra_parent):
         # Few versions are replaced twice, so a set of pairs is fast enough.
         pairs = set(zip(children.extra_parent.tolist(), versions.writer[children.extra_child].tolist(), strict=True))
@@ -242,7 +242,7 @@ class Case(NamedTuple):
             graph = dependencies(self.versions, self.read_txn, self.read_version)
         if self.before is None:
             return graph
-        return with_orders(graph, self, *self.before)
+        return with_orders(graph, edges_of_pairs(self, *self.before))
 
 
 def lost_updates(case: Case) -> Edges:
@@ -254,28 +254,43 @@ def lost_updates(case: Case) -> Edges:
     return _with(first, *_extra_overwrites(versions, children, txn, version))
 
 
-def with_orders(graph: Dependencies, case: Case, earlier: Ints, later: Ints, label: str = WW) -> Dependencies:
-    """Add the dependencies that follow from the order of pairs of versions.
-
-    The writer and the readers of the earlier version come before the writer of the later version.
+def edges_of_pairs(case: Case, earlier: Ints, later: Ints) -> tuple[Edges, Edges]:
+    """Return the dependencies that follow from the order of pairs of versions.
 
     Args:
-        graph: the dependencies so far.
         case: the history.
         earlier: the earlier version of each pair.
         later: the later version of each pair.
-        label: the label of the edges between the writers.
+
+    Returns:
+        The edges to the writer of the later version: from the writer of the earlier one, and from its readers.
     """
     writer = case.versions.writer
-    reads = np.flatnonzero(np.isin(case.read_version, earlier, kind="table"))
-    reads = reads[np.argsort(case.read_version[reads], kind="stable")]
-    pair, read = matches(case.read_version[reads], earlier)
-    graph = {**graph, label: _with(graph[label], writer[earlier], writer[later])}
-    return {**graph, RW: _with(graph[RW], case.read_txn[reads[read]], writer[later[pair]])}
+    is_earlier = np.zeros(len(writer), bool)
+    is_earlier[earlier] = True
+    reads = np.flatnonzero(is_earlier.take(case.read_version))
+    version, order = sorted_with_order(case.read_version[reads])
+    begin = starts_of(version, len(writer))
+    count = np.diff(begin).take(earlier)
+    reader = case.read_txn[reads[order]][ranges(begin.take(earlier), count)]
+    second = writer.take(later)
+    return _proper(writer.take(earlier), second), _proper(reader, np.repeat(second, count))
+
+
+def with_orders(graph: Dependencies, orders: tuple[Edges, Edges], label: str = WW) -> Dependencies:
+    """Add the result of ``edges_of_pairs``; ``label`` is that of the edges between the writers."""
+    of_writers, of_readers = orders
+    if label == RW:
+        return {**graph, RW: _narrow(joined([graph[RW], of_writers, of_readers]))}
+    return {**graph, WW: _narrow(joined([graph[WW], of_writers])), RW: _narrow(joined([graph[RW], of_readers]))}
 
 
 def _with(edges: Edges, source: Ints, target: Ints) -> Edges:
-    return Edges(*(ends.astype(np.int32, copy=False) for ends in joined([edges, _proper(source, target)])))
+    return _narrow(joined([edges, _proper(source, target)]))
+
+
+def _narrow(edges: Edges) -> Edges:
+    return Edges(*(ends.astype(np.int32, copy=False) for ends in edges))
 
 
 def cyclic(labels: Ints, vertices: int | None = None) -> list[Longs]:

@@ -14,6 +14,21 @@ from quorumquake.harness.core.arrays import Integers, Longs
 
 _WORTH: Final = 2  # lines that a search must join; later searches take time for each chain
 _WIDEST: Final = 32  # edges of a vertex; scipy's search takes time that is quadratic in them
+_ROUNDS: Final = 32  # of passing values along all edges; together they take about as long as a search
+
+
+def greatest_before(values: Longs, edges: Edges) -> Longs:
+    """Return for each vertex the greatest value of those that reach it, itself included."""
+    source, target = (part.astype(np.int64) for part in edges)
+    found = values.copy()
+    for _ in range(_ROUNDS):
+        passed = found[source]
+        rising = np.flatnonzero(passed > found[target])
+        if not len(rising):
+            return found
+        np.maximum.at(found, target[rising], passed[rising])
+    order = np.argsort(-values, kind="stable")
+    return values[order[Reach(len(values), [edges]).first(order)]]
 
 
 class Reach:

@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, last_of_chains, places_in, ranges
+from quorumquake.checkers.arrays import (
+    first_of_each,
+    last_of_chains,
+    places_in,
+    ranges,
+    sorted_with_order,
+    stable_order,
+    starts_of,
+)
 from quorumquake.checkers.graph.digraph import Digraph
 from quorumquake.checkers.graph.dsg import (
     NEVER,
@@ -72,7 +81,7 @@ class Scope:
         version[self.versions] = np.arange(len(self.versions))
         reader, read = number[case.read_txn], version[case.read_version]
         kept = np.flatnonzero((reader >= 0) & (read >= 0))
-        order = kept[np.argsort(reader[kept] * self._keys + self.key[read[kept]], kind="stable")]
+        order = kept[stable_order(reader[kept] * self._keys + self.key[read[kept]])]
         self.reader, self.read = reader[order], read[order]
         self.written = split(known[WW], [self.members], count)[0]
         # Positions count from 1, so that 0 is before all of them. The initial versions were there before that.
@@ -89,9 +98,7 @@ class Scope:
             # Some reads are excused, and have no rw edge. The others without one returned the last version.
             judged = np.isin(self.members[self.reader], case.graph[RW].source)
             self.reader, self.read = self.reader[judged], self.read[judged]
-        code = self.writer * self._keys + self.key
-        self._by_writer = np.argsort(code, kind="stable")
-        self._write_code = code[self._by_writer]
+        self._write_code, self._by_writer = sorted_with_order(self.writer * self._keys + self.key)
         self._read_code = self.reader * self._keys + self.key[self.read]
 
     def _all_shown(self, is_shown: Mask, proper: Mask) -> tuple[Edges, int]:
@@ -135,11 +142,15 @@ class Scope:
         path = [vertex for vertex in path if vertex < self.n]
         return path if causal else [path[0], path[-1]]
 
-    def _missed(self, writer: Integers, reader: Integers) -> Missed:
-        """Return what readers missed of writers that they saw: each read of another version of a key."""
-        begin = np.searchsorted(self.reader, np.arange(self.n + 1))
+    def _missed(self, pairs: Iterable[tuple[Longs, Longs]]) -> Missed:
+        """Return what readers missed of writers that they saw: each read of another version of a key.
+
+        Args:
+            pairs: the writers and their readers, in parts.
+        """
+        writer, reader = self._with_common_keys(pairs)
+        begin, wrote = starts_of(self.reader, self.n), starts_of(self.writer, self.n)
         reads = np.diff(begin)[reader]
-        wrote = np.searchsorted(self._write_code, np.arange(self.n + 1) * self._keys)
         writes = np.diff(wrote)[writer]
         # The shorter list is looked up in the other one.
         short = reads <= writes
@@ -154,6 +165,19 @@ class Scope:
         other = self.writer[found] != source
         return Missed(source[other], found[other])
 
+    def _with_common_keys(self, pairs: Iterable[tuple[Longs, Longs]]) -> tuple[Longs, Longs]:
+        """Drop most pairs in which the reader read no key of the writer. Each key stands for one of 64 bits."""
+        bit = np.left_shift(1, self.key & 63)
+        wrote, read = np.zeros(self.n, np.int64), np.zeros(self.n, np.int64)
+        _set_bits(wrote, self.writer[self._by_writer], bit[self._by_writer])
+        _set_bits(read, self.reader, bit[self.read])
+        writers, readers = [np.zeros(0, np.int64)], [np.zeros(0, np.int64)]
+        for writer, reader in pairs:
+            kept = np.flatnonzero(wrote[writer] & read[reader] != 0)
+            writers.append(writer[kept])
+            readers.append(reader[kept])
+        return np.concatenate(writers), np.concatenate(readers)
+
     def _direct(self, reads: Mask, begun: Longs | None = None, ended: Longs | None = None) -> tuple[Longs, Longs]:
         """Return the writers and readers of the same values; with times only those that overlap."""
         asked = np.zeros(self.n, bool)
@@ -163,6 +187,12 @@ class Scope:
         if begun is not None and ended is not None:
             kept &= ended[source] >= begun[target]
         return source[kept], target[kept]
+
+
+def _set_bits(table: Longs, place: Longs, bits: Longs) -> None:
+    """Store the union of the bits of each place; the places are sorted."""
+    first = np.flatnonzero(first_of_each(place))
+    table[place[first]] = np.bitwise_or.reduceat(bits, first)
 
 
 def _with(values: Any, last: int) -> Any:

@@ -41,10 +41,10 @@ def moments_of(graph: Dependencies, intervals: Intervals) -> Moments:
     number = np.int32 if (length + 1) * _BETWEEN <= np.iinfo(np.int32).max else np.int64
     begun = np.maximum(intervals.invoked, 0)
     ended = np.where(intervals.completed >= 0, intervals.completed, length)
-    near = [np.flatnonzero(ended[source] >= begun[target]) for source, target in graph.values()]
+    near = [np.flatnonzero(ended.take(source) >= begun.take(target)) for source, target in graph.values()]
     # All other dependencies lead to a later moment anyway.
-    source = np.concatenate([edges.source[at] for edges, at in zip(graph.values(), near, strict=True)])
-    target = np.concatenate([edges.target[at] for edges, at in zip(graph.values(), near, strict=True)])
+    source = np.concatenate([edges.source[at] for edges, at in zip(graph.values(), near, strict=True)], dtype=np.int64)
+    target = np.concatenate([edges.target[at] for edges, at in zip(graph.values(), near, strict=True)], dtype=np.int64)
 
     moment = begun.astype(number) * _BETWEEN
     back = np.flatnonzero(moment[source] >= moment[target])
@@ -57,7 +57,7 @@ def moments_of(graph: Dependencies, intervals: Intervals) -> Moments:
     if (moment > latest).any():
         np.minimum(moment, latest, out=moment)
         back = np.flatnonzero(moment[source] >= moment[target])
-    return Moments(moment, Edges(source[back], target[back]))
+    return Moments(moment, Edges(source[back].astype(np.int32), target[back].astype(np.int32)))
 
 
 def groups_in_time(case: Case, graph: Dependencies, moments: Moments, order: int, level: int) -> list[Longs]:

@@ -23,7 +23,16 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from quorumquake.checkers.arrays import first_of_each, last_of_chains, last_where, matches, ranges, running_maximum
+from quorumquake.checkers.arrays import (
+    distinct,
+    first_of_each,
+    last_of_chains,
+    last_where,
+    matches,
+    ranges,
+    running_maximum,
+    sorted_with_order,
+)
 from quorumquake.checkers.graph.dsg import (
     NONE,
     Case,
@@ -32,6 +41,7 @@ from quorumquake.checkers.graph.dsg import (
     Versions,
     children_of,
     dependencies,
+    edges_of_pairs,
     joined,
     with_orders,
 )
@@ -83,7 +93,7 @@ def _moved(earliest: Longs, latest: Longs, edges: Edges, first: Integers, end: i
         if not len(out):
             break
         np.maximum.at(earliest, target[out], earliest[source[out]])
-        front = np.unique(target[out])
+        front = distinct(target[out])
         latest[front] = np.maximum(latest[front], earliest[front])
         _, out = matches(source, front)
         out = out[earliest[source[out]] > latest[target[out]]]
@@ -259,17 +269,19 @@ def chains_of(case: Case) -> Chains | None:
     """
     if case.key is None:
         return None
-    roots, tails = _ends(case)
-    unplaced = case.versions.writer[roots] >= 0
-    count = np.bincount(case.key[roots[unplaced]], minlength=_keys(case))
-    count[case.key[children_of(case.versions).extra_parent]] = 0
-    roots = roots[count[case.key[roots]] > 0]
-    if not len(roots):
+    children = children_of(case.versions)
+    roots = np.flatnonzero(case.versions.parent < 0)
+    key, unplaced = case.key[roots], case.versions.writer[roots] >= 0
+    is_open = np.zeros(_keys(case), bool)
+    is_open[key[unplaced]] = True
+    is_open[case.key[children.extra_parent]] = False
+    kept = is_open.take(key)
+    if not kept.any():
         return None
-    is_first = case.versions.writer[roots] < 0
-    roots = roots[np.lexsort((~is_first, case.key[roots]))]
-    is_first = case.versions.writer[roots] < 0
-    return Chains(case.key[roots], roots, tails[roots], is_first)
+    code, order = sorted_with_order((key.astype(np.int64) * 2 + unplaced)[kept])
+    roots = roots[kept][order]
+    tails = _tails(case.versions.parent, children.first)[roots]
+    return Chains((code >> 1).astype(key.dtype), roots.astype(np.int32), tails, code & 1 == 0)
 
 
 def prefix_pairs(case: Case, chains: Chains) -> tuple[Ints, Ints]:
@@ -286,8 +298,9 @@ def prefix_pairs(case: Case, chains: Chains) -> tuple[Ints, Ints]:
     cheap = initial[by_cost[np.cumsum(cost[by_cost]) <= _EDGES_EACH * len(case.process) + _EDGES]]
     initial_tail = np.full(_keys(case), NONE, np.int32)
     initial_tail[chains.key[cheap]] = chains.tail[cheap]
-    later = ~chains.is_first & (initial_tail[chains.key] >= 0)
-    return initial_tail[chains.key[later]], chains.head[later]
+    earlier = initial_tail.take(chains.key)
+    later = ~chains.is_first & (earlier >= 0)
+    return earlier[later], chains.head[later]
 
 
 def _keys(case: Case) -> int:
@@ -295,15 +308,15 @@ def _keys(case: Case) -> int:
     return int(case.key.max()) + 1 if len(case.key) else 0
 
 
-def _ends(case: Case) -> tuple[Ints, Ints]:
-    """Return the versions without a parent, and for each version without a parent the last one of its chain."""
-    parent = case.versions.parent
-    own = np.arange(len(parent), dtype=np.int32)
-    root = last_of_chains(np.where(parent >= 0, parent, own))
-    last = np.flatnonzero(children_of(case.versions).first == NONE).astype(np.int32)
-    tails = own.copy()
-    tails[root[last]] = last
-    return np.flatnonzero(parent < 0).astype(np.int32), tails
+def _tails(parent: Ints, child: Ints) -> Ints:
+    """Return for each version without a parent the last one of its chain."""
+    tails = np.arange(len(parent), dtype=np.int32)
+    later = np.flatnonzero(parent >= 0)
+    root = tails.copy()
+    root[later] = parent[later]
+    last = later[child[later] == NONE]
+    tails[last_of_chains(root)[last]] = last
+    return tails
 
 
 def in_order(chains: Chains, rank: NDArray[np.number]) -> Longs:
@@ -325,7 +338,7 @@ def guessed(case: Case, chains: Chains, order: Longs) -> Dependencies:
     parent = case.versions.parent.copy()
     parent[chains.head[after]] = chains.tail[before]
     graph = dependencies(Versions(case.versions.writer, parent), case.read_txn, case.read_version)
-    return graph if case.before is None else with_orders(graph, case, *case.before)
+    return graph if case.before is None else with_orders(graph, edges_of_pairs(case, *case.before))
 
 
 class Touching:

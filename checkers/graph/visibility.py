@@ -16,24 +16,38 @@ most constraints follow from others: only writers that overlap matter, and the f
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, grouped, last_where, next_where, ranges
+from quorumquake.checkers.arrays import (
+    distinct,
+    first_of_each,
+    grouped,
+    last_where,
+    next_where,
+    places_in,
+    ranges,
+    starts_of,
+)
 from quorumquake.checkers.graph.acyclicity_solver import check_deadline
-from quorumquake.checkers.graph.digraph import Digraph, components
+from quorumquake.checkers.graph.digraph import components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
     NOTHING,
+    WW,
     Edges,
+    joined,
 )
 from quorumquake.checkers.graph.levels import REALTIME, edges_of_order
-from quorumquake.checkers.graph.reach import Reach
+from quorumquake.checkers.graph.reach import Reach, greatest_before
 from quorumquake.checkers.graph.scope import Missed, Scope
+from quorumquake.checkers.graph.serial_order import moments_of
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 
 PROCESS: Final = 1  # the position of the order in ``checkers.models.ORDERS``
+_READERS: Final = 8192  # whose predecessors are searched at once, so that the arrays stay in the cache
 
 
 class Constraints(NamedTuple):
@@ -78,17 +92,17 @@ class Visibility(Scope):
             begun, ended = self._spread() if causal else (self._begun, self._ended)
             found, late, helpers = self._missed_in_time(begun, ended, size)
             size += helpers
-            found += [self._missed(*(self._overlapping(begun, ended) if causal else self._direct(reads, begun, ended)))]
+            found += [self._missed(self._overlapping(begun, ended) if causal else [self._direct(reads, begun, ended)])]
         else:
-            found = [self._missed(*self._direct(reads))]
+            found = [self._missed([self._direct(reads)])]
             if order == PROCESS:
                 found += [self._missed_in_process(reads)]
                 if causal:
                     found += self._missed_through_others(in_order, reads, deadline)
         missed = Missed(*(np.concatenate(part) for part in zip(*found, strict=True)))
-        return self._solved(missed, size, in_order, late)
+        return self._solved(missed, size, in_order, late, in_time=order == REALTIME)
 
-    def _solved(self, missed: Missed, size: int, order: Edges, late: Edges) -> Constraints:
+    def _solved(self, missed: Missed, size: int, order: Edges, late: Edges, *, in_time: bool) -> Constraints:
         # Nothing can precede the initial versions, which come before all others of their keys.
         is_initial = self.writer[missed.version] == self.n - 1
         keys = np.zeros(self._keys, bool)
@@ -96,9 +110,16 @@ class Visibility(Scope):
         later = self.writer[keys[self.key]]
         first = Edges(np.full(len(later), self.n - 1, np.int32), later.astype(np.int32))
         given = [self.written, self.seen, first, order]
-        labels = components(size, [*given, self.forced(missed), late])
+        forced = self.forced(missed)
+        if in_time and not len(late.source) and self._fit_real_time(joined([self.written, self.seen, first, forced])):
+            return Constraints(missed, given, size, np.arange(self.n), np.zeros(self.n, bool))
+        labels = components(size, [*given, forced, late])
         is_cyclic = np.bincount(labels)[labels] > 1
         return Constraints(missed, given, size, labels[: self.n], is_cyclic[: self.n])
+
+    def _fit_real_time(self, edges: Edges) -> bool:
+        """Whether a quick look finds an order that fits these edges and real time. Then they have no cycle."""
+        return not len(moments_of({WW: edges}, self.intervals).back.source)
 
     def _missed_in_process(self, reads: Mask) -> Missed:
         """For each read find the last earlier writer of its key in the same process."""
@@ -170,37 +191,40 @@ class Visibility(Scope):
 
     def _spread(self) -> tuple[Longs, Longs]:
         """Return by when each transaction must have seen others, and by when it was seen by others."""
-        size = self.n + self._helpers
-        begins = np.argsort(-self._begun[:-1], kind="stable")
-        ends = np.argsort(self._ended[:-1], kind="stable")
-        forward = Reach(size, [self.shown]).first(begins)
-        back = Reach(size, [Edges(self.shown.target, self.shown.source)]).first(ends)
         # The beginning, and versions that nobody read, have no such time.
-        begun = np.where(forward < 0, -1, self._begun[begins[forward]]) if len(begins) else forward
-        ended = np.where(back < 0, self.intervals.length + 1, self._ended[ends[back]]) if len(ends) else back
+        rest = np.ones(self._helpers + 1, np.int64)
+        begun = greatest_before(np.concatenate((self._begun[:-1], -rest)), self.shown)
+        never = rest * (self.intervals.length + 1)
+        ended = -greatest_before(-np.concatenate((self._ended[:-1], never)), Edges(*self.shown[::-1]))
         begun[self.n - 1] = ended[self.n - 1] = -1
         return begun, ended
 
-    def _overlapping(self, begun: Longs, ended: Longs) -> tuple[Longs, Longs]:
-        """Return the writers that each reader saw through others, unless real time already orders the two."""
+    def _overlapping(self, begun: Longs, ended: Longs) -> Iterator[tuple[Longs, Longs]]:
+        """Yield the writers that each reader saw through others, unless real time already orders the two."""
         size = self.n + self._helpers
-        back = Digraph.of(size, [Edges(self.shown.target, self.shown.source)])
-        reader = at = np.unique(self.reader)
-        passed = np.zeros(0, np.int64)
-        while len(at):
-            count = np.diff(back.indptr)[at]
-            seen = back.indices[ranges(back.indptr[at], count)].astype(np.int64)
-            reader = np.repeat(reader, count)
-            near = ended[seen] >= begun[reader]
-            code = np.concatenate((passed, reader[near] * size + seen[near]))
-            order = np.argsort(code, kind="stable")  # those of earlier steps come first
-            first = first_of_each(code[order])
-            new = code[order[first & (order >= len(passed))]]
-            passed = code[order[first]]
-            reader, at = np.divmod(new, size)
-        reader, writer = np.divmod(passed, size)
-        kept = (writer < self.n) & (writer != reader)
-        return writer[kept], reader[kept]
+        bits = size.bit_length()
+        low = (1 << bits) - 1  # a pair is one number, with the earlier vertex in these bits
+        source, target = (part.astype(np.int64) for part in self.shown)
+        near = np.flatnonzero(ended[source] >= begun[target])
+        edges = distinct(target[near] << bits | source[near])
+        source, begin = edges & low, starts_of(edges >> bits, size)
+        degree = np.diff(begin)
+        readers = self.reader[first_of_each(self.reader)]
+        readers = readers[degree[readers] > 0]
+        for start in range(0, len(readers), _READERS):
+            reader = at = readers[start : start + _READERS]
+            passed = np.zeros(0, np.int64)
+            while len(at):
+                count = degree[at]
+                seen, reader = source[ranges(begin[at], count)], np.repeat(reader, count)
+                near = np.flatnonzero(ended[seen] >= begun[reader])
+                new = distinct(reader[near] << bits | seen[near])
+                new = new[places_in(passed, new) < 0]
+                passed = np.sort(np.concatenate((passed, new)), kind="stable")  # merges the two
+                reader, at = new >> bits, new & low
+            reader, writer = passed >> bits, passed & low
+            kept = (writer < self.n) & (writer != reader)
+            yield writer[kept], reader[kept]
 
     def _missed_in_time(self, begun: Longs, ended: Longs, size: int) -> tuple[list[Missed], Edges, int]:
         """Find the writers of each version's key that were certainly seen by one of its readers, because of the time.
@@ -221,22 +245,25 @@ class Visibility(Scope):
         there = ended[writer]  # by then the version was there
         np.minimum.at(there, self.read, ended[self.reader])
         there[writer == self.n - 1] = -1
-        by_end, by_begin = np.argsort(line + ended[writer]), np.argsort(line + begun[writer])
-        ends, begins = (line + ended[writer])[by_end], (line + begun[writer])[by_begin]
-        next_end = np.append(
-            np.minimum.accumulate((line + ended[writer])[by_begin][::-1])[::-1], np.iinfo(np.int64).max
-        )
+        ends, begins = line + ended[writer], line + begun[writer]
+        by_end, by_begin = np.argsort(ends), np.argsort(begins)
+        next_end = np.append(np.minimum.accumulate(ends[by_begin][::-1])[::-1], np.iinfo(np.int64).max)
+        ends, begins = ends[by_end], begins[by_begin]
+        asked = np.flatnonzero(seen_by >= 0)
+        line, there, seen_by = line[asked], there[asked], seen_by[asked]
         next_end = next_end[np.searchsorted(begins, line + there, "right")]
         is_old = next_end < line + seen_by
-        first = np.searchsorted(ends, line + begun[writer])
+        first = np.searchsorted(ends, line + begun[writer[asked]])
         last = np.searchsorted(ends, line + seen_by)
         count = np.where(is_old, 0, np.maximum(last - first, 0))
-        version = np.repeat(np.arange(len(key)), count)
+        version = np.repeat(asked, count)
         overlapping = writer[by_end[ranges(first, count)]]
         other = overlapping != writer[version]
-        old = np.flatnonzero(is_old)
-        later = writer[by_end[np.searchsorted(ends, next_end[old])]]
+        old = asked[is_old]
+        later = writer[by_end[np.searchsorted(ends, next_end[is_old])]]
         missed = [Missed(overlapping[other], version[other]), Missed(later, old)]
+        if not len(old):
+            return missed, NOTHING, 0
         # All writers up to some time precede one vertex.
         keys = np.zeros(self._keys, bool)
         keys[key[old]] = True
@@ -244,6 +271,6 @@ class Visibility(Scope):
         vertex = np.full(len(key) + 1, -1, np.int64)
         vertex[at] = size + np.arange(len(at))
         follows = np.flatnonzero(~first_of_each(key[by_end[at]]))
-        source = np.concatenate((writer[by_end[at]], vertex[at[follows]] - 1, vertex[last[old] - 1]))
+        source = np.concatenate((writer[by_end[at]], vertex[at[follows]] - 1, vertex[last[is_old] - 1]))
         target = np.concatenate((vertex[at], vertex[at[follows]], writer[old]))
         return missed, Edges(source.astype(np.int32), target.astype(np.int32)), len(at)

@@ -15,7 +15,7 @@ import numpy as np
 
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.graph.cycles import CycleFinder
-from quorumquake.checkers.graph.dsg import NEVER, NONE, Case, Intervals, Versions, with_orders
+from quorumquake.checkers.graph.dsg import NEVER, NONE, Case, Intervals, Versions, edges_of_pairs, with_orders
 from quorumquake.checkers.graph.levels import groups_at, ordered
 from quorumquake.checkers.graph.order_search import Orders
 from quorumquake.checkers.graph.version_orders import chains_of, prefix_pairs
@@ -128,7 +128,7 @@ def sequential(ops: Operations, found: Sources, n: int, deadline: float) -> Cont
     graph = case.dependencies()
     chains = chains_of(case)
     if chains is not None:
-        graph = with_orders(graph, case, *prefix_pairs(case, chains))
+        graph = with_orders(graph, edges_of_pairs(case, *prefix_pairs(case, chains)))
     groups = groups_at(ordered(graph, case.intervals, case.process, _ORDER), _LEVEL)
     if groups:
         group = min(groups, key=len)

@@ -18,12 +18,12 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import calls_of, first_of_each, places_in
+from quorumquake.checkers.arrays import calls_of, first_of_each, places_in, sorted_with_order
 from quorumquake.checkers.graph.dsg import NEVER, Intervals
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
-from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
+from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.interning import NIL, Interner
 
 # The kinds of rows, and the meaning of their value.
@@ -305,11 +305,12 @@ def _small(values: Integers) -> tuple[Ints, Integers]:
         found, numbers = np.unique(values, return_inverse=True)
         return numbers.astype(np.int32), found
     there = np.zeros(high - low + 1, bool)
-    there[values - low] = True
+    values = values - low if low else values
+    there[values] = True
     found = np.flatnonzero(there)
     number = np.zeros(len(there), np.int32)
     number[found] = np.arange(len(found), dtype=np.int32)
-    return number[values - low], found + low
+    return number[values], found + low
 
 
 class Written(NamedTuple):
@@ -351,43 +352,41 @@ def written(ops: MicroOps, status: Codes, showing: Mask) -> Written:
         showing: the rows to look up.
     """
     row = np.flatnonzero(ops.what == WRITE)
-    certain = status[ops.txn[row]]
-    if (certain != OK_CODE).any():
-        rank = np.array([0, 0, 2, 1], np.int8)[
-            certain
-        ]  # indexed by the codes of invoke (which does not occur), ok, fail and info
-        row = row[np.argsort(rank, kind="stable")]
+    outcome = status.take(ops.txn[row])
+    if (outcome != OK_CODE).any():
+        row = np.concatenate([row[outcome == code] for code in (OK_CODE, INFO_CODE, FAIL_CODE)])
     asked = np.flatnonzero(showing)
     code, size = _codes(ops, np.concatenate((row, asked)))
     mine, theirs = code[: len(row)], code[len(row) :]
-    by_code, found = _look_up(mine, theirs, size)
-    row, mine = row[by_code], mine[by_code]
-    again = np.flatnonzero(~first_of_each(mine))
+    by_code, again, found = _look_up(mine, theirs, size)
+    row = row[by_code]
     twice = again[status[ops.txn[row[again]]] != FAIL_CODE]
     seen = np.full(len(ops.what), -1, np.int32)
     seen[asked] = found
     return Written(ops.txn[row], ops.key[row], ops.value[row], row.astype(np.int32), seen, twice.astype(np.int32))
 
 
-def _look_up(mine: Integers, theirs: Integers, size: int) -> tuple[Integers, Integers]:
-    """Return the stable order of ``mine``, and for each of ``theirs`` the first equal one in this order, or -1.
+def _look_up(mine: Integers, theirs: Integers, size: int) -> tuple[Integers, Integers, Integers]:
+    """Sort ``mine``, and look ``theirs`` up in them. All numbers are from 0 and below ``size``.
 
-    All numbers are from 0 and below ``size``.
+    Returns:
+        The stable order of ``mine``; the places in this order that repeat the number before them; and for each of
+        ``theirs`` the first place with an equal number, or -1.
     """
     if size <= 4 * (len(mine) + len(theirs)) + _SPARE:  # a table of all numbers is faster than sorting
         place = np.full(size, -1, np.int32)
         place[mine] = np.arange(len(mine), dtype=np.int32)
         there = np.flatnonzero(place >= 0)
         if len(there) == len(mine):
-            by_code = place[there]
+            by_code = place[there].astype(np.int64)
             place[there] = np.arange(len(mine), dtype=np.int32)
-            return by_code, place[theirs]
-    by_code = np.argsort(mine, kind="stable")
+            return by_code, there[:0], place[theirs]
+    mine, by_code = sorted_with_order(mine)
     # Sorted look-ups stay in the processor's cache.
-    order = np.argsort(theirs)
+    theirs, order = sorted_with_order(theirs)
     found = np.empty(len(theirs), np.int64)
-    found[order] = places_in(mine[by_code], theirs[order])
-    return by_code, found
+    found[order] = places_in(mine, theirs)
+    return by_code, np.flatnonzero(~first_of_each(mine)), found
 
 
 def _codes(ops: MicroOps, rows: Integers) -> tuple[Integers, int]:
@@ -400,4 +399,7 @@ def _codes(ops: MicroOps, rows: Integers) -> tuple[Integers, int]:
         value, found = _small(value)
         low, high = 0, len(found)
     span = high - low + 1
-    return ops.key[rows].astype(np.int64) * span + (value.astype(np.int64) - low), span * len(ops.keys)
+    code = value.astype(np.int64, copy=False)
+    code -= low
+    code += np.multiply(ops.key[rows], span, dtype=np.int64)
+    return code, span * len(ops.keys)

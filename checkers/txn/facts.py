@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, grouped, last_of_each, last_where
+from quorumquake.checkers.arrays import first_of_each, grouped, last_of_each, last_where, sorted_with_order
 from quorumquake.checkers.graph.dsg import NONE, Case, Versions
 from quorumquake.checkers.txn.columns import MicroOps, Transactions, Written
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Mask
@@ -64,9 +64,9 @@ class Groups(NamedTuple):
 
 def groups_of(ops: MicroOps, rows: Integers) -> Groups:
     """Group rows by transaction and key."""
-    code = ops.txn[rows].astype(np.int64) * len(ops.keys) + ops.key[rows]
-    order = np.argsort(code, kind="stable")
-    code = code[order]
+    code = np.multiply(ops.txn[rows], len(ops.keys), dtype=np.int64)
+    code += ops.key[rows]
+    code, order = sorted_with_order(code)
     return Groups(rows[order], code, last_where(first_of_each(code)))
 
 
@@ -79,7 +79,7 @@ def committed_of(status: Codes, reader: Ints, writer: Ints) -> Mask:
         writer: the transaction that wrote it, or ``NONE``.
     """
     committed = status == OK_CODE
-    matters = (writer >= 0) & (status[writer] == INFO_CODE)
+    matters = np.flatnonzero(np.append(status == INFO_CODE, False).take(writer))
     reader, writer = reader[matters], writer[matters]
     while True:
         shown = writer[committed[reader] & ~committed[writer]]
@@ -90,8 +90,8 @@ def committed_of(status: Codes, reader: Ints, writer: Ints) -> Mask:
 
 def several(what: Integers) -> list[Integers]:
     """Return the positions of each value that occurs several times, in the order of first appearance."""
-    order = np.argsort(what, kind="stable")
-    is_alone = first_of_each(what[order]) & last_of_each(what[order])
+    in_order, order = sorted_with_order(what)
+    is_alone = first_of_each(in_order) & last_of_each(in_order)
     return sorted(grouped(order[~is_alone], what), key=lambda places: int(places[0]))
 
 
@@ -102,11 +102,12 @@ def without_cycles(parent: Ints) -> tuple[Ints, list[list[int]]]:
         The parents, with ``NONE`` for members of a cycle; and the cycles, each from a version to its child and so on.
     """
     reach = parent.copy()
+    going = np.flatnonzero(reach >= 0)
     for _ in range(max(len(parent).bit_length(), 1)):
-        going = reach >= 0
-        if not going.any():
+        if not len(going):
             return parent, []
         reach[going] = reach[reach[going]]
+        going = going[reach[going] >= 0]
     parent = parent.copy()
     cycles = []
     passed: set[int] = set()

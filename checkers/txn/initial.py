@@ -40,7 +40,7 @@ def beginning_of(history: HistoryLike, narrator: TxnNarrator) -> Beginning:
     facts = narrator.facts
     ops, txns, wrote = facts.ops, facts.txns, facts.written
     reads = _committed_reads(facts)
-    is_odd = len(facts.odd["garbage-read"]) or len(_too_early(reads, facts))
+    is_odd = len(facts.odd["garbage-read"]) or _is_any_too_early(reads, facts)
     if not is_odd and (first_of_each(wrote.key, wrote.value).all() or (ops.value[reads] == NIL).any()):
         return Beginning()
     values, number = np.unique(ops.value, return_inverse=True)
@@ -63,20 +63,19 @@ def beginning_of(history: HistoryLike, narrator: TxnNarrator) -> Beginning:
 
 
 def _committed_reads(facts: Facts) -> Integers:
-    reads = np.flatnonzero(facts.ops.what == READ)
-    return reads[facts.committed[facts.ops.txn[reads]]]
+    return np.flatnonzero((facts.ops.what == READ) & facts.committed.take(facts.ops.txn))
 
 
-def _too_early(reads: Integers, facts: Facts) -> Integers:
-    """Return the reads of values that were written only later."""
+def _is_any_too_early(reads: Integers, facts: Facts) -> bool:
+    """Whether one of these reads returned a value that was written only later."""
     txns, wrote = facts.txns, facts.written
-    reads = reads[wrote.seen[reads] >= 0]
-    if not len(reads):
-        return reads[:0]
+    begun = txns.invocation.take(wrote.txn)
     first = first_of_each(wrote.key, wrote.value)
-    begun = np.minimum.reduceat(txns.invocation[wrote.txn], np.flatnonzero(first))[np.cumsum(first) - 1]
-    reader = facts.ops.txn[reads]
-    return reads[(txns.status[reader] == OK_CODE) & (begun[wrote.seen[reads]] > txns.completion[reader])]
+    if not first.all():
+        begun = np.minimum.reduceat(begun, np.flatnonzero(first))[np.cumsum(first) - 1]
+    ended = np.where(txns.status == OK_CODE, txns.completion, np.iinfo(np.int32).max)
+    # The last entry is for values that no write shows.
+    return bool((np.append(begun, np.int32(-1)).take(wrote.seen[reads]) > ended.take(facts.ops.txn[reads])).any())
 
 
 def begin_with(code: int, facts: Facts) -> MicroOps:

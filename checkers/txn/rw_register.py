@@ -26,7 +26,7 @@ from quorumquake.checkers.txn.facts import (
     several,
     without_cycles,
 )
-from quorumquake.harness.core.arrays import Integers, Ints, Mask
+from quorumquake.harness.core.arrays import Integers, Ints
 from quorumquake.harness.history.columns import FAIL_CODE
 from quorumquake.harness.history.interning import NIL
 
@@ -54,8 +54,9 @@ class _Installed(NamedTuple):
 
 
 class _Reads(NamedTuple):
-    version: Ints  # the version that each micro-operation in the groups read, or NONE
-    internal: Mask  # whether it contradicts the one before it
+    row: Integers  # the external reads
+    version: Ints  # the version that each of them read
+    first: Ints  # for each place in the groups, the version that it read if it begins its group; otherwise NONE
     odd: dict[str, Integers]
 
 
@@ -64,15 +65,13 @@ def register_facts(txns: Transactions, ops: MicroOps) -> RegisterFacts:
     is_read = ops.what == READ
     wrote = written(ops, txns.status, is_read & (ops.value != NIL))
     shown = np.flatnonzero(wrote.seen >= 0)
-    committed = committed_of(txns.status, ops.txn[shown], wrote.txn[wrote.seen[shown]])
+    committed = committed_of(txns.status, ops.txn[shown], wrote.txn.take(wrote.seen[shown]))
 
-    groups = groups_of(ops, np.flatnonzero(committed[ops.txn] & (is_read | (ops.what == WRITE))))
-    installed = _installed(ops, wrote, groups)
-    reads = _reads(ops, txns, wrote, groups, installed)
-    first = groups.begin == np.arange(len(groups.row))
-    external = np.flatnonzero((reads.version >= 0) & (first | reads.internal))
-    replaced = np.where(first, reads.version, NONE)[groups.begin[installed.place]]
-    parent = np.concatenate((np.full(len(ops.keys), NONE, np.int32), replaced.astype(np.int32)))
+    groups = groups_of(ops, np.flatnonzero(committed.take(ops.txn) & (is_read | (ops.what == WRITE))))
+    writes = ops.what[groups.row] == WRITE
+    installed = _installed(ops, wrote, groups, np.flatnonzero(writes))
+    reads = _reads(ops, txns, wrote, groups, installed.of_write, np.flatnonzero(~writes))
+    parent = np.concatenate((np.full(len(ops.keys), NONE, np.int32), reads.first[groups.begin[installed.place]]))
     parent, cycles = without_cycles(parent)
     children = np.flatnonzero(parent >= 0)
     lost = [children[places].tolist() for places in several(parent[children].astype(np.int64))]
@@ -84,57 +83,63 @@ def register_facts(txns: Transactions, ops: MicroOps) -> RegisterFacts:
         Versions(installed.writer, parent),
         installed.key,
         installed.write,
-        ops.txn[groups.row[external]],
-        reads.version[external],
-        groups.row[external],
+        ops.txn[reads.row],
+        reads.version,
+        reads.row,
         reads.odd,
     )
     return RegisterFacts(facts, lost, cycles)
 
 
-def _installed(ops: MicroOps, wrote: Written, groups: Groups) -> _Installed:
-    """Form the initial versions, and one version from the last write of each group."""
+def _installed(ops: MicroOps, wrote: Written, groups: Groups, writes: Integers) -> _Installed:
+    """Form the initial versions, and one version from the last of the ``writes`` in each group."""
     m = len(ops.keys)
-    writes = np.flatnonzero(ops.what[groups.row] == WRITE)
     last = writes[last_of_each(groups.code[writes])]
     write = wrote.of_row[groups.row[last]]
     of_write = np.full(len(wrote.row), NONE, np.int32)
     of_write[write] = np.arange(m, m + len(write), dtype=np.int32)
     initial = np.full(m, NONE, np.int32)
     return _Installed(
-        np.concatenate((initial, wrote.txn[write])),
-        np.concatenate((np.arange(m, dtype=np.int32), wrote.key[write])),
+        np.concatenate((initial, wrote.txn.take(write))),
+        np.concatenate((np.arange(m, dtype=np.int32), wrote.key.take(write))),
         np.concatenate((initial, write)),
         of_write,
         last,
     )
 
 
-def _reads(ops: MicroOps, txns: Transactions, wrote: Written, groups: Groups, installed: _Installed) -> _Reads:
-    """Find the version that each read returned, and the reads that are anomalies."""
-    row = groups.row
-    is_read = ops.what[row] == READ
-    value, seen, reader = ops.value[row], wrote.seen[row], ops.txn[row]
-    found = np.where(seen >= 0, installed.of_write[seen], NONE) if len(wrote.row) else seen
-    version = np.where(is_read & (value == NIL), ops.key[row], np.where(is_read, found, NONE)).astype(np.int32)
-    writer = np.where(seen >= 0, wrote.txn[seen], NONE) if len(wrote.row) else seen
-    own = is_read & (seen >= 0) & (writer == reader)
+def _reads(  # noqa: PLR0917 (a part of register_facts)
+    ops: MicroOps, txns: Transactions, wrote: Written, groups: Groups, of_write: Ints, at: Integers
+) -> _Reads:
+    """Find the versions that the reads at these places in the groups returned, and the reads that are anomalies."""
+    row = groups.row[at]
+    seen, is_nil = wrote.seen[row].astype(np.int64), ops.value[row] == NIL
+    # The last entry is for values that no write shows.
+    version, writer = (np.append(each, np.int32(NONE))[seen] for each in (of_write, wrote.txn))
+    version[is_nil] = ops.key[row[is_nil]]
+    is_own = writer == ops.txn[row]
+    own = np.flatnonzero(is_own)
     version[own] = NONE
 
-    internal = np.zeros(len(row), bool)
-    internal[1:] = is_read[1:] & (groups.code[1:] == groups.code[:-1]) & (value[1:] != value[:-1])
-    garbage = is_read & (seen < 0) & (value != NIL)
-    aborted = is_read & (seen >= 0) & (txns.status[writer] == FAIL_CODE)
-    intermediate = is_read & (seen >= 0) & (version < 0) & ~own & ~aborted
-    future = own & (wrote.row[seen] > row) if len(wrote.row) else own
+    is_first = groups.begin[at] == at
+    later = np.flatnonzero(~is_first)
+    internal = later[ops.value[row[later]] != ops.value[groups.row[at[later] - 1]]]
+    strange = np.flatnonzero((version < 0) & ~is_own)
+    garbage, strange = strange[seen[strange] < 0], strange[seen[strange] >= 0]
+    is_aborted = txns.status[writer[strange]] == FAIL_CODE
     odd: dict[str, Integers] = {
-        "G1a": np.sort(row[aborted]),
-        "G1b": np.sort(row[intermediate]),
+        "G1a": np.sort(row[strange[is_aborted]]),
+        "G1b": np.sort(row[strange[~is_aborted]]),
         "garbage-read": np.sort(row[garbage]),
-        "future-read": np.sort(row[future]),
-        "internal": _pairs(row, np.flatnonzero(internal)),
+        "future-read": np.sort(row[own[wrote.row[seen[own]] > row[own]]]),
+        "internal": _pairs(groups.row, at[internal]),
     }
-    return _Reads(version, internal, odd)
+    first = np.full(len(groups.row), NONE, np.int32)
+    first[at] = version
+    first[at[later]] = NONE
+    is_first[internal] = True  # a read that contradicts the one before it is external, too
+    external = is_first & (version >= 0)
+    return _Reads(row[external], version[external], first, odd)
 
 
 def _pairs(row: Integers, at: Integers) -> Integers:

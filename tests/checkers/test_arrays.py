@@ -1,10 +1,12 @@
 """Idioms over arrays against plain loops."""
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.checkers.arrays import (
+    distinct,
     first_of_each,
     grouped,
     last_of_chains,
@@ -16,6 +18,8 @@ from quorumquake.checkers.arrays import (
     ranges,
     running_maximum,
     running_total,
+    sorted_with_order,
+    starts_of,
 )
 from tests.properties import examples
 
@@ -31,6 +35,31 @@ def test_ranges(pairs):
     assert ranges(table[:, 0], table[:, 1]).tolist() == [
         number for begin, count in pairs for number in range(begin, begin + count)
     ]
+
+
+@random_cases
+@given(SMALL, st.integers(0, 61))
+def test_sorted_with_order(values, shift):
+    """Large values leave no bits for their places."""
+    values = [value << shift for value in values]
+    in_order, order = sorted_with_order(np.array(values, np.int32 if shift < 30 else np.int64))
+    assert in_order.tolist() == sorted(values)
+    assert order.tolist() == sorted(range(len(values)), key=values.__getitem__)
+
+
+@pytest.mark.parametrize("bits", range(57, 63))
+def test_sorted_with_order_at_the_limit_of_its_bits(bits):
+    values = [(1 << bits) - 1, -(1 << bits), 0, 1 - (1 << bits), (1 << bits) - 1]
+    for some in (values, values[::2], values[2:]):
+        assert sorted_with_order(np.array(some))[0].tolist() == sorted(some)
+
+
+@random_cases
+@given(SMALL)
+def test_distinct_and_starts_of(values):
+    assert distinct(np.array(values, np.int64)).tolist() == sorted(set(values))
+    starts = starts_of(np.array(values, np.int64) + 3, 8)
+    assert starts.tolist() == [sum(value + 3 < number for value in values) for number in range(9)]
 
 
 @random_cases

@@ -7,7 +7,7 @@ import pytest
 
 from quorumquake.checkers.graph.dsg import Edges, Intervals
 from quorumquake.checkers.graph.levels import process_edges
-from quorumquake.checkers.graph.reach import Reach
+from quorumquake.checkers.graph.reach import Reach, greatest_before
 from quorumquake.checkers.models import (
     READ_ATOMIC,
     SESSION_READ_ATOMIC,
@@ -114,6 +114,20 @@ def test_the_order_of_a_process_passes_a_transaction_of_unknown_outcome():
     intervals = Intervals(np.array([0, 2, 4], np.int32), np.array([1, never, 5], np.int32), 6)
     source, target = process_edges(intervals, np.zeros(3, np.int64))
     assert set(zip(source.tolist(), target.tolist(), strict=True)) == {(0, 1), (0, 2)}
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_greatest_value_that_reaches_each_vertex(seed):
+    """A long path takes too many rounds, and is searched."""
+    rng = random.Random(seed)
+    size = rng.randint(1, 100)
+    edges = [(rng.randrange(size), rng.randrange(size)) for _ in range(size // 20)]
+    edges += [(vertex, vertex + 1) for vertex in range(size - 1) if seed % 2 or rng.random() < 0.7]
+    expected = [rng.randrange(-20, 20) - vertex * 4 for vertex in range(size)]
+    found = greatest_before(np.array(expected), Edges(*np.array(edges, np.int32).reshape(-1, 2).T))
+    for a, b in edges * size:
+        expected[b] = max(expected[a], expected[b])
+    assert found.tolist() == expected
 
 
 @pytest.mark.parametrize("seed", range(40))
