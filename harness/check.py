@@ -15,6 +15,7 @@ import msgspec
 from msgspec import UNSET
 
 from quorumquake.checkers.stats import outcomes
+from quorumquake.harness.core.allocator import keep_freed_memory
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, describe, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.options import CheckOptions, HistoryOptions
@@ -123,8 +124,10 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _Message:
         raise UsageError(f"there is no run or history at {target}")
     if in_run_folder(path):
         return _outcome_of_run(target, options, report)
-    results, history = judge_history(path, options, report, _read_known(options))
-    if options.format == "json":
+    keep_freed_memory()
+    is_json = options.format == "json"  # the text does not show the SHA-256
+    results, history = judge_history(path, options, report, _read_known(options), sha256=is_json)
+    if is_json:
         return _Message(output=results_json(results, target), code=results.exit_code)
     found = outcomes(history)
     counts = (found["ok"], found["fail"], found["info"])
@@ -169,6 +172,8 @@ def judge_history(
     options: HistoryOptions,
     report: Report = lambda _: None,
     known: Sequence[KnownAnomaly] = (),
+    *,
+    sha256: bool = True,
 ) -> tuple[Results, History]:
     """Judge a history without a run folder."""
     return judge_file(
@@ -184,6 +189,7 @@ def judge_history(
         deadline=_search_deadline(options),
         report=report,
         known=known,
+        sha256=sha256,
     )
 
 

@@ -68,6 +68,7 @@ def judge_file(
     deadline: float = math.inf,
     report: Report = ignore,
     known: Sequence[KnownAnomaly] = (),
+    sha256: bool = True,
 ) -> tuple[Results, History]:
     """Judge a history that has no run folder.
 
@@ -84,6 +85,7 @@ def judge_file(
         deadline: when searches give up, in seconds of ``time.process_time()``.
         report: receives intermediate results, which count if the check does not finish.
         known: the anomalies that are accepted.
+        sha256: whether to compute ``history_sha256``, which takes a tenth of the time of a quick check.
 
     Raises:
         UsageError: the file is not a history, or the options do not fit its kind.
@@ -119,7 +121,7 @@ def judge_file(
         run_checkers(checkers, history, context, about, lambda now: report(accept(readings.provisional(now), known))),
         lambda other: run_checkers(checkers, other, context, about, ignore),
     )
-    results = accept(merged(about, verdicts, history), known)
+    results = accept(merged(about, verdicts, history, sha256=sha256), known)
     if results.valid is True and not ((history.type == OK_CODE) & (history.process >= 0)).any():
         results.valid = "unknown"
         results.exit_code = int(exit_code(results.valid, interrupted=False))
@@ -184,7 +186,7 @@ def run_checkers(
     return final
 
 
-def merged(about: Results, verdicts: list[Verdict], history: History) -> Results:
+def merged(about: Results, verdicts: list[Verdict], history: History, *, sha256: bool = True) -> Results:
     """Complete ``about`` with the verdicts of all checkers."""
     valid = merge(verdicts)
     reading = about.reading
@@ -199,7 +201,7 @@ def merged(about: Results, verdicts: list[Verdict], history: History) -> Results
         exit_code=int(exit_code(valid, interrupted=about.interrupted)),
         models=together(verdict.models for verdict in verdicts),
         verdicts=verdicts,
-        history_sha256=history.sha256(),
+        history_sha256=history.sha256() if sha256 else "",
         took_s=sum(verdict.took_s for verdict in verdicts),
     )
 

@@ -7,6 +7,7 @@ catches. So ``main`` catches everything, and only the standard library is import
 from __future__ import annotations
 
 import functools
+import gc
 import io
 import os
 import select
@@ -21,6 +22,7 @@ from quorumquake.harness.core.errors import ExitCode, describe, without_commands
 from quorumquake.harness.core.signals import handle_signals
 
 _OUTPUT_S: Final = 5  # for the output after SIGTERM
+_NEW_OBJECTS: Final = 100_000  # between two searches for garbage in a check; imports make many, and no garbage
 
 
 def main() -> int:
@@ -30,17 +32,26 @@ def main() -> int:
         streams = _replace_standard_streams()
         warnings.showwarning = functools.partial(_show_warning, warnings.showwarning)
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # like Ctrl-C
+        if sys.argv[1:2] == ["check"]:
+            _prepare_check()
         code = guarded(_run)
         # After Ctrl-C in an `exec` of a library, Python would end by SIGINT, not with `code`. This prevents it.
         exec("")  # noqa: S102
         code = _flush(streams, code)
         handle_signals(signal.SIG_IGN)  # while the interpreter ends
         signal.alarm(0)
+        gc.freeze()  # otherwise the interpreter searches all modules for garbage before it ends
     except KeyboardInterrupt:  # a second one, while the first one was reported
         code = ExitCode.INTERRUPTED
     except BaseException:  # noqa: BLE001, S110 (one that is raised while another one is reported)
         pass
     return int(code)
+
+
+def _prepare_check() -> None:
+    """Save CPU time at the start. Other commands start programs of the user, which would inherit the variable."""
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # no checker uses BLAS, whose idle threads spin on each core
+    gc.set_threshold(_NEW_OBJECTS)
 
 
 def _run() -> ExitCode:
