@@ -43,6 +43,7 @@ from quorumquake.harness.history.run_folder import Journal, RunFolder
 from quorumquake.harness.judge_run import judge_main_phase, judge_run
 from quorumquake.harness.phases import final_phases, main_phase
 from quorumquake.harness.plan import Plan
+from quorumquake.harness.pruning import Pruning
 from quorumquake.harness.safe_point import Collector, Followed, WithCollection
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
@@ -168,6 +169,7 @@ class LiveRun:
         else:
             self.recorder = Recorder(folder.history, folder.columns, encoder, self._observe_recorded)
         self._safe_point = follow_safe_point(plan.spec, plan.workload)
+        self._pruning = Pruning(plan.spec, plan.cluster)
         self.pool = None
         if plan.cluster.pd_addresses or plan.spec.uses_sql:  # a client can hang or crash its process, or be killed
             assert folder is not None
@@ -250,6 +252,7 @@ class LiveRun:
         if op.f == UPGRADE and "evidence" in op.value and (sentence := describe_step(op)):
             self._watcher.say(sentence)
         self.fail_fast.observe(op)
+        self._pruning.observe(op)
         if self.mistake is None and op.error_word == WORKLOAD_ERROR and isinstance(op.error, list):
             self.mistake = UsageError(op.error[1])
             if self.pool is not None:  # a simulated run ends soon

@@ -298,6 +298,7 @@ class Connection:
     """
 
     def __init__(self, name: str, network: Network, pd_members: Sequence[str]) -> None:
+        self.network = network
         self.loop = network.loop
         self.reached = network.reached
         self.deadlocks = network.deadlocks

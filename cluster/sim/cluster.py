@@ -32,6 +32,7 @@ from quorumquake.cluster.sim.leaders import wait_until
 from quorumquake.cluster.sim.meter import SimMeter
 from quorumquake.cluster.sim.network import Network
 from quorumquake.cluster.sim.pd import PdMember
+from quorumquake.cluster.sim.pruning import Pruner
 from quorumquake.cluster.sim.tikv import TikvServer
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
@@ -88,6 +89,7 @@ class SimCluster:
             network.zone_of |= {node.name: node.zone for node in self.nodes}
         self.meter = SimMeter(network, REPLICAS)
         self.faults = SimFaults(network, [*self._pd, *self._tikv])
+        self.pruner = Pruner(network, self.faults, self._pd, self._tikv)
 
     @property
     def reached(self) -> Mapping[str, int]:
@@ -143,7 +145,7 @@ class SimCluster:
         """Return a new client. It replaces a client of the same name, which should be closed."""
         if self._network.zones:
             self._network.zone_of[client] = self._network.zones.clients
-        connection = Connection(client, self._network, PD_NAMES)
+        connection = self.pruner.connections[client] = Connection(client, self._network, PD_NAMES)
         self.faults.add_client(client)
         return SimStore(connection)
 

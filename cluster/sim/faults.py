@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import product
 from typing import Any, Final
 
@@ -75,16 +75,19 @@ class SimFaults(Leaders):
         super().__init__(network, nodes)
         self._nodes = {node.name: node for node in nodes}
         self._probes = Probes(network)
-        self._clients: list[str] = []
+        self._clients: dict[str, None] = {}
         self._cuts: dict[Cut, None] = {}  # in force
         self._degraded: dict[str, tuple[int, int]] = {}  # node -> loss (ppm), delay (ns)
 
     def add_client(self, name: str) -> None:
         """Apply the degradation of nodes to their links with a new client."""
-        if name not in self._clients:
-            self._clients.append(name)
+        self._clients[name] = None
         if self._degraded:
-            self._apply_degradation()
+            self._apply_degradation([name], list(self._nodes))
+
+    def remove_clients(self, names: Collection[str]) -> None:
+        """Neither degrade nor measure the links of these clients any more."""
+        self._clients = {name: None for name in self._clients if name not in names}
 
     # Partitions.
 
@@ -184,7 +187,7 @@ class SimFaults(Leaders):
             self._degraded.pop(node, None)
             if how != Degradation():
                 self._degraded[node] = (how.loss_ppm, how.delay_ns)
-        self._apply_degradation()
+        self._apply_degradation(nodes, self._machines())
         unaffected = [name for name in self._machines() if name not in nodes and name not in self._degraded]
         others = unaffected or self._machines()
         # Links keep the order of messages, so wait for those that were sent with the previous delay.
@@ -195,12 +198,14 @@ class SimFaults(Leaders):
         uncut = {link: took for link, took in times.items() if not self._network.is_cut(*link)}  # also meanwhile
         return _degradation_evidence(uncut, each, how)
 
-    def _apply_degradation(self) -> None:
+    def _apply_degradation(self, machines: Sequence[str], others: Sequence[str]) -> None:
+        """Set the loss and the delay of the links between ``machines`` and ``others``, in both directions."""
         none = (0, 0)
-        for src, dst in product(self._machines(), repeat=2):
-            if src != dst and (src in self._nodes or dst in self._nodes):
-                (loss, delay), (loss_too, delay_too) = (self._degraded.get(name, none) for name in (src, dst))
-                self._network.degrade(src, dst, max(loss, loss_too), max(delay, delay_too))
+        for pair in product(machines, others):
+            if pair[0] != pair[1]:
+                (loss, delay), (loss_too, delay_too) = (self._degraded.get(name, none) for name in pair)
+                for src, dst in (pair, pair[::-1]):
+                    self._network.degrade(src, dst, max(loss, loss_too), max(delay, delay_too))
 
     def _machines(self) -> list[str]:
         return [*self._nodes, *self._clients]

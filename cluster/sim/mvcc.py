@@ -11,6 +11,7 @@ log again.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
+from collections.abc import Container
 from operator import attrgetter
 from typing import Any, Final, Literal
 
@@ -226,6 +227,31 @@ class Mvcc:
                 if record.kind == "put" and record is not visible:
                     self.default.pop((key, record.start_ts), None)
             records[:end] = kept
+
+    def prune(self, ts: int, undecided: Container[int]) -> None:
+        """Remove the records that no command at or after ``ts`` needs, except those of the ``undecided`` start_ts.
+
+        It does not flush, so it also keeps what must be visible after ``lose_unflushed``.
+        """
+        limits: dict[bytes, int] = {}
+        for family, key, _, commit_ts in self._journal:
+            if family == WRITE:
+                limits[key] = min(limits.get(key, ts), commit_ts)
+        for key, records in self.write.items():
+            if len(records) > 1:
+                end = bisect_left(records, limits.get(key, ts), key=_COMMIT_TS)
+                records[:end] = self._needed(key, records[:end], undecided)
+
+    def _needed(self, key: bytes, old: list[Write], undecided: Container[int]) -> list[Write]:
+        """Return the old records to keep, and remove the values of the others."""
+        visible = next((record for record in reversed(old) if record.kind in ("put", "delete")), None)
+        kept: list[Write] = []
+        for record in old:
+            if record is visible or record.start_ts in undecided or record.commit_ts in undecided:
+                kept.append(record)
+            elif record.kind == "put":
+                self.default.pop((key, record.start_ts), None)
+        return kept
 
     # Flushing and copying.
 

@@ -7,7 +7,7 @@ sent or when it would arrive. Each link draws from its own random stream.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from msgspec import Struct
@@ -71,6 +71,7 @@ class Network:
         reached: how often the cluster has reached each of ``cluster.sim.states.STATES``.
         counts: the rows of ``harness.core.reach`` that the stores count.
         deadlocks: the detector that all clients ask.
+        pruned_ts: snapshots below this timestamp may lack versions, see ``pruning``.
         zones: how far apart the zones are; None without zones.
         zone_of: the zone of each server and client. Other machines are near to all.
     """
@@ -89,10 +90,20 @@ class Network:
         self.reached: Counter[str] = Counter()
         self.counts: Counter[str] = Counter()
         self.deadlocks = DeadlockDetector()
+        self.pruned_ts = 0
 
     def add(self, node: SimNode) -> None:
         """Connect a node."""
         self._nodes[node.name] = node
+
+    def remove(self, clients: Collection[str]) -> None:
+        """Forget clients that send nothing any more, and their links."""
+        for name in clients:
+            del self._nodes[name]
+            self.zone_of.pop(name, None)
+        self._links = {
+            (src, dst): link for (src, dst), link in self._links.items() if src not in clients and dst not in clients
+        }
 
     def node(self, name: str) -> SimNode:
         """Return the node with this name."""
@@ -108,7 +119,9 @@ class Network:
 
     def send(self, src: str, dst: str, fn: Callable[..., object], *args: Any) -> None:
         """Call ``fn(*args)`` on ``dst`` after the link's latency, unless the link is cut or ``dst`` is dead by then."""
-        self._transmit(src, dst, self._nodes[dst].run, (fn, *args))
+        node = self._nodes.get(dst)
+        if node is not None:  # a paused server may answer a client that was removed meanwhile
+            self._transmit(src, dst, node.run, (fn, *args))
 
     def probe(self, src: str, dst: str, arrived: Callable[..., object], *args: Any) -> None:
         """Call ``arrived(*args)`` when a message reaches the machine ``dst``, whether or not its process runs."""

@@ -209,6 +209,11 @@ class TimestampOracle:
         """Stop, because the term has ended."""
         self.ready = False
 
+    @property
+    def last(self) -> int:
+        """A timestamp below all that this leader and later ones will hand out."""
+        return wire.compose_ts(self._physical, self._logical)
+
     def generate(self, count: int) -> int:
         """Return the last of ``count`` new timestamps, or 0 if the window has no room before the next ``update``.
 
@@ -313,6 +318,11 @@ class PdMember(RaftNode):
             return False
         # After a failed transfer the term has no lease any more, but the leader still serves (``_confirmed``).
         return self._raft.lease_valid() or (self._transfer_term == leadership.term and leadership.transferee is None)
+
+    @property
+    def last_ts(self) -> int:
+        """How far the timestamps of this member have come, if it leads."""
+        return self._oracle.last
 
     def transfer_leader(self, target: str | None = None) -> None:
         """Transfer the leadership to ``target``, or to any member that replied lately. Does nothing on a follower."""

@@ -45,6 +45,7 @@ _FIRST_INDEX: Final = 5
 _FIRST_TERM: Final = 5
 
 _MERGING: Final = wire.ServerIsBusy("the region is merging")
+_PRUNED: Final = wire.ServerIsBusy("the records that could stop so old a transaction are pruned")
 
 
 class Ticket:
@@ -227,6 +228,9 @@ class Peer:
             return
         command = request.command
         if isinstance(command, _CHECK_KEYS):
+            if command.start_ts < self._server.network.pruned_ts:
+                self._finish(ticket, reply, _PRUNED)
+                return
             self._server.concurrency.raise_max_ts(max(command.start_ts, command.for_update_ts))
             if isinstance(command, wire.Prewrite) and command.early is not None:
                 if not self._check_max_ts():

@@ -96,6 +96,7 @@ class Raft:
         leadership: the state of a leader while this member leads, else None.
         election: this member's election timer and candidacy; set by ``start``.
         on_role_change: called when this member becomes leader and when it stops being leader.
+        has_left: see ``leave``.
     """
 
     election: Election
@@ -116,6 +117,7 @@ class Raft:
         self.leadership: Leadership | None = None
         self.commit = self.applied_index = log.base_index
         self.applied_term = log.base_term
+        self.has_left = False
         self._applying = False
         self._awaited: list[tuple[int, Callable[[], object]]] = []  # see ``when_applied``
 
@@ -151,6 +153,7 @@ class Raft:
         """Take no part in the group any more, because the region has become a part of another one."""
         self.step_down(self.log.term, None)
         self.set_peers(())  # so that it never stands for election
+        self.has_left = True
         self.commit = self.applied_index
         self._awaited.clear()
 

@@ -170,6 +170,8 @@ class Election:
 
     def _tick(self) -> None:
         raft = self._raft
+        if raft.has_left:  # the timer would keep the data of a merged region in memory
+            return
         if raft.leadership is not None:
             delay = raft.config.election_ns
         else:

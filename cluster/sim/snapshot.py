@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.api import ReadFrom, ReadSource
+from quorumquake.cluster.api.errors import TooOld
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import require_value, resolve_locks
 from quorumquake.cluster.sim.client_rpc import Budget, Connection, Route
@@ -19,7 +20,7 @@ class SimSnapshot:
     """Reads at one timestamp. See ``cluster.api.Snapshot``.
 
     A read that meets the lock of a transaction which may have committed before ``ts`` resolves that lock first. All
-    reads raise UnavailableBeforeCommit or LockTimeout.
+    reads raise UnavailableBeforeCommit, LockTimeout or TooOld.
 
     A follower read or a stale read asks one replica. If that does not serve it, the client asks the leader. As in
     client-go, only ``get`` and ``batch_get`` read stale data: a scan, and whatever has met a lock, asks the leader.
@@ -169,6 +170,8 @@ class SimSnapshot:
         return None
 
     def _record(self, store: str, served_as: ReadFrom, answer: Any) -> None:
+        if self.ts < self._connection.network.pruned_ts:
+            raise TooOld(f"the simulated cluster has pruned the versions at the timestamp {self.ts}")
         require_value(answer)
         if not isinstance(answer, wire.Locked):
             self.read_sources.append(ReadSource(store, served_as))

@@ -96,6 +96,10 @@ class TikvServer(RaftNode):
         """Return this server's peer of a region."""
         return self._peers.get(region_id)
 
+    def peers(self) -> list[Peer]:
+        """Return all peers of this server."""
+        return list(self._peers.values())
+
     # Starting and stopping.
 
     def bootstrap(self, regions: Sequence[wire.Region]) -> None:

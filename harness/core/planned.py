@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.core.replaced import Replaced
+
+LONG_RUN: Final = 1_000_000  # operations; what a run does only to last longer must not change a shorter history
 
 
 class PlannedFault(msgspec.Struct, frozen=True):
