@@ -118,7 +118,10 @@ class Split(_RegionFault):
         return topology.keys - len(topology.boundaries)
 
     async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
-        """Split at the first possible key."""
+        """Split at the first possible key. With ``behind``, split just behind it, where no split has been."""
+        if plan.get("behind"):
+            new = b"%s~%d" % (situation.keys[plan["key"]], plan["id"])  # all attempts together add one region at most
+            return await _first_success(situation, [new], situation.faults.split_region, self.attempt_s)
         count = len(situation.keys)
         numbers = [(plan["key"] + i) % count for i in range(count)]
         possible = {situation.keys[number]: number for number in numbers if number not in situation.boundaries}

@@ -24,6 +24,7 @@ from quorumquake.harness.history.run_folder import Journal
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
 from quorumquake.nemesis.effects import Dead, Effect, merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
+from quorumquake.nemesis.late_splits import LateSplits
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.requests import answer
 from quorumquake.nemesis.restraint import Restrained, admit
@@ -105,7 +106,12 @@ class NemesisClient:
 
     def generator(self) -> Generator:
         """The operations of the main phase. It must also receive those of the clients."""
-        faults = ScheduleGenerator(self._schedule, real=self._real, one_at_a_time=self._hosts is not None)
+        faults = ScheduleGenerator(
+            self._schedule,
+            real=self._real,
+            one_at_a_time=self._hosts is not None,
+            late_splits=LateSplits(self._schedule, self._topology),
+        )
         if self._schedule.upgrade is None or self.upgrade is None:
             return faults
         return UpgradeGenerator(faults, self._schedule.upgrade, self.upgrade, self._faults.pd_leader)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import bisect
 import math
 from typing import Final
 
@@ -11,7 +10,9 @@ from quorumquake.harness.core.interfaces import PENDING, Context, Pending
 from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.nemesis.agenda import Agenda
 from quorumquake.nemesis.fault import InstantFault
+from quorumquake.nemesis.late_splits import LateSplits
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, SHORTEST_NS
@@ -33,7 +34,7 @@ class ScheduleGenerator:
 
     On a real cluster, elections take long. There a disruptive fault waits until all clients have recovered from the
     last one, and then lasts as long as planned. With ``one_at_a_time``, a lasting fault also waits until no other
-    one is in force.
+    one is in force. With ``late_splits``, it adds the faults that these plan.
 
     Times count from the first call of ``next``.
 
@@ -41,14 +42,22 @@ class ScheduleGenerator:
         held: no fault starts while this is set.
     """
 
-    def __init__(self, schedule: Schedule, *, real: bool = False, one_at_a_time: bool = False) -> None:
+    def __init__(
+        self,
+        schedule: Schedule,
+        *,
+        real: bool = False,
+        one_at_a_time: bool = False,
+        late_splits: LateSplits | None = None,
+    ) -> None:
+        self._late_splits = late_splits
         self._one_at_a_time = one_at_a_time
         self.held = False
         self._faults = {fault.id: fault for fault in schedule.faults}
         self._limit = schedule.limit_ns
-        self._due: list[tuple[int, int, int, Op]] = []  # sorted; at the same time stops come first, then the lowest id
+        self._agenda = Agenda(self._queue_of)
         for fault in schedule.faults:
-            self._plan(fault.start, 1, fault.start_op())
+            self._agenda.add(fault.start, fault.start_op())
         self._attempts: dict[int, int] = {}
         self._verified: set[str] = set()  # the kinds of which a fault was verified
         self._origin: int | None = None
@@ -59,8 +68,9 @@ class ScheduleGenerator:
         # In a short run the wait is shorter, so that every kind occurs.
         self._patience = min(PATIENCE_NS, self._limit / 2 / max(len(disruptive), 1))
 
-    def _plan(self, time: int, rank: int, op: Op) -> None:
-        bisect.insort(self._due, (time, rank, op.value["id"], op), key=lambda entry: entry[:3])
+    def _queue_of(self, op: Op) -> object:
+        """Return all that ``_must_wait`` and ``_fits`` need to know of a start."""
+        return op.f, min(self._faults[op.value["id"]].duration, SHORTEST_NS)
 
     def next(self, ctx: Context) -> Op | Pending | None:
         """The next operation that is due and may begin."""
@@ -70,33 +80,28 @@ class ScheduleGenerator:
         now = ctx.time - self._origin
         if not any(isinstance(thread, str) for thread in ctx.free):
             return PENDING
-        waiting = 0
-        while waiting < len(self._due) and self._due[waiting][0] <= now:
-            op = self._due[waiting][3]
-            if self._is_too_late(op, now):
-                del self._due[waiting]
-            elif self._must_wait(op, now):
-                waiting += 1
-            else:
-                del self._due[waiting]
+        due = self._agenda.due(now, lambda op: self._is_too_late(op, now))
+        for entry in due:
+            op = entry[3]
+            if not self._must_wait(op, now):
+                self._agenda.remove(entry)
                 self._open[op.f] = (op, now)
                 return op.replace(time=ctx.time)
-        if not self._due:
+        if not self._agenda:
             return PENDING if self._open else None
-        following = self._due[waiting][0] if waiting < len(self._due) else now + POLL_NS
-        return later(ctx, self._origin + (min(following, now + POLL_NS) if waiting else following))
+        following = self._agenda.following(now)
+        if following is None or (due and following > now + POLL_NS):
+            following = now + POLL_NS
+        return later(ctx, self._origin + following)
 
     @property
     def is_quiet(self) -> bool:
         """Whether no fault is in force, and none starts or stops."""
-        return not self._open and not any(_is_stop(op) for *_, op in self._due)
+        return not self._open and not self._agenda.has_stops
 
     def end_all(self) -> None:
         """Let all faults in force end now."""
-        self._due = sorted(
-            ((0 if _is_stop(op) else time, rank, number, op) for time, rank, number, op in self._due),
-            key=lambda entry: entry[:3],
-        )
+        self._agenda.stop_now()
 
     def disturb(self, now: int) -> None:
         """Let the next disruptive fault wait until the clients have recovered from something else."""
@@ -104,7 +109,7 @@ class ScheduleGenerator:
 
     def _is_too_late(self, op: Op, now: int) -> bool:
         fault = self._faults[op.value["id"]]
-        return not _is_stop(op) and now > fault.start and not self._fits(fault, now)
+        return now > fault.start and not self._fits(fault, now)
 
     def _fits(self, fault: PlannedFault, start: int) -> bool:
         """Whether the fault can end within the main phase if it starts then."""
@@ -133,7 +138,7 @@ class ScheduleGenerator:
     def _has_lasting(self) -> bool:
         """Whether a lasting fault starts, is in force or stops."""
         is_changing = any(self._faults[op.value["id"]].duration for op, _ in self._open.values())
-        return is_changing or any(_is_stop(op) for *_, op in self._due)
+        return is_changing or self._agenda.has_stops
 
     def update(self, op: Op) -> None:
         """Receive the operations of the clients, and the results of our own."""
@@ -141,6 +146,8 @@ class ScheduleGenerator:
         if op.process != NEMESIS:
             if self._real:
                 self._clients.observe(op, now)
+            if self._late_splits is not None:
+                self._late_splits.observe(op)
         elif op.f in self._open:
             current, began = self._open[op.f]
             fault = self._faults[current.value["id"]]
@@ -155,14 +162,19 @@ class ScheduleGenerator:
         again = done.time + RETRY_NS
         if _is_stop(done):
             if done.error:
-                self._plan(again, 0, current)
+                self._agenda.add(again, current, stop=True)
             return
-        if done.value["evidence"].get("verified"):
+        verified = bool(done.value["evidence"].get("verified"))
+        if verified:
             self._verified.add(fault.kind)
+        for split in self._late_splits.after(fault, done.time, verified=verified) if self._late_splits else ():
+            if self._fits(split, split.start):
+                self._faults[split.id] = split
+                self._agenda.add(split.start, split.start_op())
         if done.error and self._may_retry(fault, again):
-            self._plan(again, 1, current)
+            self._agenda.add(again, current)
         elif fault.duration:
-            self._plan(self._stop_of(fault, began, done), 0, fault.stop_op())
+            self._agenda.add(self._stop_of(fault, began, done), fault.stop_op(), stop=True)
 
     def _stop_of(self, fault: PlannedFault, began: int, done: Op) -> int:
         """Return when to undo a fault. Its start began at ``began``, and ``done`` is the completion."""

@@ -1,0 +1,78 @@
+"""The operations of the nemesis that are still to come.
+
+A real cluster may recover more slowly than the schedule expects, so that thousands of faults are overdue after some
+hours. The generator asks for the next one after every operation of a client, so it must not look at all of them.
+"""
+
+from __future__ import annotations
+
+import bisect
+from collections.abc import Callable
+from operator import itemgetter
+
+from quorumquake.harness.core.op import Op
+
+Entry = tuple[int, int, int, Op]  # its time, 0 for a stop and 1 for a start, the id of its fault, the operation
+
+_ORDER = itemgetter(0, 1, 2)
+
+
+class Agenda:
+    """Operations in the order of their times. At the same time stops come first, then the lowest id.
+
+    Args:
+        queue_of: names the queue of an overdue start. If the first of a queue must wait, so must all others in it.
+    """
+
+    def __init__(self, queue_of: Callable[[Op], object]) -> None:
+        self._queue_of = queue_of
+        self._stops: list[Entry] = []
+        self._starts: list[Entry] = []  # not yet due
+        self._queues: dict[object, list[Entry]] = {}  # of the starts that are due; none is empty
+
+    def __bool__(self) -> bool:
+        """Whether any operation is left."""
+        return bool(self._starts or self._stops or self._queues)
+
+    @property
+    def has_stops(self) -> bool:
+        """Whether a fault is still to be undone."""
+        return bool(self._stops)
+
+    def add(self, time: int, op: Op, *, stop: bool = False) -> None:
+        """Add the start of a fault, or its stop."""
+        bisect.insort(self._stops if stop else self._starts, (time, int(not stop), op.value["id"], op), key=_ORDER)
+
+    def stop_now(self) -> None:
+        """Make all stops due."""
+        self._stops = sorted(((0, *entry[1:]) for entry in self._stops), key=_ORDER)
+
+    def due(self, now: int, is_too_late: Callable[[Op], bool]) -> list[Entry]:
+        """Discard the starts that are too late. Return the stops that are due and the first of each queue, in order."""
+        while self._starts and self._starts[0][0] <= now:
+            entry = self._starts.pop(0)
+            bisect.insort(self._queues.setdefault(self._queue_of(entry[3]), []), entry, key=_ORDER)
+        found = [entry for entry in self._stops if entry[0] <= now]
+        if self._queues:
+            for queue in self._queues.values():
+                while queue and is_too_late(queue[0][3]):
+                    del queue[0]
+                found += queue[:1]
+            self._queues = {name: queue for name, queue in self._queues.items() if queue}
+            found.sort(key=_ORDER)
+        return found
+
+    def remove(self, entry: Entry) -> None:
+        """Remove an entry that ``due`` has just returned."""
+        if not entry[1]:
+            self._stops.remove(entry)
+            return
+        name = self._queue_of(entry[3])
+        del self._queues[name][0]
+        if not self._queues[name]:
+            del self._queues[name]
+
+    def following(self, now: int) -> int | None:
+        """Return the time of the first operation that was not due in the last call of ``due``, at ``now``."""
+        times = [entry[0] for entry in (*self._starts[:1], *self._stops) if entry[0] > now]
+        return min(times, default=None)

@@ -1,0 +1,60 @@
+"""The nemesis of a long run: overdue faults cost no time, and splits and merges go on."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from quorumquake.harness.core.interfaces import Context
+from quorumquake.harness.core.op import INVOKE, NEMESIS, Op
+from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis import late_splits
+from quorumquake.nemesis.schedule import Schedule
+from quorumquake.nemesis.schedule_generator import ScheduleGenerator
+from quorumquake.nemesis.situation import Topology
+
+
+def test_the_generator_looks_only_at_the_first_overdue_fault_of_each_kind(monkeypatch):
+    faults = [PlannedFault(number, ("kill", "pause")[number % 2], number, SECOND, {}) for number in range(1, 2000)]
+    generator = ScheduleGenerator(Schedule(tuple(faults)), real=True, one_at_a_time=True)
+    asked = []
+    monkeypatch.setattr(generator, "_must_wait", lambda op, _: asked.append(op.value["id"]) or op.value["id"] != 2)
+
+    def ask(time):
+        return generator.next(Context(time, (NEMESIS,), {NEMESIS: NEMESIS}, Streams(1)))
+
+    ask(0)
+    assert ask(SECOND).value["id"] == 2
+    assert ask(SECOND).time > SECOND
+    assert asked == [1, 2, 1, 4]
+
+
+def test_each_merge_gets_a_split_and_failing_merges_get_few(monkeypatch):
+    monkeypatch.setattr(late_splits, "LONG_RUN", 1)
+    merge = PlannedFault(2, "merge", 0, 0, {"key": 0})
+    schedule = Schedule((PlannedFault(1, "split", 0, 0, {"key": 0}), merge))
+    splits, some_left = (late_splits.LateSplits(schedule, Topology((), (), keys)) for keys in (1, 2))
+    assert not splits.after(merge, SECOND, verified=True)
+    for each in (splits, some_left):
+        each.observe(Op(0, 0, 0, INVOKE, "read", None))
+    assert not some_left.after(merge, SECOND, verified=True)
+    assert [split.id for split in splits.after(merge, SECOND, verified=True)] == [3, 4]
+    assert [failures for failures in range(1, 100) if splits.after(merge, SECOND, verified=False)] == [16, 32, 64]
+
+
+@pytest.mark.long
+def test_splits_and_merges_go_on_only_in_a_long_run(judged, monkeypatch):
+    def verified() -> Counter[str]:
+        options = {"time_limit": 80, "nemesis_interval": 0.3, "rate": 3, "nodes": 3}
+        results, history = judged(workload="register", seed=1, nemesis="schedule", **options)
+        assert results.valid is True
+        done = [op for op in history.nemesis_ops() if op.value.get("evidence", {}).get("verified")]
+        return Counter(op.f for op in done if op.time > 50 * SECOND)
+
+    assert not verified().keys() & {"split", "merge"}
+    monkeypatch.setattr(late_splits, "LONG_RUN", 50)
+    late = verified()
+    assert min(late["split"], late["merge"]) >= 3
