@@ -47,10 +47,11 @@ async def watching_reach(cluster: object, folder: RunFolder | None, warn: Callab
         yield
         return
     errors: list[str] = []
+    elections = _Elections(folder.leaders)
 
     async def record() -> None:
         try:
-            folder.write_json(folder.reach, _with_elections(await meter.read(), folder.leaders))
+            folder.write_json(folder.reach, elections.complete(await meter.read()))
         except Exception as error:  # noqa: BLE001 (no verdict of a run depends on the table)
             errors.append(describe(error)[0])
 
@@ -74,17 +75,29 @@ async def watching_reach(cluster: object, folder: RunFolder | None, warn: Callab
         warn(f"{folder.reach.name} may be incomplete: {errors[0]}")
 
 
-def _with_elections(reach: Reach, leaders: Path) -> Reach:
-    """If the stores do not count their elections, take the changes of leaders that PD has reported."""
-    if reach.counts.get(ELECTIONS) is not None or not leaders.exists():
-        return reach
-    last: dict[str, str] = {}
-    elections = 0
-    for change in msgspec.json.Decoder(LeaderChange).decode_lines(leaders.read_bytes()):
-        if change.what != "pd" and change.node is not None:
-            elections += last.get(change.what, change.node) != change.node
-            last[change.what] = change.node
-    return msgspec.structs.replace(reach, counts={**reach.counts, ELECTIONS: elections}) if last else reach
+class _Elections:
+    """Counts the changes of leaders that PD has reported. It reads each line of ``leaders.jsonl`` once."""
+
+    def __init__(self, leaders: Path) -> None:
+        self._leaders = leaders
+        self._read = 0  # bytes
+        self._last: dict[str, str] = {}
+        self._count = 0
+
+    def complete(self, reach: Reach) -> Reach:
+        """Add the elections, if the stores do not count them."""
+        if reach.counts.get(ELECTIONS) is not None or not self._leaders.exists():
+            return reach
+        with self._leaders.open("rb") as file:
+            file.seek(self._read)
+            new = file.read()
+        changes = msgspec.json.Decoder(LeaderChange).decode_lines(new)
+        self._read += len(new)
+        for change in changes:
+            if change.what != "pd" and change.node is not None:
+                self._count += self._last.get(change.what, change.node) != change.node
+                self._last[change.what] = change.node
+        return msgspec.structs.replace(reach, counts={**reach.counts, ELECTIONS: self._count}) if self._last else reach
 
 
 def read_reach(path: Path) -> Reach | None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Sequence
+import heapq
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from pathlib import Path
 from typing import Final
@@ -12,10 +14,10 @@ import msgspec
 
 from quorumquake.cluster.leader_watch import EVERY_NS, LeaderChange
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.faults import InjectedFault, in_force
+from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.run_folder import open_regular
 
-_BYTES: Final = 4_000_000  # of the file that are read, about 60,000 changes
+_BYTES: Final = 32_000_000  # of the file that are read, about 500,000 changes
 
 
 class Term(msgspec.Struct, frozen=True):
@@ -60,9 +62,10 @@ def read_leaders(path: Path) -> list[LeaderChange]:
     except OSError:
         return []
     found: list[LeaderChange] = []
+    decode = msgspec.json.Decoder(LeaderChange).decode
     for line in content.splitlines():
         with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError):
-            found.append(msgspec.json.decode(line, type=LeaderChange))
+            found.append(decode(line))
     return sorted(found, key=lambda change: change.time)
 
 
@@ -87,14 +90,36 @@ def leader_terms(changes: Iterable[LeaderChange]) -> dict[str, list[Term]]:
 def leader_moves(terms: dict[str, list[Term]], faults: Sequence[InjectedFault]) -> list[LeaderMove]:
     """Return all changes of leaders in the order of time."""
     found: list[LeaderMove] = []
+    spans: list[tuple[int, int]] = []
     for group, own in terms.items():
         for term, after in zip_longest(own, own[1:]):
             if term.end is not None:
                 at = after.begin if after else term.end
-                active = tuple(in_force(faults, term.end - EVERY_NS, at))  # a change is seen up to a second late
                 gap = after.begin - term.end if after else None
-                found.append(LeaderMove(group, term.node, after.node if after else None, at, gap, active))
+                found.append(LeaderMove(group, term.node, after.node if after else None, at, gap, ()))
+                spans.append((term.end - EVERY_NS, at))  # a change is seen up to a second late
+    for number, active in _in_force_during(faults, spans):
+        found[number] = msgspec.structs.replace(found[number], faults=active)
     return sorted(found, key=lambda move: move.at)
+
+
+def _in_force_during(
+    faults: Sequence[InjectedFault], spans: Sequence[tuple[int, int]]
+) -> Iterator[tuple[int, tuple[InjectedFault, ...]]]:
+    """Yield the number of each span, and what ``in_force`` returns for it, in one pass over the faults."""
+    starts = sorted((fault.start_ns, place) for place, fault in enumerate(faults) if fault.error is None)
+    begun = 0
+    lasting: list[tuple[int, int]] = []  # a heap of the ends and the places of the faults that have begun
+    for number in sorted(range(len(spans)), key=spans.__getitem__):
+        begin, end = spans[number]
+        while begun < len(starts) and starts[begun][0] <= begin:
+            place = starts[begun][1]
+            heapq.heappush(lasting, (faults[place].end_ns, place))
+            begun += 1
+        while lasting and lasting[0][0] < begin:
+            heapq.heappop(lasting)
+        later = starts[begun : bisect_right(starts, (end, len(faults)), begun)]
+        yield number, tuple(faults[place] for place in sorted(place for _, place in (*lasting, *later)))
 
 
 def leaders_words(moves: Sequence[LeaderMove]) -> str:

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.cluster.reach_watch import read_reach, watching_reach
+from quorumquake.cluster.reach_watch import _Elections, read_reach, watching_reach
 from quorumquake.harness.campaigns.requirements import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.reach import ROWS, Reach
@@ -62,6 +62,16 @@ def test_without_metrics_the_elections_are_the_changes_of_leaders_of_regions(tmp
     folder.leaders.write_text("".join(json.dumps({"time": 0, "what": a, "node": b}) + "\n" for a, b in terms))
     assert watch(folder, lambda: asyncio.sleep(0, NOTHING)) == []
     assert read_reach(folder.reach).counts == {**NOTHING.counts, "elections": 2}
+
+
+def test_each_change_of_leaders_is_read_once(tmp_path):
+    folder = RunFolder(tmp_path)
+    lines = [json.dumps({"time": 0, "what": "region 2", "node": f"kv{number}"}) + "\n" for number in range(3)]
+    elections = _Elections(folder.leaders)
+    folder.leaders.write_text(lines[0] + lines[1])
+    assert elections.complete(NOTHING).counts["elections"] == 1
+    folder.leaders.write_text("?" * len(lines[0] + lines[1]) + lines[2])
+    assert elections.complete(NOTHING).counts["elections"] == 2
 
 
 def test_a_failure_of_the_meter_is_only_a_warning(tmp_path):

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 
 from quorumquake.cluster.leader_watch import LeaderChange, changes
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.reports.leaders import Term, leader_moves, leader_terms, leaders_words, read_leaders
 from quorumquake.reports.plots import leader_figure
 from tests.properties import examples
@@ -81,3 +81,35 @@ def test_leaders_beyond_the_figure_are_counted() -> None:
     assert left_out == 41 - 12
     assert "<b>" not in figure
     assert "&lt;b&gt;" in figure
+
+
+@settings(deadline=None, derandomize=True, max_examples=examples(200))
+@given(LOOKS, st.lists(st.tuples(st.integers(0, 12), st.integers(0, 6), st.sampled_from([None, None, "refused"]))))
+def test_a_move_has_the_faults_in_force_in_their_order(looks, spans):
+    faults = [
+        InjectedFault(str(at), start * SECOND, (start + length) * SECOND, True, True, [], {}, {}, True, error=error)
+        for at, (start, length, error) in enumerate(spans)
+    ]
+    for move in leader_moves(leader_terms(written(looks)), faults):
+        assert list(move.faults) == in_force(faults, move.at - (move.without_leader or 0) - SECOND, move.at)
+
+
+def test_the_moves_of_a_day_are_read_and_do_not_each_look_at_all_faults(tmp_path):
+    class Counted:
+        looks = 0
+
+        def __init__(self, second):
+            self.start_ns = self.end_ns = second * SECOND
+
+        @property
+        def error(self):
+            Counted.looks += 1
+
+    path = tmp_path / "leaders.jsonl"
+    line = '{"time":%d,"what":"region 1000","node":"kv%d"}\n'
+    path.write_text("".join(line % (second * SECOND, second % 2) for second in range(86_400)))
+    found = read_leaders(path)
+    assert len(found) == 86_400
+    faults = [Counted(second) for second in range(300)]
+    assert len(leader_moves(leader_terms(found[:301]), faults)) == 300
+    assert Counted.looks <= 3 * len(faults)
