@@ -33,6 +33,7 @@ from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 JOB: Final = "quorumquake.job"  # the label of a helper; its value is the server's container
+_LOG_LINES: Final = LOG_BYTES // 100  # the log of a day may not fit into memory
 _SOCKET: Final = "/var/run/docker.sock"
 _CURL: Final = f"curl -fsS --max-time {APPLY_S:g} --unix-socket /engine.sock"
 _PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -76,7 +77,9 @@ class ContainerHost(ListedHost):
         """All times are the engine's, whose clock may differ from ours."""
         until = _seconds((await self._call("info"))["SystemTime"])
         since, self._log_time = self._log_time, until
-        log = b"" if skip else await self._call("logs", self._container, timestamps=True, since=since, until=until)
+        if skip:
+            return b""
+        log = await self._call("logs", self._container, timestamps=True, since=since, until=until, tail=_LOG_LINES)
         return log[-LOG_BYTES:]
 
     async def _earlier_exit_code(self, log: bytes) -> int:
