@@ -9,41 +9,34 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import io
 import itertools
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from typing import Any, Final
 
-import msgspec
+import numpy as np
 
 from quorumquake.harness.core.op import FAIL, INFO, Op, OpType
 from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.edn import END, Closed, EdnError, Unfinished, read_value
-from quorumquake.harness.history.edn_spelling import respell
+from quorumquake.harness.history.edn_columns import read_columns
 from quorumquake.harness.history.entries import NO_TIMES, complete, parse_map
-from quorumquake.harness.history.format import UNREADABLE, Block, IncompleteLine, parse_lines
+from quorumquake.harness.history.format import Block, Malformed, make_block
 from quorumquake.harness.history.other_fields import Moment
 from quorumquake.harness.history.source import Source
 
 _LEVEL: Final = rb"(?:[^\t\n]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\s"
 _LOGGED: Final = rb"(?:" + _LEVEL + rb"[^\t\n]*?jepsen[\w.$]{0,200}+(?:\s+-|:)\s+)?"
 _ENTRY: Final = re.compile(_LOGGED + rb"(:?\w[^\s:]*)\s+(:(?:invoke|ok|fail|info))\s+(:\S+)(\t|\s)\s*(.*)", re.DOTALL)
+# The same for many lines: the logger, the head, the value, and the rest from a tab on. Any other line has none of them.
+_IN_LINES: Final = rb"(" + _LOGGED + rb")(:?\w[^ \t-\r:]*\s+:(?:invoke|ok|fail|info)\s+:\S+\s+)([^\t\n]*+)(.*+)\n"
+_LINES: Final = re.compile(_IN_LINES.replace(rb"\s", rb"[^\S\n]") + rb"|.*\n|.+")
 _MESSAGE: Final = re.compile(_LEVEL + rb"(?!.*\t:)", re.DOTALL)
 _STAMP: Final = re.compile(rb"(?:[A-Z]+ +\[)?(\d{4})-(\d\d)-(\d\d)[ T](\d\d):(\d\d):(\d\d)[,.](\d{3})")
 _MISSHAPEN: Final = "not a line of Jepsen's log: PROCESS, :type, :f and a value, separated by tabs"
-_NUMBER: Final = re.compile(rb"0|[1-9]\d{0,17}")
-_WORD: Final = re.compile(rb":([\w-]+)\s*")
-_KEY: Final = "=v="  # of the map around a column
-
-
-class _Column(msgspec.Struct, forbid_unknown_fields=True):
-    """A column in a map of its own. Only then does ``respell`` show that it is exactly one value."""
-
-    value: Any = msgspec.field(name=_KEY)
-
-
-_DECODE: Final = msgspec.json.Decoder(_Column).decode
+_NUMBER: Final = re.compile(rb"0|[1-9]\d{0,5}")  # ``Dialect`` gives higher ones to clients with names
+_WORD: Final = re.compile(rb"\t:([\w-]+)\s*")
 
 
 class TextLog:
@@ -71,55 +64,55 @@ class TextLog:
         """See ``Format``. An incomplete last line becomes a warning."""
         del time
         source.assume(NO_TIMES)
-        indices, end = itertools.count(first), start  # ``end`` is that of the last span
+        end = start  # of the last span
         for text in source.line_blocks(start):
-            for block in self._parse(source, text, start, indices):
-                block.lengths[0] += start - end  # other messages may have ended the text before
-                yield block._replace(start=end)
-                end += int(block.lengths.sum())
+            lines = _Lines(text, first)
+            count, problem = self._read_unusual(lines, source)
+            kept = [at for at in range(count) if at not in lines.skipped] if lines.skipped else range(count)
+            if ops := self._place(lines, kept):
+                ends = start + lines.borders[1:][kept if lines.skipped else slice(count)]
+                yield make_block(ops, end, np.diff(ends, prepend=end))
+                first, end = first + len(ops), int(ends[-1])
+            if problem is not None and lines.line(count).endswith(b"\n"):
+                raise Malformed(start + int(lines.borders[count]), problem)
+            if problem is not None:
+                source.warn_of_incomplete_line()
             start += len(text)
 
-    def _parse(self, source: Source, text: bytes, start: int, indices: Iterator[int]) -> Iterator[Block]:
-        """Parse the lines at the byte ``start``. Most values are respelled together and decoded as JSON."""
-        matches = list(map(_ENTRY.match, io.BytesIO(text)))
-        json = _as_json(dict.fromkeys([match[5].partition(b"\t")[0] for match in matches if match]))
-        remaining, moments = iter(matches), self._dialect.fields.moments
-
-        def parse(line: bytes) -> Op | None:
-            match = next(remaining)
+    def _read_unusual(self, lines: _Lines, source: Source) -> tuple[int, str | None]:
+        """Read the unusual lines one by one. Return the number of lines before the first problem, and the problem."""
+        for before, at in itertools.pairwise([-1, *lines.unusual, len(lines.ops)]):
+            if before + 1 < at:  # there are usual lines between them
+                self._dialect.numbered(max(lines.processes[before + 1 : at]))
+                self._may_continue = bool(lines.rests[at - 1]) and lines.ops[at - 1].type in (FAIL, INFO)
+            if at == len(lines.ops):
+                break
+            line = lines.loggers[at] = lines.line(at)
             try:
-                if match is None and self._is_other(line, source):
-                    return None
-                index = next(indices)
-                op = (match and self._usual_op(match, index, json)) or self.op(line, index)
-            except ValueError:
-                if line.endswith(b"\n"):
-                    raise
-                raise IncompleteLine from None
-            if stamp := _STAMP.match(line):
-                moments[index] = _moment(stamp.groups())
-            return op
+                if self._is_other(line, source):
+                    lines.skipped.add(at)
+                else:
+                    lines.ops[at] = self.op(line, lines.first + at - len(lines.skipped))
+            except ValueError as error:
+                return at, str(error)
+        return len(lines.ops), None
 
-        return parse_lines(source, text, start, parse)
-
-    def _usual_op(self, match: re.Match[bytes], index: int, json: dict[bytes, bytes]) -> Op | None:
-        """Return the operation of a client with a number if JSON can spell its value; None if ``op`` must read it."""
-        text, tab, behind = match[5].partition(b"\t")
-        self._may_continue = bool(tab) and match[2] in (b":fail", b":info")
-        if (head := _head(match.group(1, 2, 3))) is None:
-            return None
-        process, entry_type, f = head
-        if (tab and match[4] != tab) or (entry_type == INFO and text.startswith(b":")):
-            return None
-        try:
-            value = _DECODE(json.get(text, b"")).value
-        except UNREADABLE:
-            return None
-        error = _usual_error(behind) if behind else None
-        return Op(index, 0, self._dialect.numbered(process), entry_type, f, value, error)
+    def _place(self, lines: _Lines, kept: Sequence[int]) -> list[Op]:
+        """Return the operations in these lines with their indices, and note the times of the log."""
+        ops = [lines.ops[at] for at in kept]
+        for index, op in enumerate(ops if lines.skipped else (), lines.first):
+            op.index = index
+        for at in itertools.compress(kept, map(lines.loggers.__getitem__, kept)):
+            if stamp := _STAMP.match(lines.loggers[at]):
+                self._dialect.fields.moments[lines.ops[at].index] = _moment(stamp.groups())
+        return ops
 
     def _is_other(self, line: bytes, source: Source) -> bool:
-        """Whether a line without an operation is blank, is another message, or continues the text before it."""
+        """Whether the line is no operation: it is blank, another message, or continues the text before it."""
+        match = _ENTRY.match(line)
+        if match is not None:
+            self._may_continue = match[2] in (b":fail", b":info") and b"\t" in match[5]
+            return False
         if not line.strip():
             return True
         if not line.endswith(b"\n"):
@@ -153,13 +146,57 @@ class TextLog:
         return text.rstrip().rfind(b"\n") + 1
 
 
+class _Lines:
+    """Many lines, of which the usual ones are read together: their client has a number, and JSON can spell their value.
+
+    Attributes:
+        first: the index of the first operation.
+        borders: where the lines begin, and where the last one ends.
+        loggers: for each line what stands before its operation.
+        rests: what stands behind its value.
+        processes: its process, if it is usual.
+        ops: its operation, if it is usual.
+        unusual: the other lines, which have a placeholder in ``ops``.
+        skipped: those that have turned out to be no operations.
+    """
+
+    def __init__(self, text: bytes, first: int) -> None:
+        self._text, self.first = text, first
+        ends = np.flatnonzero(np.frombuffer(text, np.uint8, len(text) - 1) == ord("\n")) + 1
+        self.borders = np.concatenate([[0], ends, [len(text)]])
+        found = _LINES.findall(text)
+        self.loggers, heads, columns, self.rests = (list(map(itemgetter(at), found)) for at in range(4))
+        known = {head: _head(head) for head in set(heads)}
+        # An ``:info`` may have its error in place of the value.
+        decoded = read_columns([column for column in dict.fromkeys(columns) if column and column[0] != ord(":")])
+        values = list(map(decoded.get, columns, itertools.repeat(END)))
+        parts = list(map(known.__getitem__, heads))
+        self.processes, types, names = (list(map(itemgetter(at), parts)) for at in range(3))
+        unusual = {at for at, value in enumerate(values) if value is END}
+        unusual.update(itertools.compress(itertools.count(), map((-1).__eq__, self.processes)))
+        errors: list[Any] = [None] * len(found)
+        for at in itertools.compress(itertools.count(), self.rests):
+            if parts[at][3] and at not in unusual:
+                errors[at] = _usual_error(self.rests[at])
+            else:
+                unusual.add(at)
+        self.ops = list(
+            map(Op, itertools.count(first), itertools.repeat(0), self.processes, types, names, values, errors)
+        )
+        self.unusual, self.skipped = sorted(unusual), set[int]()
+
+    def line(self, at: int) -> bytes:
+        """Return a line."""
+        return self._text[self.borders[at] : self.borders[at + 1]]
+
+
 @functools.lru_cache(maxsize=4096)
-def _head(columns: tuple[bytes, ...]) -> tuple[int, OpType, str] | None:
-    """Return the process, the type and f; None unless they are a number and two keywords."""
+def _head(text: bytes) -> tuple[int, OpType, str, bool]:
+    """Return the process, the type, f, and whether a tab follows. The process is -1 if the head is unusual."""
     with contextlib.suppress(ValueError):
-        if _NUMBER.fullmatch(columns[0]):
-            return int(columns[0]), _only_value(columns[1]), _only_value(columns[2])
-    return None
+        if (match := _ENTRY.match(text)) and _NUMBER.fullmatch(match[1]):
+            return int(match[1]), _only_value(match[2]), _only_value(match[3]), match[4] == b"\t"
+    return -1, INFO, "", False
 
 
 def _usual_error(text: bytes) -> str | list[Any] | None:
@@ -173,21 +210,6 @@ def _usual_error(text: bytes) -> str | list[Any] | None:
 @functools.lru_cache(maxsize=1)  # lines of one millisecond share it
 def _moment(stamp: tuple[bytes, ...]) -> Moment:
     return Moment("log", int(b"".join(stamp)))
-
-
-def _as_json(columns: Collection[bytes]) -> dict[bytes, bytes]:
-    """Return the JSON of a ``_Column`` for each of these columns, or at least for most."""
-    opening = f"{{:{_KEY} ".encode()
-    text = opening + (b"}" + opening).join(columns) + b"}"
-    if text.count(_KEY.encode()) != len(columns):
-        return {}  # a column could pose as the key
-    pieces, ends = respell(text)
-    borders = list(itertools.accumulate((len(column) + len(opening) + 1 for column in columns), initial=0))
-    if ends == borders[1:]:
-        return dict(zip(columns, pieces, strict=True))
-    found = dict(zip(itertools.pairwise([0, *ends]), pieces, strict=True))
-    spans = zip(columns, itertools.pairwise(borders), strict=True)
-    return {column: found[span] for column, span in spans if span in found}
 
 
 def _split(text: bytes, *, tabs: bool, may_fail: bool) -> tuple[bytes, bytes]:

@@ -8,14 +8,17 @@ import pytest
 
 from quorumquake.harness.history import source, text_log
 from quorumquake.harness.history.dialect import Dialect
+from quorumquake.harness.history.edn import read_value
 from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.text_log import TextLog
 
-VALUES = ["nil", "5", "-7", "1.5", "[3 [1 2]]", "[[:append 1 2] [:r 1 [1, 2]]]", "{0 10, :a nil}", '"a b"', ":word"]
+VALUES = ["nil", "5", "-7", "1.5", "[3 [1 2]]", "[[:append 1 2] [:r 1 [1, 2]]]", "{0 10, :a nil}", '"a b"']
 ODD_VALUES = ["#{2 1}", "(1)", r'"a\"b"', "1/2", "007", "5N", "1 2", "1 :x 2", "1 :=v= 2", "1} {:a 1", "[1", "1]", '"a',
-              "", "1 ; c", "#_1 2", "é", '"é"', "true", "nill", "9" * 30, "\\a", '"a\tb"', "[1\t2]", "1\f"]  # fmt: skip
+              "", "1 ; c", "#_1 2", "é", '"é"', "true", "nill", "9" * 30, "\\a", '"a\tb"', "[1\t2]", "1\f",
+              ":word", "[" * 501 + "]" * 501,
+              "[1  2]", "[1 ]", "1e3", "-0", "[nilnil]", "[::r 1]", "[:rw 1]"]  # fmt: skip
 ERRORS = [":timeout", '[:conflict "x"]', "5", "nil", "", " ", "some text)", "{:a 1}", ":a :b", ":a\t:b", ":é", '"a']
 OTHERS = ["", "INFO  jepsen.core - a message", "\tat a stack trace"]
 
@@ -51,7 +54,7 @@ def read(text: bytes) -> str:
 def test_lines_together_give_the_same_as_one_by_one(monkeypatch):
     texts = [draw_text(random.Random(seed)) for seed in range(300)]
     together = list(map(read, texts))
-    monkeypatch.setattr(text_log, "_as_json", lambda _: {})
+    monkeypatch.setattr(text_log, "read_columns", lambda _: {})
     assert together == list(map(read, texts))
 
 
@@ -59,8 +62,40 @@ def test_lines_together_give_the_same_as_one_by_one(monkeypatch):
 def test_an_unusual_value_does_not_change_its_neighbours(value, monkeypatch):
     text = f'0\t:ok\t:read\t1\n0\t:ok\t:read\t{value}\n0\t:ok\t:read\t"b"\n0\t:ok\t:read\t2\n'.encode()
     together = read(text)
-    monkeypatch.setattr(text_log, "_as_json", lambda _: {})
+    monkeypatch.setattr(text_log, "read_columns", lambda _: {})
     assert together == read(text)
+
+
+def test_values_read_together_are_those_of_edn():
+    draw = random.Random(0)
+    words = [
+        "[",
+        "[",
+        "]",
+        "]",
+        " ",
+        " ",
+        " ",
+        ",",
+        "1",
+        "0",
+        "-",
+        "e",
+        "nil",
+        ":r",
+        ":append",
+        ":",
+        "\r",
+        '"',
+        "{",
+        "}",
+    ]
+    texts = ["[{}]".format("".join(draw.choices(words, k=draw.randint(1, 5)))).encode() for _ in range(3000)]
+    values = {}
+    for at in range(0, len(texts), 10):
+        values |= text_log.read_columns(texts[at : at + 10])
+    assert len(values) > 50
+    assert repr(values) == repr({text: read_value(text)[0] for text in values})
 
 
 def test_usual_lines_are_not_read_token_by_token(monkeypatch):
