@@ -212,8 +212,13 @@ def _allows(role: str, column: Column, found: Mapping[str, Column]) -> bool:
 def has_results(column: Column, found: Mapping[str, Column]) -> bool:
     """Whether the column has what reads returned. It has not if it has only outcomes, and another one has results."""
     names = found["operation"].cells if "operation" in found else ()
-    reads = [at for at, name in enumerate(names) if plain(name) in RETURNS]
+    if not any(column.cells):
+        return False
+    returning = {name for name in set(names) if plain(name) in RETURNS}
+    reads = [at for at, name in enumerate(names) if name in returning]
     texts = {column.cells[at] for at in reads} - {""}
+    if not all(map(is_outcome, texts)):
+        return True
     others = [found[role] for role in ("value", "output") if role in found and found[role].label != column.label]
     elsewhere = any(other.cells[at] for other in others for at in reads) or "ok" in map(plain, texts)
-    return bool(texts) and not (elsewhere and all(map(is_outcome, texts)))
+    return bool(texts) and not elsewhere

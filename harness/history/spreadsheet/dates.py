@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import datetime as dt
 import functools
-import itertools
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.harness.history.spreadsheet.columns import Cell, CellError, Column, cells_of
+import numpy as np
+
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.history.spreadsheet.alike import first_alike, first_of_shape, firsts, groups, objects, pick
+from quorumquake.harness.history.spreadsheet.columns import Cell, CellError, Column
 
 SECOND: Final = 10**12  # times are integers of picoseconds
 _HOUR: Final = 3600 * SECOND
@@ -32,6 +35,22 @@ _ZONES: Final = {"": 0, "Z": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 
 _Date = tuple[str, str, str, str]  # three numbers, and what separates them
 
 
+class Shaped:
+    """A column whose cells are grouped by their shape.
+
+    Attributes:
+        first: for each cell the position of the first with its shape.
+        samples: these first cells, except for an empty one.
+        counts: how many cells have the shape of each sample.
+    """
+
+    def __init__(self, column: Column) -> None:
+        self.column, self.first = column, first_of_shape(column.cells)
+        places = [at for at in firsts(self.first) if column.cells[at]]
+        self.samples: list[Cell] = [(column, at, column.cells[at]) for at in places]
+        self.counts: list[int] = np.bincount(self.first)[places].tolist()
+
+
 class Moments(NamedTuple):
     """The times in a column."""
 
@@ -41,8 +60,8 @@ class Moments(NamedTuple):
 
 def with_resolution(times: Moments) -> Moments:
     """Return the times with a resolution of one second if so many are whole seconds that it is no coincidence."""
-    known = [time for time in times.at if time is not None]
-    is_whole = times.step < SECOND and len(known) >= 8 and not any(time % SECOND for time in known)
+    is_whole = times.step < SECOND and not any(time % SECOND for time in filter(None, times.at))
+    is_whole = is_whole and len(times.at) - times.at.count(None) >= 8
     return times._replace(step=SECOND) if is_whole else times
 
 
@@ -54,9 +73,20 @@ class _Parsed(NamedTuple):
     step: int
     zone: str  # a name or an offset; may be empty
     period: int  # after how long ``clock`` begins anew
+    seconds: tuple[int, ...] = ()  # where the digits of seconds and fraction are, counted back from the end
 
 
 _Times = Sequence[tuple[Cell, _Parsed]]
+
+
+class _Minutes(NamedTuple):
+    """The times in a column. Of the cells that differ only in their seconds, only the first is parsed."""
+
+    column: Column
+    parsed: _Times  # those first cells
+    places: Longs  # the positions of the cells that are not empty
+    minute: Longs  # for each of them, its position in ``parsed``
+    clock: Longs  # and its own time of day
 
 
 def _parse(text: str) -> _Parsed | None:
@@ -82,28 +112,65 @@ def _parse(text: str) -> _Parsed | None:
     fraction = (clock["fraction"] or "")[:12]
     time = ((hours * 60 + minutes) * 60 + seconds) * SECOND + int(fraction.ljust(12, "0"))
     step = SECOND // 10 ** len(fraction) if clock["s"] else 60 * SECOND
-    return _Parsed(date, time, step, clock["zone"] or clock["place"] or "", period)
+    digits = [*range(*clock.span("s")), *range(*clock.span("fraction"))[:12]]
+    return _Parsed(
+        date, time, step, clock["zone"] or clock["place"] or "", period, tuple(at - len(text) for at in digits)
+    )
 
 
-def read_dates(columns: Sequence[Column], *, trusted: bool) -> list[Moments]:
+def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[Moments]:
     """Return the times of columns that have one clock. If it is ``trusted``, it never turned back."""
     times: list[tuple[Cell, _Parsed]] = []
-    for cell in cells_of(*columns):
+    minutes = [_read_minutes(column, times) for column in columns]
+    order, found = _date_order(times), []
+    for column, parsed, places, minute, clock in minutes:
+        days = [(_day(t.date, order) * _DAY if t.date else 0) - (_offset(t.zone) or 0) for _, t in parsed]
+        at = np.empty(len(column.cells), object)
+        at[places] = objects(days)[minute] + clock
+        found.append(with_resolution(Moments(at.tolist(), min((time.step for _, time in parsed), default=SECOND))))
+    if times and not trusted:
+        _check_turns(minutes)
+    return found
+
+
+def _read_minutes(shaped: Shaped, times: list[tuple[Cell, _Parsed]]) -> _Minutes:
+    """Parse a column. ``times`` has the parsed cells of the columns before it, and gets its own."""
+    column, begin = shaped.column, len(times)
+    first, seconds = _split_seconds(shaped)
+    places = np.flatnonzero(first >= 0)
+    own = firsts(first)
+    for cell in ((column, at, column.cells[at]) for at in own):
         if (time := _parse(cell[2])) is None:
             raise CellError(*cell[:2], f"{cell[2]!r} is not a time")
         times.append((cell, time))
-        if (bool(time.date), *time[3:]) != (bool(times[0][1].date), *times[0][1][3:]):
+        if (bool(time.date), *time[3:5]) != (bool(times[0][1].date), *times[0][1][3:5]):
             _check_form(cell, time, times[0][1])
-    order, found = _date_order(times), []
-    for column in columns:
-        at: list[int | None] = [None] * len(column.cells)
-        own = [(cell[1], time) for cell, time in times if cell[0] is column]
-        for place, time in own:
-            at[place] = (_day(time.date, order) * _DAY if time.date else 0) + time.clock - (_offset(time.zone) or 0)
-        found.append(with_resolution(Moments(at, min((time.step for _, time in own), default=SECOND))))
-    if times and not trusted:
-        _check_turns(times)
-    return found
+    parsed, minute = times[begin:], np.searchsorted(own, first[places])
+    clock = np.array([time.clock for _, time in parsed], np.int64) - seconds[own]
+    return _Minutes(column, parsed, places, minute, clock[minute] + seconds[places])
+
+
+def _split_seconds(shaped: Shaped) -> tuple[Longs, Longs]:
+    """Return for each cell the position of an earlier one in its minute, and its picoseconds since that minute began.
+
+    An empty cell has the position -1. One that must be parsed has its own.
+    """
+    cells = shaped.column.cells
+    first, seconds = np.arange(len(cells)), np.zeros(len(cells), np.int64)
+    for places in groups(shaped.first):
+        texts = pick(cells, places.tolist())
+        if not texts[0]:
+            first[places] = -1
+        elif texts[1:] and texts[0].isascii() and (sample := _parse(texts[0])):
+            letters = np.frombuffer(bytearray("".join(texts), "ascii"), np.uint8).reshape(len(texts), -1)
+            digits = np.array(sample.seconds, np.int64)
+            worth = 10 ** np.arange(13, 13 - len(digits), -1)
+            seconds[places] = own = (letters[:, digits] - ord("0")) @ worth
+            letters[np.ix_(np.flatnonzero(own < 60 * SECOND), digits)] = ord(
+                "s"
+            )  # a leap second may be in the next hour
+            first[places] = places[first_alike(letters.view(f"S{len(texts[0])}").ravel().tolist())]
+    return first, seconds
 
 
 def _check_form(cell: Cell, time: _Parsed, first: _Parsed) -> None:
@@ -154,19 +221,33 @@ def _date_order(times: _Times) -> tuple[int, int, int]:
     return next(iter(orders.values()))
 
 
-def _check_turns(times: _Times) -> None:
+def _check_turns(columns: Sequence[_Minutes]) -> None:
     """Raise a CellError if the clock may have turned back: at midnight, at noon, or at the end of summer time."""
     remedy = "or say --columns order=times if the times are right"
-    (column, at, text), last = max(times, key=lambda each: each[1].clock)
-    if last.date is None and last.clock - min(time.clock for _, time in times) > last.period // 2:
+    parsed = [each for column in columns for each in column.parsed]
+    starts = np.cumsum([0, *(len(column.parsed) for column in columns)])
+    minute = np.concatenate([column.minute + start for column, start in zip(columns, starts, strict=False)])
+    places, clock = np.concatenate([each.places for each in columns]), np.concatenate([each.clock for each in columns])
+
+    def error(n: int, reason: str) -> CellError:
+        column, at = parsed[minute[n]][0][0], int(places[n])
+        return CellError(column, at, f"{reason.replace('{}', repr(column.cells[at]))}, {remedy}")
+
+    latest = int(clock.argmax())
+    (column, _, _), last = parsed[minute[latest]]
+    if last.date is None and clock[latest] - clock.min() > last.period // 2:
         what, border = ("date", "midnight") if last.period == _DAY else ("hour", "a full hour")
-        raise CellError(column, at, f"{text!r} has no {what}, so it may be before or after {border}: add it, {remedy}")
-    hours = {(time.date, time.clock // _HOUR): cell for cell, time in times}
-    if {hour for _, hour in hours} <= {1, 2, 3, 4, 9, 10, 11, 12} and not re.search(r"(?i)\d ?[ap]\.?m", text):
-        for (date, hour), cell in hours.items():
-            if hour < 5 and any((date, late) in hours for late in range(9, 13)):
-                raise CellError(*cell[:2], f"{cell[2]!r} may be from a 12-hour clock: add AM or PM, {remedy}")
-    for (above, old), (cell, new) in itertools.pairwise(times):
-        is_night = not new.zone and new.date == old.date and new.clock < 4 * _HOUR and above[1] < cell[1]
-        if is_night and _HOUR * 5 // 6 < old.clock - new.clock <= _HOUR:
-            raise CellError(*cell[:2], f"the clock turns back by an hour: add the time zone, {remedy}")
+        raise error(latest, f"{{}} has no {what}, so it may be before or after {border}: add it")
+    hours = [(time.date, time.clock // _HOUR) for _, time in parsed]
+    known, text = dict.fromkeys(hours), column.cells[places[latest]]
+    if {hour for _, hour in known} <= {1, 2, 3, 4, 9, 10, 11, 12} and not re.search(r"(?i)\d ?[ap]\.?m", text):
+        for date, hour in known:
+            if hour < 5 and any((date, late) in known for late in range(9, 13)):
+                is_in_hour = np.array([each == (date, hour) for each in hours])[minute]
+                raise error(int(np.flatnonzero(is_in_hour)[-1]), "{} may be from a 12-hour clock: add AM or PM")
+    back = clock[:-1] - clock[1:]
+    turns = (clock[1:] < 4 * _HOUR) & (places[:-1] < places[1:]) & (back > _HOUR * 5 // 6) & (back <= _HOUR)
+    for n in np.flatnonzero(turns).tolist():
+        old, new = parsed[minute[n]][1], parsed[minute[n + 1]][1]
+        if not new.zone and new.date == old.date:
+            raise error(n + 1, "the clock turns back by an hour: add the time zone")

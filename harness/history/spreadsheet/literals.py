@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import itertools
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.core.input_limits import LITERAL, NAME
+from quorumquake.harness.core.input_limits import LITERAL, NAME, NESTING
 from quorumquake.harness.history.edn import END, Closed, EdnError, EdnLimitError, Unfinished, read_value
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
-from quorumquake.harness.history.spreadsheet.columns import Cell, CellError
+from quorumquake.harness.history.spreadsheet.alike import first_of_shape, firsts, pick
+from quorumquake.harness.history.spreadsheet.columns import Cell, CellError, Column
 
+_DECODE: Final = msgspec.json.Decoder().decode
 _EXPONENT: Final = r"([eE][+-]?\d{1,4})?"  # ``Decimal`` cannot compute with much higher ones
 _NUMBER: Final = {
     sign: re.compile(rf"[+-]?(?=[.,]?\d)(\d*|[1-9]\d?\d?([{other}'\u2019_\s]\d{{3}})+)([{sign}]\d+)?{_EXPONENT}")
@@ -26,7 +29,7 @@ _NUMBER: Final = {
 
 def read_number(text: str, sign: str) -> Decimal | None:
     """Return the number; None if the text is none with this decimal sign."""
-    if len(text) > NAME.most or not _NUMBER[sign].fullmatch(text):
+    if len(text) > NAME.default or not _NUMBER[sign].fullmatch(text):
         return None
     return Decimal(text if text.isdecimal() else re.sub(rf"[^\deE+{sign}-]", "", text).replace(sign, "."))
 
@@ -50,6 +53,14 @@ def decimal_sign(cells: Iterable[Cell], others: Iterable[Cell] = (), *, ordered:
     raise CellError(column, at, f"{text!r} can be {text.replace(mark, '')} or {text.replace(mark, other)}: {remedy}")
 
 
+def samples(column: Column, places: Sequence[int]) -> Iterator[Cell]:
+    """Yield the cells at these positions that may decide the decimal sign: one of each shape, without integers."""
+    cells = column.cells
+    places = [at for at in places if not (text := cells[at]).isdecimal() and text[-1:].isdecimal()]
+    texts = pick(cells, places)
+    return ((column, places[at], texts[at]) for at in firsts(first_of_shape(texts)))
+
+
 def _signs(cells: Iterable[Cell]) -> dict[str, Cell]:
     """Return a number that needs each decimal sign, one that ``either`` changes, and one that has ``none``."""
     seen: dict[str, Cell] = {}
@@ -59,6 +70,15 @@ def _signs(cells: Iterable[Cell]) -> dict[str, Cell]:
         elif fits := [sign for sign in ".," if read_number(cell[2], sign) is not None]:
             seen.setdefault(fits[0] if len(fits) == 1 else "either" if re.search("[.,]", cell[2]) else "none", cell)
     return seen
+
+
+def all_json(texts: Sequence[str]) -> list[Any] | None:
+    """Return what ``structured`` does for each text if all are JSON; None if they are not."""
+    long = itertools.compress(texts, map(NESTING.most.__lt__, map(len, texts)))
+    if not any(is_too_deep(text.encode()) for text in long):
+        with contextlib.suppress(msgspec.DecodeError, RecursionError):
+            return list(map(_DECODE, texts))
+    return None
 
 
 def structured(text: str) -> Any:

@@ -9,86 +9,133 @@ from __future__ import annotations
 
 import bisect
 import itertools
-from collections import defaultdict
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import MutableSequence
+from typing import Any, Final, NamedTuple, cast
+
+import numpy as np
+from numpy.typing import NDArray
+
+from quorumquake.harness.core.arrays import Longs, Mask
+
+Times = NDArray[Any]  # picoseconds: int64, or Python's integers for a history of many weeks
+_MOST: Final = 1 << 61  # so that the sum of a few times fits into 64 bits
 
 
-class Span(NamedTuple):
-    """When an operation took place."""
+class Spans(NamedTuple):
+    """When the operations took place. Each array has an element for each of them."""
 
-    process: int
-    start: int
-    end: int | None  # None: it is open
-    after: float  # a time at which it had ended for certain
-    unknown: bool  # its outcome is unknown, so its end means nothing
+    process: Longs
+    start: Times
+    end: Times  # the start if it is open
+    after: Times  # a time at which it had ended for certain; later than all others if it is open
+    is_open: Mask
+    unknown: Mask  # its outcome is unknown, so its end means nothing
+
+    @staticmethod
+    def of(process: Longs, start: Times, end: Times, is_open: Mask, steps: tuple[int, int]) -> Spans:
+        """Create spans from Python's integers. ``steps`` are the resolutions of starts and ends."""
+        least, most = min(start.min(), end.min()), max(start.max(), end.max()) + 2 * sum(steps)
+        origin = max(least - 1, 0)  # no time changes its sign
+        kind = np.int64 if max(most - origin, -least, *steps) < _MOST else object
+        start, end = (start - origin).astype(kind), (end - origin).astype(kind)
+        after = end + steps[1]
+        after[is_open] = most - origin
+        return Spans(process, start, end, after, is_open, np.zeros(len(start), bool))
+
+
+def _numbers(array: NDArray[Any]) -> MutableSequence[int]:
+    """Return a view of the array whose elements are quick to get and to set."""
+    return cast("MutableSequence[int]", array if array.dtype == object else array.data)
+
+
+def _sort(*keys: NDArray[Any]) -> Longs:
+    """Return the positions in the order of the first key, then of the second one, and so on."""
+    order = np.arange(len(keys[0]))
+    for key in reversed(keys):
+        order = order[np.argsort(key[order], kind="stable")]
+    return order
 
 
 class Order:
     """The events of some operations in order. ``step`` is the resolution of their starts.
 
     The operations of the process ``by_rows`` follow each other as their rows do. One order can show that for only one.
+
+    Attributes:
+        events: positions of operations for their starts, and ``~position`` for their ends.
+        open_order: the processes in which the times do not order two operations.
+        overlapping: those with several operations at a time.
     """
 
-    def __init__(self, spans: Sequence[Span], step: int, by_rows: int | None = None) -> None:
-        self._spans, self._step = spans, step
-        by_time = sorted(range(len(spans)), key=lambda at: (spans[at].start, spans[at].after))
-        self._starts = [spans[at].start for at in by_time if spans[at].process != by_rows]
+    def __init__(self, spans: Spans, step: int, by_rows: int | None = None) -> None:
+        count, by_time = len(spans.start), _sort(spans.start, spans.after)
+        self._step, self._by_rows = step, by_rows
+        self._starts = _numbers(spans.start[by_time[spans.process[by_time] != by_rows]])
+        self._process, self._start, self._end, self._after, _, self._unknown = map(_numbers, spans)
         # At one time come the ends, then the starts, then the ends and starts that separate operations of one process.
-        self._keys: dict[int, tuple[float, int, int]] = {
-            at: (spans[at].start, 1, 2 * n) for n, at in enumerate(by_time)
-        }
-        self._keys |= {~at: (span.after, 0, at) for at, span in enumerate(spans) if span.end is not None}
-        self._separated: dict[float, int] = {}  # the process that is separated at a time
-        self._serial = itertools.count()
-        self.open_order: set[int] = set()  # the processes in which the times do not order two operations
-        self.overlapping: set[int] = set()  # those with several operations at a time
-        by_process: defaultdict[int, list[int]] = defaultdict(list)
-        for at in by_time:
-            by_process[spans[at].process].append(at)
-        for number, own in by_process.items():
-            if self._overlap(own):
-                self.overlapping.add(number)
-            elif by_rows in (None, number):
-                for first, second in itertools.pairwise(sorted(own) if number == by_rows else own):
-                    self._separate(first, second, certain=number == by_rows)
-        self.events = sorted(self._keys, key=self._keys.__getitem__)  # positions; ``~position`` is the end
+        # These three arrays have the keys of the events, so those of the ends are at the back, in reverse.
+        time = np.concatenate([spans.start, spans.after[::-1]])
+        turn = np.concatenate([np.ones(count, np.int8), -spans.is_open[::-1].astype(np.int8)])  # -1: no event
+        serial = np.concatenate([2 * np.argsort(by_time), np.arange(count)[::-1]])
+        self._time, self._turn, self._serial = map(_numbers, (time, turn, serial))
+        self._separated: dict[int, int] = {}  # the process that is separated at a time
+        self._serials = itertools.count()
+        self.open_order: set[int] = set()
+        _, first, number = np.unique(spans.process[by_time], return_index=True, return_inverse=True)
+        line = by_time[np.argsort(first[number], kind="stable")]  # the operations of each process, in turn
+        self.overlapping = self._overlapping(spans, line[~spans.unknown[line]])
+        line = line[~np.isin(spans.process[line], list(self.overlapping))]
+        if by_rows is not None:
+            line = np.sort(line[spans.process[line] == by_rows])
+        one, other = line[:-1], line[1:]
+        touch = (spans.process[one] == spans.process[other]) & (spans.after[one] > spans.start[other])
+        for pair in zip(_numbers(one[touch]), _numbers(other[touch]), strict=True):
+            self._separate(*pair)
+        events = _sort(time, turn, serial)
+        events = events[turn[events] >= 0]
+        self.events: Longs = np.where(events < count, events, events - 2 * count)
 
-    def _overlap(self, own: Sequence[int]) -> bool:
-        """Whether an operation of a process certainly began before another one had ended."""
-        known = [self._spans[at] for at in own if not self._spans[at].unknown]
-        ends = itertools.accumulate((span.end or 0 for span in known), max)
-        return any(span.start + self._step <= end for span, end in zip(known[1:], ends, strict=False))
+    def _overlapping(self, spans: Spans, known: Longs) -> set[int]:
+        """Return the processes in which an operation certainly began before another one had ended."""
+        one, other = known[:-1], known[1:]
+        began = (spans.start[other] + self._step <= spans.end[one]) & ~spans.is_open[one]
+        began |= (spans.start[other] + self._step <= 0) & spans.is_open[one]
+        return set(spans.process[one[began & (spans.process[one] == spans.process[other])]].tolist())
 
-    def _separate(self, first: int, second: int, *, certain: bool) -> None:
+    def _separate(self, first: int, second: int) -> None:
         """Move the end of the first operation before the start of the second one, if that claims nothing else."""
-        keys, one, other = self._keys, self._spans[first], self._spans[second]
-        time = max(other.start, keys[first][0])
-        if one.after <= other.start or other.after <= time:
+        times, turns, serials, start, step = self._time, self._turn, self._serial, self._start[second], self._step
+        time, process = max(start, times[first]), self._process[first]
+        if self._after[second] <= time:
             return
-        if one.unknown and keys[first] < (end := (other.start, 1, keys[second][2] - 1)):
-            keys[~first] = end
+        if self._unknown[first] and (times[first], turns[first], serials[first]) < (start, 1, serials[second] - 1):
+            times[~first], turns[~first], serials[~first] = start, 1, serials[second] - 1
             return
-        if not certain and max(other.start, other.end or other.start) < one.start + self._step:
-            self.open_order.add(one.process)
+        if self._by_rows is None and max(start, self._end[second] or start) < self._start[first] + step:
+            self.open_order.add(process)
             return
         later = bisect.bisect_right(self._starts, time)  # what begins now would seem to follow the first one
-        is_alone = later == len(self._starts) or self._starts[later] >= min(one.after, time + self._step)
-        if is_alone and self._separated.setdefault(time, one.process) == one.process:
-            keys[~first], keys[second] = (time, 2, next(self._serial)), (time, 2, next(self._serial))
+        is_alone = later == len(self._starts) or self._starts[later] >= min(self._after[first], time + step)
+        if is_alone and self._separated.setdefault(time, process) == process:
+            for event in (~first, second):
+                times[event], turns[event], serials[event] = time, 2, next(self._serials)
 
 
-def renumber(spans: Sequence[Span], events: Sequence[int]) -> tuple[list[int], list[int]]:
+def renumber(given: Longs, events: Longs) -> tuple[Longs, list[int]]:
     """Give each process number one operation at a time. Return the numbers, and the operations that got a new one."""
-    process, moved = [span.process for span in spans], []
-    unused = itertools.count(max(process) + 1)
-    free = {number: [number] for number in process}
-    for event in events:
+    owners = given[np.maximum(events, ~events)]
+    order = np.argsort(owners, kind="stable")
+    line, owner = events[order], owners[order]
+    interrupted = (owner[:-1] == owner[1:]) & (line[:-1] >= 0) & (line[1:] != ~line[:-1])
+    free: dict[int, list[int]] = {number: [number] for number in np.unique(owner[:-1][interrupted]).tolist()}
+    numbers, moved = given.copy(), []
+    process, own, unused = _numbers(numbers), _numbers(given), itertools.count(int(given.max()) + 1)
+    for event in _numbers(events[np.isin(owners, list(free))]):
         if event < 0:
-            bisect.insort(free[spans[~event].process], process[~event])
-        elif idle := free[spans[event].process]:
+            bisect.insort(free[own[~event]], process[~event])
+        elif idle := free[own[event]]:
             process[event] = idle.pop(0)
         else:
             process[event] = next(unused)
             moved.append(event)
-    return process, moved
+    return numbers, moved

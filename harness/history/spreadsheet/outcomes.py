@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import functools
 import re
-from collections.abc import Sequence
 from typing import Final
 
+import numpy as np
+
+from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
 from quorumquake.harness.history.spreadsheet import words
+from quorumquake.harness.history.spreadsheet.alike import Objects, first_alike, firsts
 from quorumquake.harness.history.spreadsheet.columns import CellError, Column
 from quorumquake.harness.history.spreadsheet.sheet import Sheet
 from quorumquake.harness.history.spreadsheet.words import CAS, DELETES, is_missing, outcome_of, plain
@@ -22,35 +26,70 @@ class Outcomes:
 
     def __init__(self, sheet: Sheet, results: Column) -> None:
         self._sheet, self._results, self._output = sheet, results, sheet["output"]
-        if "outcome" in sheet:  # pandas writes 200.0 in a column with empty cells
+        if "outcome" in sheet and any(text.endswith(".0") for text in set(sheet["outcome"].cells)):
+            # pandas writes 200.0 in a column with empty cells
             sheet["outcome"] = sheet["outcome"]._replace(cells=[s.removesuffix(".0") for s in sheet["outcome"].cells])
-        changes = [at for at, name in enumerate(sheet.names) if name not in words.RETURNS]
-        self._written = {sheet[role].cells[at] for role in ("value", "expected") for at in changes}
-        for at in (at for at in changes if sheet.names[at] in CAS):
-            self._written.update(_BETWEEN.split(sheet["value"].cells[at]))
-        answers = {self._output.cells[at] for at in changes} - self._written
+        answers = self._of_changes(self._output) - {""}
+        answers = answers and answers - self._written
         self._mixed = results is self._output and any(map(outcome_of, answers))  # results stand beside outcomes
         self._has_statuses = "outcome" not in sheet and bool(answers & {"200", "201", "204"})
         self._unclear: dict[int, Column] = {}
-        self.absent: set[int] = set()  # the reads that found no key
+        self._absent: list[int] = []
+        self.absent: Mask = np.zeros(len(sheet.names), bool)  # the reads that found no key
 
-    def read(self, is_open: Sequence[bool]) -> list[OpType]:
+    def _of_changes(self, column: Column) -> set[str]:
+        """Return the texts that a column has in the rows of changes."""
+        pairs = zip(column.cells, self._sheet.names, strict=True) if any(column.cells) else ()
+        return {text for text, name in pairs if name not in words.RETURNS}
+
+    @functools.cached_property
+    def _written(self) -> set[str]:
+        sheet = self._sheet
+        written = self._of_changes(sheet["value"])
+        written |= self._of_changes(sheet["expected"])
+        changes = [text for text, name in zip(sheet["value"].cells, sheet.names, strict=True) if name in CAS]
+        written.update(_BETWEEN.split(" ".join(changes)))
+        return written
+
+    def read(self, is_open: Mask) -> Objects:
         """Return the outcomes. ``is_open`` says which operations have no end."""
         sheet = self._sheet
-        found: list[OpType] = [INFO if one else self._outcome(at) for at, one in enumerate(is_open)]
-        stated = dict.fromkeys(text for text, one in zip(sheet["outcome"].cells, is_open, strict=True) if not one)
+        cells = (sheet[role].cells for role in ("outcome", "error"))
+        first = first_alike(zip(is_open.tolist(), sheet.names, *cells, self._telling(), strict=True))
+        found, decided = np.empty(len(first), object), firsts(first)
+        found[decided] = [INFO if is_open[at] else self._outcome(at) for at in decided]
+        self.absent = np.isin(first, self._absent)
+        stated = dict.fromkeys(sheet["outcome"].cells[at] for at in decided if not is_open[at])
         if "outcome" not in sheet and "error" not in sheet:
             sheet.assume("ok for each operation with an end")
         unusual = [text for text in stated if text not in ("0", "1") and not outcome_of(text)]
         if unusual and "outcome" in sheet:
             sheet.assume(f"unknown outcome for {words.listed(unusual)}", needed=True)
-        if self.absent:
+        if self._absent:
             sheet.assume("a key that is not found is absent")
         for at, column in list(self._unclear.items())[:1]:
             cell = f"{column.cells[at]!r:.60} in row {sheet.rows[at]}, column {column.name!r}"
             if sheet.choose("unclear", f"{cell}, may mean that the operation did not succeed") == INFO:
-                return [INFO if at in self._unclear else outcome for at, outcome in enumerate(found)]
-        return found
+                found[list(self._unclear)] = INFO
+        return found[first]
+
+    def _telling(self) -> list[object]:
+        """Return for each row all that ``_outcome`` needs to know about its result and its output."""
+        names, results, outputs = self._sheet.names, self._results.cells, self._output.cells
+        telling: list[object] = [
+            name in words.RETURNS and (len(text) == 3 or not text.isdecimal()) and outcome_of(text) and text
+            for name, text in zip(names, results, strict=True)
+        ]
+        expected, has_aside = self._sheet["expected"].cells, self._results is not self._output
+        for at in (at for at, text in enumerate(outputs) if text) if any(outputs) else ():
+            name, text = names[at], outputs[at]
+            if name in words.RETURNS:
+                telling[at] = (telling[at], text) if has_aside else telling[at]
+            elif name in CAS:
+                telling[at] = text, text == expected[at]
+            elif outcome_of(text) or plain(text) == "0":
+                telling[at] = text
+        return telling
 
     def _outcome(self, at: int) -> OpType:
         name, status, error = self._sheet.names[at], self._sheet["outcome"].cells[at], self._sheet["error"].cells[at]
@@ -80,7 +119,7 @@ class Outcomes:
     def _not_found(self, at: int) -> OpType:
         if self._sheet.given.get("missing") == "fail" or "from" in self._sheet:
             return FAIL
-        self.absent.add(at)
+        self._absent.append(at)
         return OK
 
     def _of_read(self, at: int, *, stated: bool) -> OpType:
@@ -89,7 +128,7 @@ class Outcomes:
         if (outcome := outcome_of(text)) in (OK, None) or plain(text) in ("false", "no"):
             return OK
         is_failure = plain(text) in words.FAILURES
-        if text in self._written or text.isdecimal():
+        if text.isdecimal() or text in self._written:
             is_unclear = self._mixed and (is_failure if text in self._written else self._has_statuses)
         elif is_missing(text):
             return self._not_found(at)

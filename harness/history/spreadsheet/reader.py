@@ -2,29 +2,32 @@
 
 from __future__ import annotations
 
-import itertools
-import math
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
-from typing import Final
+import tempfile
+from array import array
+from collections.abc import Callable, Mapping
+from typing import BinaryIO, Final
 
-import msgspec
+import numpy as np
 
+from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import NAME
-from quorumquake.harness.core.op import INFO, INVOKE, Op
+from quorumquake.harness.core.op import INFO
 from quorumquake.harness.core.verdict import Validity
 from quorumquake.harness.history.format import JsonLines
 from quorumquake.harness.history.garbage import no_garbage_collection
 from quorumquake.harness.history.source import Source
+from quorumquake.harness.history.spreadsheet.alike import objects, pick
 from quorumquake.harness.history.spreadsheet.columns import SETTINGS, CellError, TableError, as_option, assign
 from quorumquake.harness.history.spreadsheet.dates import SECOND
-from quorumquake.harness.history.spreadsheet.groups import Call, doubt_sums, join_transactions
-from quorumquake.harness.history.spreadsheet.order import Order, Span, renumber
+from quorumquake.harness.history.spreadsheet.events import Entries, write_events
+from quorumquake.harness.history.spreadsheet.groups import doubt_sums, join_transactions
+from quorumquake.harness.history.spreadsheet.order import Order, Spans, renumber
 from quorumquake.harness.history.spreadsheet.rows import Table, decode, find_table, read_rows
 from quorumquake.harness.history.spreadsheet.sheet import Doubt, Sheet
-from quorumquake.harness.history.spreadsheet.times import SIZES, read_clock
+from quorumquake.harness.history.spreadsheet.times import read_clock
 from quorumquake.harness.history.spreadsheet.values import Values
 from quorumquake.harness.history.spreadsheet.words import listed
 
@@ -43,13 +46,13 @@ class Spreadsheet(Source):
 
     def __init__(self, original: Source, table: Table, given: Mapping[str, str]) -> None:
         try:
-            with no_garbage_collection():
+            with no_garbage_collection(), tempfile.TemporaryFile() as lines:
                 sheet = _read_sheet(original, table, given)
-                content, self._rows = _convert(sheet)
+                self._rows = array("q", _convert(sheet, lines).tobytes())
+                lines.flush()
+                super().__init__(os.dup(lines.fileno()), original.name, original.warnings)
         except TableError as error:
             raise UsageError(f"{original.name} is not a history: {error}") from None
-        lines = Source.of(content, original.name)
-        super().__init__(os.dup(lines.fileno()), original.name, original.warnings)
         self.assumed, self.needed = original.assumed, original.needed
         self.columns, self.doubts = as_option(sheet, given), sheet.doubts
         self._original, self._table, self._given = original, table, given
@@ -110,73 +113,76 @@ def as_json_lines(source: Source, columns: Mapping[str, str] | None = None) -> S
     return source if table is None else Spreadsheet(source, table, given)
 
 
-def _convert(sheet: Sheet) -> tuple[bytes, list[int]]:
-    """Return the history as JSON lines, and the row of each line."""
+def _convert(sheet: Sheet, file: BinaryIO) -> Longs:
+    """Write the history as JSON lines. Return the row of each line."""
     try:
         spans, step = _read_spans(sheet)
-        entries = Values(sheet, [span.end is None for span in spans]).entries()
-        spans = [span._replace(unknown=entry.type == INFO) for span, entry in zip(spans, entries, strict=True)]
+        entries = Values(sheet, spans.is_open).entries()
+        spans = spans._replace(unknown=entries.type == INFO)
         doubt_sums(sheet, entries, spans)
-        calls = join_transactions(sheet, entries, spans, step)
+        entries, spans = join_transactions(sheet, entries, spans, step)
     except CellError as error:
         raise TableError(f"row {sheet.rows[error.at]}, column {error.column.name!r}: {error}") from None
-    events, process = _order(sheet, calls, step)
-    first, time, lines = min(span.start for span in spans), 0, []
-    for index, event in enumerate(events):
-        at, ends = max(event, ~event), event < 0
-        row, entry, span = calls[at]
-        time = max(time, (span.end if ends and span.end is not None else span.start) - first)
-        value, kind, error = (entry.answered, entry.type, entry.error or None) if ends else (entry.asked, INVOKE, None)
-        op = Op(index, time // SIZES["ns"], process[at], kind, entry.f, value, error, None, {"row": row})
-        try:
-            lines.append(msgspec.json.encode(op))
-        except (TypeError, ValueError, OverflowError, RecursionError) as error:
-            raise TableError(f"row {row}: a value has no JSON: {error}") from None
-    return b"\n".join([*lines, b""]), [calls[max(event, ~event)][0] for event in events]
+    sheet.drop_cells()
+    events, process = _order(sheet, entries, spans, step)
+    return write_events(file, entries, spans._replace(process=process), events)
 
 
 def _read_sheet(source: Source, table: Table, given: Mapping[str, str]) -> Sheet:
     """Return the rows that have operations, without sums and remarks."""
-    header, rows = read_rows(source, table)
-    columns, unused = assign(header, lambda at: [row[at] if at < len(row) else "" for row in rows.values()], given)
-    numbers, kept, operation = list(rows), [], columns["operation"]
+    header, body = read_rows(source, table)
+    columns, unused = assign(header, body.column, given)
+    numbers, operation = body.numbers, columns["operation"]
     for column in (columns[role] for role in _SHORT if role in columns):
-        if len(longest := max(column.cells, key=len, default="")) > NAME.most:
-            row = numbers[column.cells.index(longest)]
+        if max(map(len, column.cells), default=0) > NAME.most:
+            row = numbers[column.cells.index(max(column.cells, key=len))]
             raise TableError(f"row {row}, column {column.name!r}: the cell is longer than {NAME}")
     if unused:
         source.assume(f"without the column{'s' if unused[1:] else ''} {listed([c.name for c in unused])}", needed=True)
     named = [columns[role].cells for role in ("process", "operation", "outcome") if role in columns]
-    for at, (number, row) in enumerate(rows.items()):
-        label = next(filter(None, row))
+    doubtful = {text for text in set(operation.cells) if not text or text.lower().rstrip(":") in _SUMS}
+    dropped: set[int] = set()
+    for at in [at for at, text in enumerate(operation.cells) if text in doubtful] if doubtful else ():
+        label = body.label(at)
         is_sum = label.lower().rstrip(":") in _SUMS and all(cells[at] in ("", label) for cells in named)
         if is_sum or (not operation.cells[at] and sum(bool(column.cells[at]) for column in columns.values()) < 2):
-            source.assume(f"no operation in row {number}")
+            source.assume(f"no operation in row {numbers[at]}")
+            dropped.add(at)
         elif not operation.cells[at]:
-            raise TableError(f"row {number}, column {operation.name!r}: the operation is missing")
-        else:
-            kept.append(at)
-    if not kept:
+            raise TableError(f"row {numbers[at]}, column {operation.name!r}: the operation is missing")
+    if len(dropped) == len(numbers):
         raise TableError("it has no operations")
-    columns = {role: column._replace(cells=[column.cells[at] for at in kept]) for role, column in columns.items()}
-    sheet = Sheet(columns, [numbers[at] for at in kept], given, source)
-    sheet.doubt_columns([column._replace(cells=[column.cells[at] for at in kept]) for column in unused])
+    if dropped:
+        kept = [at for at in range(len(numbers)) if at not in dropped]
+        columns = {role: column._replace(cells=pick(column.cells, kept)) for role, column in columns.items()}
+        unused = [column._replace(cells=pick(column.cells, kept)) for column in unused]
+        numbers = array("q", pick(numbers, kept))
+    sheet = Sheet(columns, numbers, given, source)
+    sheet.doubt_columns(unused)
     return sheet
 
 
-def _read_spans(sheet: Sheet) -> tuple[list[Span], int]:
+def _read_spans(sheet: Sheet) -> tuple[Spans, int]:
     """Return when the operations took place, and the resolution of their start."""
     processes = _processes(sheet)
     starts, ends = read_clock(sheet, processes)
-    where, spans = sheet.get("start") or sheet["end"], []
-    for at, (process, start, end) in enumerate(zip(processes, starts.at, ends.at, strict=True)):
-        if start is None:
-            raise CellError(where, at, "the time is missing")
-        if end is not None and end + ends.step <= start:
+    where, count = sheet.get("start") or sheet["end"], starts.at.index(None) if None in starts.at else len(processes)
+    if not count:
+        raise CellError(where, 0, "the time is missing")
+    start, end = objects(starts.at)[:count], objects(ends.at)[:count]
+    is_open = np.array([time is None for time in end], bool)
+    end[is_open] = start[is_open]
+    spans = Spans.of(np.array(processes, np.int64), start, end, is_open, (starts.step, ends.step))
+    is_reversed = spans.after <= spans.start
+    is_far = np.zeros(count, bool)
+    if spans.start.dtype == object:  # 64 bits have no room for centuries
+        is_far = (abs(start - start[0]) > _LONGEST) | (np.where(is_open, 0, end) - start > _LONGEST)
+    for at in np.flatnonzero(is_reversed | is_far)[:1].tolist():
+        if is_reversed[at]:
             raise CellError(sheet.get("end") or where, at, "the operation ended before it began")
-        if abs(start - (starts.at[0] or 0)) > _LONGEST or (end or 0) - start > _LONGEST:
-            raise CellError(where, at, "the time is centuries away from the others")
-        spans.append(Span(process, start, end, math.inf if end is None else end + ends.step, unknown=False))
+        raise CellError(where, at, "the time is centuries away from the others")
+    if count < len(processes):
+        raise CellError(where, count, "the time is missing")
     if (step := max(starts.step, ends.step)) >= SECOND and sheet.given.get("order") != "rows":
         tick = "day" if step > 3600 * SECOND else "minute" if step >= 60 * SECOND else "second"
         sheet.assume(f"operations within one {tick} are concurrent", needed=True)
@@ -199,26 +205,28 @@ def _processes(sheet: Sheet) -> list[int]:
     return [numbers[name] for name in column.cells]
 
 
-def _order(sheet: Sheet, calls: Sequence[Call], step: int) -> tuple[list[int], list[int]]:
+def _order(sheet: Sheet, entries: Entries, spans: Spans, step: int) -> tuple[Longs, Longs]:
     """Return the events in order, see ``Order``, and the process of each operation."""
-    spans = [span for _, _, span in calls]
     answer = sheet.given.get("order", "")
     if answer == "rows":
-        return [event for at in range(len(spans)) for event in (at, ~at)], [span.process for span in spans]
+        places = np.arange(len(spans.start))
+        return np.column_stack([places, ~places]).ravel(), spans.process
     order = Order(spans, step, int(answer) if answer.isdecimal() else None)
     if not answer:
         question = "its times do not order the operations: record finer ones, or say --columns order=times, "
         question += "or order=rows if each row began after the row above had ended"
-        pairs = itertools.pairwise(sorted(spans, key=lambda span: span.process))
-        shuffled = {a.process for a, b in pairs if a.process == b.process and b.after <= a.start}
+        line = np.argsort(spans.process, kind="stable")
+        one, next_ = line[:-1], line[1:]
+        is_earlier = (spans.process[one] == spans.process[next_]) & (spans.after[next_] <= spans.start[one])
+        shuffled = set(spans.process[one[is_earlier]].tolist())
         others = list(map(str, sorted(order.open_order - shuffled)[:_MOST_BY_ROWS]))
-        others += ["rows"] * (len({time for span in spans for time in (span.start, span.end)} - {None}) == 1)
+        others += ["rows"] * bool((spans.start == spans.start[0]).all() and (spans.end == spans.start[0]).all())
         sheet.doubts += [Doubt(question, {"order": other}, (True,)) for other in others]
-    process, moved = renumber(spans, order.events)
+    process, moved = renumber(spans.process, order.events)
     reasons = ("whose order in their process the times do not show", "that began while their process had another one")
     for overlaps, why in enumerate(reasons):
-        if found := [at for at in moved if (spans[at].process in order.overlapping) == overlaps]:
+        if found := [at for at in moved if (spans.process[at] in order.overlapping) == overlaps]:
             operations = "1 operation" if len(found) == 1 else f"{len(found):,} operations"
-            where = f"(the first is in row {calls[min(found)][0]})"
+            where = f"(the first is in row {entries.row[min(found)]})"
             sheet.assume(f"other processes for {operations} {why} {where}", needed=True)
     return order.events, process

@@ -24,15 +24,22 @@ class Doubt(NamedTuple):
 class Sheet(dict[str, Column]):
     """The columns by meaning; one that the table lacks is empty. ``given`` is from ``--columns``."""
 
-    def __init__(self, columns: Mapping[str, Column], rows: list[int], given: Mapping[str, str], file: Source) -> None:
+    def __init__(
+        self, columns: Mapping[str, Column], rows: Sequence[int], given: Mapping[str, str], file: Source
+    ) -> None:
         super().__init__(columns)
         self.rows, self.given, self.assume = rows, given, file.assume
-        self.names = [plain(text) for text in self["operation"].cells]
+        self.names = list(map(plain, self["operation"].cells))
         self.doubts: list[Doubt] = []
         self._empty = Column("value", "value", [""] * len(rows))
 
     def __missing__(self, role: str) -> Column:
         return self._empty
+
+    def drop_cells(self) -> None:
+        """Free the memory of the cells. The columns keep their names."""
+        self.update({role: column._replace(cells=()) for role, column in self.items()})
+        self.names, self._empty = [], self._empty._replace(cells=())
 
     def choose(self, setting: str, question: str) -> str:
         """Return the user's answer, or else the first one. Except for values, the second one is only stricter."""
@@ -47,8 +54,8 @@ class Sheet(dict[str, Column]):
         settled = {*self, *self.given}
         for column in unused:
             texts = set(column.cells)
-            changed = {text for text, name in zip(column.cells, self.names, strict=True) if name not in READS}
-            is_key = changed == texts and 1 < len(texts) < len(self.names) and "" not in texts
+            changed = (text for text, name in zip(column.cells, self.names, strict=True) if name not in READS)
+            is_key = 1 < len(texts) < len(self.names) and "" not in texts and set(changed) == texts
             has_outcomes = all(map(is_outcome, texts)) and ("200" in texts or not any(map(str.isdecimal, texts)))
             role = "outcome" if has_outcomes else "namespace" if "key" in self else "key"
             if (has_outcomes or is_key) and role not in settled:

@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import itertools
+import operator
+import re
 import statistics
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.harness.history.spreadsheet.columns import UNIT_OF, Cell, CellError, Column, cells_of
-from quorumquake.harness.history.spreadsheet.dates import SECOND, Moments, read_dates, with_resolution
+import numpy as np
+
+from quorumquake.harness.history.spreadsheet.alike import groups, pick
+from quorumquake.harness.history.spreadsheet.columns import UNIT_OF, Cell, CellError, Column
+from quorumquake.harness.history.spreadsheet.dates import SECOND, Moments, Shaped, read_dates, with_resolution
 from quorumquake.harness.history.spreadsheet.literals import decimal_sign, read_number
 from quorumquake.harness.history.spreadsheet.sheet import Doubt, Sheet
 
 SIZES: Final = {"s": SECOND, "ms": 10**9, "us": 10**6, "ns": 10**3}
 _SINCE_1970: Final = range(1_262_304_000 * SECOND, 2_208_988_800 * SECOND)  # the years 2010 to 2039
 _MOST_DIGITS: Final = 20
+_PLAIN: Final = {sign: re.compile(rf"\d{{1,19}}[{sign}](\d{{1,9}})") for sign in ".,"}  # ``Decimal`` has 28 digits
 _NO_TIME: Final = frozenset(("null", "nil", "none", "nan", "nat", "n/a", "na", "-"))
 _LEAST_ROOM: Final = 0.5  # 1 if a process calls without a pause; less is allowed for rounding
 _CLOSE: Final = 20  # with more room, the pauses say nothing about the unit
@@ -22,39 +28,36 @@ _CLOSE: Final = 20  # with more room, the pauses say nothing about the unit
 
 def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[Moments, Moments]:
     """Return when the operations began and ended."""
-    used = {role: sheet[role] for role in [role for role in ("start", "end", "duration") if role in sheet][:2]}
-    for role, column in used.items():
-        cells = ["" if text.lower() in _NO_TIME else text for text in column.cells]
-        if "date" in sheet and role != "duration":
-            cells = [text and f"{day} {text}" for day, text in zip(sheet["date"].cells, cells, strict=True)]
-        used[role] = column._replace(cells=cells)
-    sign = decimal_sign(cells_of(*used.values()), ordered=True)
+    used = {role: _shaped(sheet, role) for role in [role for role in ("start", "end", "duration") if role in sheet][:2]}
+    sign = decimal_sign((cell for each in used.values() for cell in each.samples), ordered=True)
     duration = used.pop("duration", None)
     clock = list(used.values())
-    forms = [text.isdecimal() or read_number(text, sign) is not None for _, _, text in cells_of(*clock)]
-    numeric = 2 * sum(forms) >= len(forms)
-    epochs = [_unit_since_1970(column, sign) if numeric else "" for column in clock]
-    units = [column.unit or epoch for column, epoch in zip(clock, epochs, strict=True)]
-    whole = all(text.isdecimal() for _, _, text in cells_of(*clock))
+    forms = [(text, count) for each in clock for (_, _, text), count in zip(each.samples, each.counts, strict=True)]
+    numbers = sum(count for text, count in forms if text.isdecimal() or read_number(text, sign) is not None)
+    numeric = 2 * numbers >= sum(count for _, count in forms)
+    epochs = [_unit_since_1970(each.column, sign) if numeric else "" for each in clock]
+    units = [each.column.unit or epoch for each, epoch in zip(clock, epochs, strict=True)]
+    whole = all(text.isdecimal() for text, _ in forms)
     unit = next(filter(None, units), "ns" if whole else "s")  # without durations, the order does not depend on it
     if numeric:
-        times = [_scaled(column, sign, own or unit) for column, own in zip(clock, units, strict=True)]
+        times = [_scaled(each, sign, own or unit) for each, own in zip(clock, units, strict=True)]
         times = [with_resolution(each) if any(epochs) else each for each in times]
     else:
         times = read_dates(clock, trusted="order" in sheet.given)
     if duration is None:
         return times[0], times[1]
-    (role,), (column,), (known,) = used, clock, times
-    shares_unit = whole and not epochs[0] and all(text.isdecimal() for _, _, text in cells_of(duration))
-    took = _scaled(duration, sign, duration.unit or (unit if shares_unit else ""), what="duration")
-    if shares_unit and not duration.unit:
-        _doubt_shared_unit(role, column._replace(unit=unit), duration, _room(known, took, processes), sheet)
+    (role,), (shaped,), (known,) = used, clock, times
+    column, lengths = shaped.column, duration.column
+    shares_unit = whole and not epochs[0] and all(text.isdecimal() for _, _, text in duration.samples)
+    took = _scaled(duration, sign, lengths.unit or (unit if shares_unit else ""), what="duration")
+    if shares_unit and not lengths.unit:
+        _doubt_shared_unit(role, column._replace(unit=unit), lengths, _room(known, took, processes), sheet)
     elif numeric and not units[0]:
         # Without a process that calls twice, the whole history must be longer than one call.
         own = _room(known, took, processes)
         room = (own or _room(known, took, [0] * len(processes), span=True)) / SIZES[unit]
-        unit = (duration.unit or "ms") if whole else "s"
-        known = _scaled(column, sign, unit)
+        unit = (lengths.unit or "ms") if whole else "s"
+        known = _scaled(shaped, sign, unit)
         sheet.assume(f"the column {column.name!r} in {unit}", needed=True)
         # Many calls that follow each other closely, on a clock that is finer than they are, confirm the unit.
         is_fine = statistics.median(each or 0 for each in took.at) >= 5 * known.step and len(processes) >= 10
@@ -62,12 +65,24 @@ def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[Moments, Moments
             question = f"the unit of {column.name!r} is open: say it as in --columns {role}_ms={column.label}"
             fit = [each for each, size in SIZES.items() if each != unit and not 0 < room * size < _LEAST_ROOM]
             sheet.doubts += [Doubt(question, {f"{role}_{each}": column.label}) for each in fit]
-    pairs = list(zip(known.at, took.at, strict=True))
+    pairs = zip(known.at, took.at, strict=True)
     if role == "start":
         return known, Moments([None if d is None or t is None else t + d for t, d in pairs], known.step + took.step)
     if None in took.at:
-        raise CellError(duration, took.at.index(None), "the duration is missing")
+        raise CellError(lengths, took.at.index(None), "the duration is missing")
     return Moments([None if t is None else t - (d or 0) - took.step for t, d in pairs], known.step + took.step), known
+
+
+def _shaped(sheet: Sheet, role: str) -> Shaped:
+    """Return a column of times, with empty cells for words such as null, and with the dates of another column."""
+    column = sheet[role]
+    shaped = Shaped(column)
+    cells = column.cells
+    if any(text.lower() in _NO_TIME for _, _, text in shaped.samples):
+        cells = ["" if text.lower() in _NO_TIME else text for text in cells]
+    if "date" in sheet and role != "duration":
+        cells = [text and f"{day} {text}" for day, text in zip(sheet["date"].cells, cells, strict=True)]
+    return shaped if cells is column.cells else Shaped(column._replace(cells=cells))
 
 
 def _room(times: Moments, took: Moments, processes: Sequence[int], *, span: bool = False) -> float:
@@ -93,9 +108,14 @@ def _doubt_shared_unit(role: str, clock: Column, duration: Column, room: float, 
 def _unit_since_1970(column: Column, sign: str) -> str:
     """Return the unit in which all numbers are times since 1970; empty if there is none."""
     units: dict[str, Cell] = {}
-    for cell in {(len(cell[2]), cell[2][:4]): cell for cell in cells_of(column)}.values():  # one of each magnitude
-        number = int(cell[2][:30] if cell[2].isdecimal() else read_number(cell[2], sign) or 0)
-        units.setdefault(next((unit for unit, size in SIZES.items() if number * size in _SINCE_1970), ""), cell)
+    cells = column.cells
+    last = next(filter(None, reversed(cells)), "")
+    if not _epoch_unit(last, sign):
+        return ""  # the usual case, which needs no look at the other cells
+    magnitudes = zip(map(len, cells), map(operator.itemgetter(slice(4)), cells), strict=True)
+    for at in dict(zip(magnitudes, itertools.count())).values():  # the last cell of each
+        if cells[at]:
+            units.setdefault(_epoch_unit(cells[at], sign), (column, at, cells[at]))
         if "" in units:
             return ""
     for other, cell in list(units.items())[1:]:
@@ -103,25 +123,45 @@ def _unit_since_1970(column: Column, sign: str) -> str:
     return next(iter(units), "")
 
 
-def _scaled(column: Column, sign: str, unit: str, what: str = "time") -> Moments:
-    """Read numbers in this unit. A cell such as ``12.5 ms`` has a unit of its own."""
-    at: list[int | None] = [None] * len(column.cells)
+def _epoch_unit(text: str, sign: str) -> str:
+    number = int(text[:30] if text.isdecimal() else read_number(text, sign) or 0)
+    return next((unit for unit, size in SIZES.items() if number * size in _SINCE_1970), "")
+
+
+def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> Moments:
+    """Read numbers in this unit. Those with only digits and a decimal sign are read together."""
+    cells = shaped.column.cells
+    at = np.empty(len(cells), object)
     steps: set[int] = set()
-    for _, place, text in cells_of(column):
-        if unit and text.isdecimal() and len(text) <= _MOST_DIGITS:  # the usual case
-            at[place] = int(text) * SIZES[unit]
-            steps.add(SIZES[unit])
-            continue
-        digits = text.rstrip("abcdefghijklmnopqrstuvwxyzµμ")
-        own = UNIT_OF.get(text[len(digits) :], "")
-        number = read_number(digits.rstrip() if own else text, sign)
-        if number is None or number.adjusted() > _MOST_DIGITS or (number < 0 and what == "duration"):
-            raise CellError(column, place, f"{text!r} is not a {what}")
-        if not (own or unit):
-            raise CellError(column, place, f"{text!r} has no unit: say it as in --columns duration_ms={column.label}")
-        exponent = int(number.as_tuple().exponent)
-        if exponent > 0 and what == "time":
-            raise CellError(column, place, f"{text!r} has lost its last digits: save the column with all digits")
-        steps.add(SIZES[own or unit] * 10 ** max(exponent, 0) // 10 ** max(-exponent, 0))
-        at[place] = int(number * SIZES[own or unit])
-    return Moments(at, max(min(steps, default=1), 1))
+    others: list[int] = []
+    for places in groups(shaped.first):
+        texts = pick(cells, places.tolist())
+        fraction = _PLAIN[sign].fullmatch(texts[0])
+        step, rest = divmod(SIZES.get(unit, 0), 10 ** len(fraction[1]) if fraction else 1)
+        if step and not rest and (fraction or (texts[0].isdecimal() and len(texts[0]) <= _MOST_DIGITS)):
+            digits = " ".join(texts).replace(sign, "").split() if fraction else texts
+            at[places] = np.fromiter(map(int, digits), object, len(texts)) * step
+            steps.add(step)
+        elif texts[0]:
+            others += places.tolist()
+    for place in sorted(others):
+        at[place], step = _number(shaped.column, place, sign, unit, what)
+        steps.add(step)
+    return Moments(at.tolist(), max(min(steps, default=1), 1))
+
+
+def _number(column: Column, place: int, sign: str, unit: str, what: str) -> tuple[int, int]:
+    """Return the time in a cell and its resolution. A cell such as ``12.5 ms`` has a unit of its own."""
+    text = column.cells[place]
+    digits = text.rstrip("abcdefghijklmnopqrstuvwxyzµμ")
+    own = UNIT_OF.get(text[len(digits) :], "")
+    number = read_number(digits.rstrip() if own else text, sign)
+    if number is None or number.adjusted() > _MOST_DIGITS or (number < 0 and what == "duration"):
+        raise CellError(column, place, f"{text!r} is not a {what}")
+    if not (own or unit):
+        raise CellError(column, place, f"{text!r} has no unit: say it as in --columns duration_ms={column.label}")
+    exponent = int(number.as_tuple().exponent)
+    if exponent > 0 and what == "time":
+        raise CellError(column, place, f"{text!r} has lost its last digits: save the column with all digits")
+    size = SIZES[own or unit]
+    return int(number * size), size * 10 ** max(exponent, 0) // 10 ** max(-exponent, 0)

@@ -33,6 +33,7 @@ _INFO: Final = _set("info error timeout timedout unknown indeterminate false no 
 FAILURES: Final = (_FAIL | _INFO) - {"pending", "false", "no"}  # these three may well be values
 _MESSAGE: Final = re.compile(r"(?i)\berr\b|error|exception|fail|time.?out|timed.out|refused|reset|unavailable")
 _MISSING: Final = _set("notfound keynotfound nosuchkey nokey missing absent miss empty 404 404notfound 410 410gone")
+_PUNCTUATION: Final = bytes(code for code in range(128) if not chr(code).isalnum())
 _HTTP: Final = re.compile(r"([1-5]\d\d)(?:\s.*)?")
 # After any other status, such as 408, 409 or 499, the service may still carry out the request.
 _REFUSED: Final = frozenset((*range(400, 408), *range(410, 418), *range(421, 425), 426, 428, 429, 431, 451))
@@ -41,6 +42,8 @@ _REFUSED: Final = frozenset((*range(400, 408), *range(410, 418), *range(421, 425
 @functools.lru_cache
 def plain(text: str) -> str:
     """Return the text in lower case without spaces and punctuation."""
+    if text.isascii():  # ten times as fast for a long list
+        return text.encode().translate(None, _PUNCTUATION).decode().lower()
     return "".join(filter(str.isalnum, text)).lower()
 
 
@@ -66,7 +69,7 @@ def outcome_of(text: str) -> OpType | None:
         return OK if text[0] == "2" else FAIL if int(match[1]) in _REFUSED else INFO
     if (word := plain(text)).isdecimal():
         return None
-    is_unknown = word in _INFO or word in _MISSING or (_MESSAGE.search(text) and text[0] not in '[{("')
+    is_unknown = word in _INFO or word in _MISSING or (text[:1] not in '[{("' and _MESSAGE.search(text))
     return OK if word in _OK or word in _ALSO_OK else FAIL if word in _FAIL else INFO if is_unknown else None
 
 
