@@ -7,11 +7,12 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from quorumquake.harness.core.arrays import Codes, Integers, Longs, Mask
+from quorumquake.harness.core.arrays import Codes, Integers, Ints, Longs, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, OK_CODE
 
 _BITS: Final = 63  # of an int64, without the sign
+_GAPS: Final = 8  # entries for each value, up to which a table of all numbers is faster than sorting
 
 
 def ranges(begin: Integers, count: Integers) -> Longs:
@@ -49,6 +50,23 @@ def distinct(values: NDArray[Any]) -> NDArray[Any]:
     """Return what ``np.unique`` returns. From numpy 2.3 on, that uses a hash table, which is slow for many values."""
     values = np.sort(values, axis=None)
     return values[first_of_each(values)]
+
+
+def numbered(values: Integers) -> tuple[Ints, Integers]:
+    """Number the values from 0 in ascending order; return the numbers, and the value of each number."""
+    if not len(values):
+        return np.zeros(0, np.int32), values
+    low, high = int(values.min()), int(values.max())
+    if high - low > _GAPS * len(values):
+        found, numbers = np.unique(values, return_inverse=True)
+        return numbers.astype(np.int32), found
+    there = np.zeros(high - low + 1, bool)
+    values = np.subtract(values, low, dtype=np.int64) if low else values
+    there[values] = True
+    found = np.flatnonzero(there)
+    number = np.zeros(len(there), np.int32)
+    number[found] = np.arange(len(found), dtype=np.int32)
+    return number[values], found + low
 
 
 def starts_of(number: Integers, size: int) -> Longs:

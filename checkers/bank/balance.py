@@ -20,7 +20,7 @@ from typing import Any
 import numpy as np
 
 from quorumquake.checkers.anomalies import rank
-from quorumquake.checkers.arrays import f_code, rows_of, running_total
+from quorumquake.checkers.arrays import distinct, f_code, rows_of, running_total
 from quorumquake.checkers.bank.columns import CORRUPT, INSUFFICIENT, OPENS, READ, WRITE
 from quorumquake.checkers.bank.readback import HalfCommit, read_back
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
@@ -117,7 +117,7 @@ class TotalBalance:
 def temporary_accounts(history: HistoryLike) -> Longs:
     """Return the accounts that transfers have opened, or tried to."""
     opens = (history.fields["flags"] & OPENS) != 0
-    return np.unique(history.fields["to"][opens])
+    return distinct(history.fields["to"][opens])
 
 
 class _Reads:
@@ -193,7 +193,7 @@ class _Reads:
 
 def _negative_balances(history: HistoryLike) -> Longs:
     rows = np.flatnonzero(history.rows["balance"] < 0)
-    at = np.unique(np.searchsorted(history.row_start, rows, side="right") - 1)
+    at = distinct(np.searchsorted(history.row_start, rows, side="right") - 1)
     return at[history.type[at] == OK_CODE]
 
 
@@ -229,7 +229,7 @@ def _wrong_refusals(history: HistoryLike) -> Longs:
     owner, rows = rows_of(history, at)
     of_source = history.rows["account"][rows] == fields["from"][at[owner]]
     enough = history.rows["balance"][rows] >= fields["amount"][at[owner]]
-    return at[np.unique(owner[of_source & enough])]
+    return at[distinct(owner[of_source & enough])]
 
 
 def _listed(accounts: Iterable[int]) -> str:

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import f_code, places_in, rows_of
+from quorumquake.checkers.arrays import distinct, f_code, places_in, rows_of
 from quorumquake.checkers.bank.columns import CLOSES, CORRUPT, OPENS, READ, WRITE
 from quorumquake.checkers.bank.transactions import Transactions, transactions_of
 from quorumquake.harness.core.arrays import Ints, Longs, Mask
@@ -88,7 +88,7 @@ def read_back(history: HistoryLike) -> ReadBack:
     row_txn = txns.of_rows(history)
     writer = txns.number_of(history.rows["writer"])
     back = _valid_readbacks(history, txns)
-    targets = np.unique(back.txn)
+    targets = distinct(back.txn)
     rows = np.flatnonzero((history.rows["kind"] == WRITE) & txns.marked(targets)[row_txn])
     wrote = _Written(row_txn[rows].astype(np.int64), rows)
     found = _look_up(history, txns, back, wrote, writer)
@@ -170,7 +170,7 @@ def _look_up(history: HistoryLike, txns: Transactions, back: _Readbacks, wrote: 
 
 def _half_commits(back: _Readbacks, wrote: _Written, found: _Found) -> list[HalfCommit]:
     """Return the transfers with missing writes, in the order in which they were read back."""
-    halves = {txn: HalfCommit(txn, [], [], [], []) for txn in np.unique(wrote.txn[found.missing]).tolist()}
+    halves = {txn: HalfCommit(txn, [], [], [], []) for txn in distinct(wrote.txn[found.missing]).tolist()}
     at = np.flatnonzero(np.isin(wrote.txn, list(halves)))
     columns = (wrote.txn, wrote.row, *found)
     for txn, row, present, missing, instead in zip(*(column[at].tolist() for column in columns), strict=True):

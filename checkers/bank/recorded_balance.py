@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
+from quorumquake.checkers.arrays import distinct
 from quorumquake.checkers.bank.balance import TotalBalance, temporary_accounts
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
@@ -18,7 +19,7 @@ class RecordedBalance:
         """Judge a ``harness.history.history.History`` with the columns of ``checkers.bank.columns``."""
         first = np.flatnonzero(history.rows["version"] == 0)
         accounts, places = np.unique(history.rows["account"][first], return_index=True)
-        known = np.unique(history.rows["account"])
+        known = distinct(history.rows["account"])
         total = context.options.get("total")
         if total is None:
             if not len(known) or not np.array_equal(accounts, np.arange(len(known))):

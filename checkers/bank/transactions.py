@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import calls_of, f_code, last_of_each, places_in, rows_of
+from quorumquake.checkers.arrays import calls_of, distinct, f_code, last_of_each, places_in, rows_of
 from quorumquake.checkers.bank.columns import READ, WRITE
 from quorumquake.checkers.graph.dsg import NONE
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Longs, Mask
@@ -199,7 +199,7 @@ def _committed(history: HistoryLike, txns: Transactions, doubtful: Mask, named: 
     rows = np.flatnonzero(txns.marked(txns.status != INFO_CODE)[named.txn])
     while len(rows):
         seen = np.concatenate((named.writer[rows], named.previous[rows]))
-        new = np.unique(seen[left[seen]])
+        new = distinct(seen[left[seen]])
         left[new] = False
         committed[new] = True
         ends = txns.completion[new]

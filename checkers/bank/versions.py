@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import places_in, running_total
+from quorumquake.checkers.arrays import distinct, places_in, running_total
 from quorumquake.checkers.bank.columns import PESSIMISTIC
 from quorumquake.checkers.bank.readback import HalfCommit, read_back
 from quorumquake.checkers.bank.transactions import (
@@ -235,7 +235,7 @@ class Slots:
         largest = max((int(some.max()) for some in (accounts, others) if len(some)), default=-1)
         self._names = None
         if largest >= _LARGEST_DENSE_ACCOUNT:
-            self._names = np.unique(np.concatenate((accounts, others)))
+            self._names = distinct(np.concatenate((accounts, others)))
         count = largest + 1 if self._names is None else len(self._names)
         accounts = self._code(accounts)
         self._ranks = None
@@ -244,7 +244,7 @@ class Slots:
         allowed = 4 * len(versions) + count + _GAPS_ALLOWED
         if (highest > allowed).any() or int(highest.sum()) > allowed:
             # Neighbours must stay neighbours, since the parent of a version is looked up by its number less one.
-            self._ranks = np.unique(np.concatenate((versions, np.maximum(versions - 1, 0), np.zeros(1, np.int64))))
+            self._ranks = distinct(np.concatenate((versions, np.maximum(versions - 1, 0), np.zeros(1, np.int64))))
             highest[:] = 0
             np.maximum.at(highest, accounts, np.searchsorted(self._ranks, versions))
         self._highest = highest

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, ranges
+from quorumquake.checkers.arrays import first_of_each, numbered, ranges
 from quorumquake.checkers.graph.digraph import Digraph, components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
@@ -151,8 +151,7 @@ class _Walks:
         self._begun = np.where(intervals.invoked == NEVER, np.arange(n) - n, intervals.invoked)
         self._ended = np.where(intervals.completed == NEVER, intervals.length, intervals.completed)
         # The transactions of each process in their order, one process after the other.
-        _, number = np.unique(process, return_inverse=True)
-        self._line_start = number * (intervals.length + 1)
+        self._line_start = numbered(process)[0].astype(np.int64) * (intervals.length + 1)
         line = np.flatnonzero((self._begun >= 0) & (ORDERS[order] == PROCESS))
         self._line = line[np.argsort(self._line_start[line] + self._begun[line])]
         self._line_place = self._line_start[self._line] + self._begun[self._line]

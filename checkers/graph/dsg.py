@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, grouped, matches, ranges, sorted_with_order, starts_of
+from quorumquake.checkers.arrays import first_of_each, grouped, matches, numbered, ranges, sorted_with_order, starts_of
 from quorumquake.harness.core.arrays import Integers, Ints, Longs, Mask
 
 NONE: Final = -1  # no version, or no transaction
@@ -167,7 +167,7 @@ class Intervals(NamedTuple):
         invoked, completed = self.invoked[members], self.completed[members]
         both = np.concatenate((invoked, completed))
         known = both >= 0
-        positions, places = np.unique(both[known], return_inverse=True)
+        places, positions = numbered(both[known])
         both = np.full(len(both), NEVER, np.int32)
         both[known] = places
         return Intervals(both[: len(invoked)], both[len(invoked) :], len(positions))

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import last_where, next_where
+from quorumquake.checkers.arrays import distinct, last_where, next_where, stable_order
 from quorumquake.checkers.graph.digraph import components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
@@ -78,7 +78,7 @@ def edges_of_order(intervals: Intervals, process: Integers, order: int) -> tuple
 
 def process_edges(intervals: Intervals, process: Integers) -> Edges:
     """Connect each transaction with the next one of its process, unless either may take effect at another time."""
-    order = np.argsort(process, kind="stable").astype(np.int32)
+    order = stable_order(process).astype(np.int32)
     following = next_where(intervals.invoked[order] != NEVER)[1:]
     source = np.flatnonzero(following < len(order))
     target = following[source]
@@ -130,7 +130,7 @@ def groups_of(graph: Ordered, size: int, edges: Sequence[Edges]) -> list[Longs]:
     # A component may contain both copies of a transaction.
     found = []
     for group in cyclic(labels):
-        own = np.unique(transactions(graph, group))
+        own = distinct(transactions(graph, group))
         found.append(own[own >= 0])
     return found
 

@@ -12,7 +12,7 @@ from quorumquake.checkers.graph.digraph import Digraph
 from quorumquake.checkers.graph.dsg import Edges
 from quorumquake.harness.core.arrays import Integers, Longs
 
-_WORTH: Final = 2  # lines that a search must join; later searches take time for each chain
+_WORTH: Final = 2  # lines that a search must join; a vector clock has an entry for each chain
 _WIDEST: Final = 32  # edges of a vertex; scipy's search takes time that is quadratic in them
 _ROUNDS: Final = 32  # of passing values along all edges; together they take about as long as a search
 

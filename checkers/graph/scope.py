@@ -59,6 +59,8 @@ class Scope:
         read: the version that each read returned.
         written: the edges between writers that follow each other in a known order.
         seen: the edges from writers to the readers of their values.
+        shown: the same, and for lists paths from the writers of all elements, through helping vertices.
+        size: the number of transactions and helping vertices.
     """
 
     def __init__(self, case: Case, known: Dependencies, members: Longs | None = None) -> None:
@@ -94,6 +96,7 @@ class Scope:
         self.shown, self._helpers = self.seen, 0
         if case.prefix:
             self.shown, self._helpers = self._all_shown(case.versions.parent[self.versions] >= 0, proper)
+        self.size = n + self._helpers
         if case.graph is not None:
             # Some reads are excused, and have no rw edge. The others without one returned the last version.
             judged = np.isin(self.members[self.reader], case.graph[RW].source)

@@ -24,14 +24,13 @@ import numpy as np
 from quorumquake.checkers.arrays import (
     distinct,
     first_of_each,
-    grouped,
     last_where,
-    next_where,
+    numbered,
     places_in,
     ranges,
     starts_of,
 )
-from quorumquake.checkers.graph.acyclicity_solver import check_deadline
+from quorumquake.checkers.graph.causes import missed_causes
 from quorumquake.checkers.graph.digraph import components
 from quorumquake.checkers.graph.dsg import (
     NEVER,
@@ -41,7 +40,7 @@ from quorumquake.checkers.graph.dsg import (
     joined,
 )
 from quorumquake.checkers.graph.levels import REALTIME, edges_of_order
-from quorumquake.checkers.graph.reach import Reach, greatest_before
+from quorumquake.checkers.graph.reach import greatest_before
 from quorumquake.checkers.graph.scope import Missed, Scope
 from quorumquake.checkers.graph.serial_order import moments_of
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
@@ -98,7 +97,7 @@ class Visibility(Scope):
             if order == PROCESS:
                 found += [self._missed_in_process(reads)]
                 if causal:
-                    found += self._missed_through_others(in_order, reads, deadline)
+                    found += [missed_causes(self, in_order, np.flatnonzero(reads), deadline)]
         missed = Missed(*(np.concatenate(part) for part in zip(*found, strict=True)))
         return self._solved(missed, size, in_order, late, in_time=order == REALTIME)
 
@@ -126,7 +125,7 @@ class Visibility(Scope):
         certain = np.flatnonzero((self.intervals.completed != NEVER)[self.writer])
         asked = np.flatnonzero(reads & (self.intervals.invoked != NEVER)[self.reader])
         txn = np.concatenate((self.writer[certain], self.reader[asked]))
-        _, process = np.unique(self.process, return_inverse=True)
+        process = numbered(self.process)[0].astype(np.int64)
         line = process[txn] * self._keys + self.key[np.concatenate((certain, self.read[asked]))]
         is_write = np.arange(len(txn)) < len(certain)
         order = np.lexsort((is_write, txn, line))
@@ -136,58 +135,6 @@ class Visibility(Scope):
         writer, version = txn[order[before[at]]], self.read[asked[order[at] - len(certain)]]
         other = self.writer[version] != writer
         return Missed(writer[other], version[other])
-
-    def _missed_through_others(self, in_process: Edges, reads: Mask, deadline: float) -> list[Missed]:
-        """For each read find the last writer of its key in each other process whose effects had reached the reader."""
-        graph = Reach(self.n + self._helpers, [self.shown, in_process])
-        # After a transaction of unknown outcome, its process begins a new line.
-        _, process = np.unique(self.process, return_inverse=True)
-        by_process = np.argsort(process, kind="stable")
-        starts = first_of_each(process[by_process])
-        starts[1:] |= self.intervals.completed[by_process[:-1]] == NEVER
-        number = np.cumsum(starts) - 1
-        # What comes after the last transaction of a line that others saw has reached none of them.
-        is_seen = np.zeros(self.n + self._helpers, bool)
-        is_seen[self.shown.source] = True
-        following = next_where(is_seen[by_process])
-        matters = following < self.n
-        matters[matters] = number[following[matters]] == number[matters]
-        line = np.full(self.n, -1, np.int64)
-        line[by_process[matters]] = number[matters]
-        line = graph.chains(line)
-        asked = np.flatnonzero(reads)
-        is_read = np.zeros(self._keys, bool)
-        is_read[self.key[self.read[asked]]] = True
-        version = np.flatnonzero(is_read[self.key] & (line[self.writer] >= 0))
-        version = version[np.argsort(self.writer[version], kind="stable")]
-        found = []
-        for own in grouped(version, line[self.writer]):
-            check_deadline(deadline)
-            found.append(self._missed_of_line(graph, own, line, asked))
-        return found
-
-    def _missed_of_line(self, graph: Reach, own: Longs, line: Longs, reads: Longs) -> Missed:
-        """Do this for the versions of one process, in their order."""
-        txns = self.writer[own][first_of_each(self.writer[own])]
-        latest = len(txns) - 1 - graph.first(txns[::-1])[: self.n]  # the last one that reached each transaction
-        latest[latest == len(txns)] = -1
-        seen = latest.copy()
-        inside = np.flatnonzero(line == line[txns[0]])
-        seen[inside] = np.searchsorted(txns, inside) - 1  # what came before each of them in this line
-        written = np.zeros(self._keys, bool)
-        written[self.key[own]] = True
-        read = self.read[reads]
-        asked = np.flatnonzero((seen[self.reader[reads]] >= 0) & written[self.key[read]])
-        read, reader = read[asked], self.reader[reads[asked]]
-        place = np.searchsorted(txns, self.writer[own])
-        code = self.key[own] * len(txns) + place
-        order = np.argsort(code)
-        at = np.searchsorted(code[order], self.key[read] * len(txns) + seen[reader], "right") - 1
-        last = own[order[at]]
-        there = (at >= 0) & (self.key[last] == self.key[read]) & (self.writer[last] != self.writer[read])
-        # If its effects had also reached the writer of what was read, this follows from other constraints.
-        there &= latest[self.writer[read]] < np.searchsorted(txns, self.writer[last])
-        return Missed(self.writer[last[there]], read[there])
 
     def _spread(self) -> tuple[Longs, Longs]:
         """Return by when each transaction must have seen others, and by when it was seen by others."""
@@ -201,13 +148,12 @@ class Visibility(Scope):
 
     def _overlapping(self, begun: Longs, ended: Longs) -> Iterator[tuple[Longs, Longs]]:
         """Yield the writers that each reader saw through others, unless real time already orders the two."""
-        size = self.n + self._helpers
-        bits = size.bit_length()
+        bits = self.size.bit_length()
         low = (1 << bits) - 1  # a pair is one number, with the earlier vertex in these bits
         source, target = (part.astype(np.int64) for part in self.shown)
         near = np.flatnonzero(ended[source] >= begun[target])
         edges = distinct(target[near] << bits | source[near])
-        source, begin = edges & low, starts_of(edges >> bits, size)
+        source, begin = edges & low, starts_of(edges >> bits, self.size)
         degree = np.diff(begin)
         readers = self.reader[first_of_each(self.reader)]
         readers = readers[degree[readers] > 0]

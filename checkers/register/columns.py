@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import calls_of, last_of_each, places_in
+from quorumquake.checkers.arrays import calls_of, distinct, last_of_each, places_in
 from quorumquake.harness.core.arrays import Codes, Longs, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -265,7 +265,7 @@ def seen(ops: Operations, n: int) -> Mask:
     by_slot: defaultdict[int, list[int]] = defaultdict(list)
     for at, slot in zip(open_ones.tolist(), ops.slot[open_ones].tolist(), strict=True):
         by_slot[slot].append(at)
-    slots = np.unique(ops.slot[open_ones])
+    slots = distinct(ops.slot[open_ones])
     at = places_in(slots, observed)
     asked = np.isin(ops.slot[open_ones], slots[at[happened & (at >= 0)]])
     waiting = open_ones[asked].tolist()

@@ -32,7 +32,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.anomalies import rank
-from quorumquake.checkers.arrays import first_of_each, last_where, running_maximum
+from quorumquake.checkers.arrays import distinct, first_of_each, last_where, running_maximum
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
 from quorumquake.checkers.models import LINEARIZABLE, OF_REGISTERS, answer, closed
 from quorumquake.checkers.register.columns import (
@@ -430,7 +430,7 @@ class KvLinearizability:
         ops, _ = operations_of(history, KV_F)
         narrator = Narrator(history, ops)
         evidence = FoundAnomalies()
-        parts = numbers_by_key(ops, np.unique(ops.key).tolist())
+        parts = numbers_by_key(ops, distinct(ops.key).tolist())
 
         def search(own: Longs, until: float) -> Found:
             return linearize(_calls(history, ops, own.tolist())[1], STORE, until)

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import calls_of, first_of_each, places_in, sorted_with_order
+from quorumquake.checkers.arrays import calls_of, first_of_each, numbered, places_in, sorted_with_order
 from quorumquake.checkers.graph.dsg import NEVER, Intervals
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
@@ -291,26 +291,9 @@ def micro_ops_of(history: HistoryLike, txns: Transactions) -> MicroOps:
     of_op[txns.invocation[is_open]] = numbers[is_open]
     txn = np.repeat(of_op, np.diff(history.row_start))
     used = np.flatnonzero(txn >= 0)
-    key, keys = _small(history.rows["key"][used])
+    key, keys = numbered(history.rows["key"][used])
     what = history.rows["what"].astype(np.int8)[used]
     return MicroOps(txn[used], what, key, history.rows["value"][used], keys)
-
-
-def _small(values: Integers) -> tuple[Ints, Integers]:
-    """Number the values from 0 in ascending order; return the numbers, and the value of each number."""
-    if not len(values):
-        return np.zeros(0, np.int32), values
-    low, high = int(values.min()), int(values.max())
-    if high - low > 4 * len(values) + _SPARE:
-        found, numbers = np.unique(values, return_inverse=True)
-        return numbers.astype(np.int32), found
-    there = np.zeros(high - low + 1, bool)
-    values = values - low if low else values
-    there[values] = True
-    found = np.flatnonzero(there)
-    number = np.zeros(len(there), np.int32)
-    number[found] = np.arange(len(found), dtype=np.int32)
-    return number[values], found + low
 
 
 class Written(NamedTuple):
@@ -396,7 +379,7 @@ def _codes(ops: MicroOps, rows: Integers) -> tuple[Integers, int]:
         return value, 0
     low, high = int(value.min()), int(value.max())
     if (high - low + 1) * len(ops.keys) >= _FITS:
-        value, found = _small(value)
+        value, found = numbered(value)
         low, high = 0, len(found)
     span = high - low + 1
     code = value.astype(np.int64, copy=False)

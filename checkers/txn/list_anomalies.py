@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import first_of_each, last_where, next_where, ranges, running_total
+from quorumquake.checkers.arrays import distinct, first_of_each, last_where, next_where, ranges, running_total
 from quorumquake.checkers.graph.dsg import NONE
 from quorumquake.checkers.txn.columns import (
     DIVERGING,
@@ -318,7 +318,7 @@ def _suspicious(here: ListReads) -> Iterator[Integers]:
     at = np.flatnonzero(is_write & (previous >= 0))
     place = here.first[of_row[row[at]]]
     odd[at] |= (place >= 0) & (place - line.start[key[at]] < length[previous[at]])
-    bad = np.unique(code[odd])
+    bad = distinct(code[odd])
     for begin, end in zip(np.searchsorted(code, bad), np.searchsorted(code, bad, "right"), strict=True):
         yield row[begin:end]
 

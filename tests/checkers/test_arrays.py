@@ -14,6 +14,7 @@ from quorumquake.checkers.arrays import (
     last_where,
     matches,
     next_where,
+    numbered,
     places_in,
     ranges,
     running_maximum,
@@ -52,6 +53,15 @@ def test_sorted_with_order_at_the_limit_of_its_bits(bits):
     values = [(1 << bits) - 1, -(1 << bits), 0, 1 - (1 << bits), (1 << bits) - 1]
     for some in (values, values[::2], values[2:]):
         assert sorted_with_order(np.array(some))[0].tolist() == sorted(some)
+
+
+@random_cases
+@given(SMALL, st.sampled_from([1, 2, 1 << 40]))
+def test_numbered(values, step):
+    values = [value * step for value in values]
+    numbers, found = numbered(np.array(values, np.int64))
+    assert found.tolist() == sorted(set(values))
+    assert found[numbers].tolist() == values
 
 
 @random_cases

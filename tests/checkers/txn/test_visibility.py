@@ -2,9 +2,11 @@
 
 import random
 
+import networkx as nx
 import numpy as np
 import pytest
 
+from quorumquake.checkers.graph import causes, clocks, visibility
 from quorumquake.checkers.graph.dsg import Edges, Intervals
 from quorumquake.checkers.graph.levels import process_edges
 from quorumquake.checkers.graph.reach import Reach, greatest_before
@@ -114,6 +116,64 @@ def test_the_order_of_a_process_passes_a_transaction_of_unknown_outcome():
     intervals = Intervals(np.array([0, 2, 4], np.int32), np.array([1, never, 5], np.int32), 6)
     source, target = process_edges(intervals, np.zeros(3, np.int64))
     assert set(zip(source.tolist(), target.tolist(), strict=True)) == {(0, 1), (0, 2)}
+
+
+@pytest.fixture
+def small_parts(monkeypatch):
+    """Let small histories take many blocks and passes, as large ones do."""
+    monkeypatch.setattr(clocks, "BLOCK", 2)
+    monkeypatch.setattr(clocks, "CELLS", 40)
+    monkeypatch.setattr(causes, "AT_ONCE", 1)
+    monkeypatch.setattr(visibility, "_READERS", 1)
+
+
+@pytest.mark.usefixtures("small_parts")
+@pytest.mark.parametrize("seed", range(30))
+def test_the_clocks_count_what_reaches_each_vertex(seed):
+    """The graph may have cycles, and vertices whose numbers contradict its order."""
+    rng = random.Random(seed)
+    size, lines = rng.randint(2, 40), rng.randint(1, 6)
+    edges = [(a, min(max(a + rng.randint(-2, 6), 0), size - 1)) for a in rng.choices(range(size), k=size)]
+    marks = [(vertex, vertex % lines, rng.randint(1, 40_000)) for vertex in rng.sample(range(size), size // 2)]
+    lines = max(line for _, line, _ in marks) + 1
+    expected = np.zeros((size, lines), np.int64)
+    for vertex, line, turn in marks:
+        expected[vertex, line] = turn
+    for a, b in edges * size:
+        expected[b] = np.maximum(expected[a], expected[b])
+    one, other = (np.array(rng.choices(range(size), k=size)) for _ in range(2))
+    found = np.zeros((2, size, lines), np.int64)
+    graph = [Edges(*np.array(edges, np.int32).T)]
+    for part in clocks.clocks_of(size, graph, clocks.Marks(*np.array(marks).T), (one, other)):
+        for line in part.lines:
+            found[:, part.pairs, line] += [part.table[part.one + line], part.table[part.other + line]]
+    assert found.tolist() == [expected[one].tolist(), expected[other].tolist()]
+
+
+def sometimes_stale(rng):
+    """Return serial transactions that read one key and write another one, and whether they are causally consistent."""
+    history, writers, last = Txns("rw-register"), {key: [0] for key in "abcdef"}, {}
+    causes, order = nx.DiGraph(), nx.DiGraph()
+    for txn in range(1, 25):  # each writes its number, and 0 stands for the initial values
+        process, (read, written) = rng.randrange(10), rng.sample(list(writers), 2)
+        seen = rng.choice(writers[read][-2:]) if rng.random() < 0.25 else writers[read][-1]
+        history.txn(process, f"r {read} {seen or 'nil'}; w {written} {txn}")
+        causes.add_edges_from([(seen, txn), (last.get(process, 0), txn)])
+        order.add_edges_from((other, seen) for other in nx.ancestors(causes, txn) & set(writers[read]) - {seen})
+        last[process] = txn
+        writers[written].append(txn)
+    return history, nx.is_directed_acyclic_graph(nx.compose(causes, order))
+
+
+@pytest.mark.usefixtures("small_parts")
+def test_a_check_in_small_parts_agrees_with_the_definition():
+    decided = set()
+    for seed in range(25):
+        history, is_causal = sometimes_stale(random.Random(seed))
+        models = history.judge(models=(TRANSACTIONAL_CAUSAL,)).models
+        assert models[TRANSACTIONAL_CAUSAL] is is_causal
+        decided.add((models[SESSION_READ_ATOMIC], is_causal, models[STRONG_TRANSACTIONAL_CAUSAL]))
+    assert decided >= {(True, False, False), (True, True, False)}
 
 
 @pytest.mark.parametrize("seed", range(20))
