@@ -1,104 +1,175 @@
-"""CPU seconds of the whole command `quorumquake check`, beside other checkers if they are installed.
+"""CPU seconds of the whole command `quorumquake check`, beside other checkers, other formats and shorter histories.
 
-    python benchmarks/bench_peers.py [--alone] [OPERATIONS]        (default: 1000000; --alone: without the others)
+    python benchmarks/bench_peers.py [--alone] [--keep FOLDER] [--only WORD] [--tries N] [OPERATIONS]
 
-The histories are those of ``bench_transactions.py`` and ``bench_registers.py``. The peers get the same operations in
-their own format: AWDIT (https://github.com/lassemoldrup/AWDIT) if `awdit` is on the PATH, and Porcupine if Go can build
+It prints a table in Markdown, with the ratio and the goal of each row. The histories are those of
+``bench_transactions.py`` and ``bench_registers.py``. The peers get the same operations in their own format: AWDIT
+(https://github.com/lassemoldrup/AWDIT) if `awdit` is on the PATH, and Porcupine if Go can build
 ``benchmarks/porcupine``. Other programs disturb the times, so only the ratios within one run of this script count.
 """
 
 from __future__ import annotations
 
+import argparse
+import functools
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Final, NamedTuple
 
-import bench_registers
-import bench_transactions
-import msgspec
+from peer_histories import PROCESSES, File, provide
 
-from quorumquake.checkers.models import is_model
-from quorumquake.harness.core.op import OK, Op
+from quorumquake.harness.history.native_build import reader_program
 
-OF_AWDIT = {"read-committed": "read-committed", "read-atomic": "read-atomic", "transactional-causal": "causal"}
-SMALL = 100  # operations
-
-
-def main(size: int, *, alone: bool) -> None:
-    print(f"{'history':<13} {'checked':<22} {'CPU s':>7} {'wall s':>7}  peer")
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        lists, registers = folder / "list-append.jsonl", folder / "rw-register.jsonl"
-        bench_transactions.generate(lists, "list-append", size, invalid=False)
-        show("list-append", "strict-serializable", check(lists, "strict-serializable"))
-        bench_transactions.generate(registers, "rw-register", size, invalid=False)
-        for model, own in OF_AWDIT.items():
-            if is_model(model):
-                show("rw-register", model, check(registers, model), "" if alone else awdit(registers, own))
-        bench_registers.generate(folder, size, 100, 32, [])
-        file, columns, hidden = (folder / each for each in ("history.jsonl", "columns.bin", "hidden"))
-        columns.rename(hidden)
-        show("registers", "linearizable", check(file, "linearizable"), "" if alone else porcupine(file, folder))
-        hidden.rename(columns)
-        show("registers", "from columns.bin", check(file, "linearizable"))
-        small = folder / "small.jsonl"
-        bench_transactions.generate(small, "list-append", SMALL, invalid=False)
-        show("list-append", f"{SMALL} operations", check(small, "strict-serializable"))
-    show("", "--version", measure([sys.executable, "-m", "quorumquake", "--version"]))
+CHECK: Final = (sys.executable, "-m", "quorumquake", "check")
+WITHOUT_GO: Final = """
+import os
+os.environ["OPENBLAS_NUM_THREADS"] = "1"  # as the command does before it imports numpy
+from quorumquake.harness import cli
+from quorumquake.harness.history import reader
+reader.read_natively = lambda *_: None
+raise SystemExit(cli.main())
+"""
+CHECK_IN_PYTHON: Final = (sys.executable, "-c", WITHOUT_GO, "check")
+AWDIT: Final = (  # the work, our model, its level, the goal
+    ("read committed", "read-committed", "read-committed", 0.8),
+    ("read atomic", "read-atomic", "read-atomic", 1),
+    ("causal", "transactional-causal", "causal", 0.35),
+)
+LONG_S: Final = 8  # a row with a longer command is not tried again
 
 
-def show(history: str, what: str, own: tuple[float, float], peer: str = "") -> None:
-    print(f"{history:<13} {what:<22} {own[0]:>7.2f} {own[1]:>7.2f}  {peer}", flush=True)
+class Command(NamedTuple):
+    """A command for a valid history.
+
+    Attributes:
+        words: all but the last argument.
+        file: the last argument.
+        says: what it must print, if its exit code does not tell the verdict.
+    """
+
+    words: tuple[str, ...]
+    file: File
+    says: str = ""
 
 
-def measure(command: Sequence[str]) -> tuple[float, float]:
-    """Return the CPU seconds and the seconds by the clock. The command must succeed: its history is valid."""
-    before, started = os.times(), time.monotonic()
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    took, after = time.monotonic() - started, os.times()
-    if done.returncode:
-        sys.exit(f"{' '.join(command)}: exit code {done.returncode}\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
-    return after.children_user + after.children_system - before.children_user - before.children_system, took
+class Usage(NamedTuple):
+    """What a command took, with its child processes: CPU seconds, and the peak memory of the largest one."""
+
+    seconds: float
+    megabytes: int
 
 
-def check(file: Path, model: str) -> tuple[float, float]:
-    return measure([sys.executable, "-m", "quorumquake", "check", str(file), "--model", model])
+class Row(NamedTuple):
+    """Two commands side by side.
+
+    Attributes:
+        work: what the first one does.
+        own: the first one.
+        beside: what the second one is.
+        other: the second one; None if its program is missing.
+        goal: the greatest ratio of their times.
+        of_memory: whether the goal also holds for their memory.
+    """
+
+    work: str
+    own: Command
+    beside: str
+    other: Command | None
+    goal: float
+    of_memory: bool = False
 
 
-def completions(file: Path) -> Iterator[Op]:
-    decode = msgspec.json.Decoder(Op).decode
-    with file.open("rb") as lines:
-        yield from (op for op in map(decode, lines) if op.type == OK)
+def main(folder: Path, size: int, *, alone: bool, only: str, tries: int) -> None:
+    if reader_program() is None:
+        print("Python reads all histories, because Go could not build the reader", file=sys.stderr)
+    peers = (None, None) if alone else (shutil.which("awdit"), build_porcupine(folder))
+    rows = [row for row in (*beside_peers(size, *peers), *beside_itself(size)) if only in f"{row.work} {row.beside}"]
+    provide(folder, [command.file for row in rows for command in (row.own, row.other) if command])
+    measured = functools.cache(lambda command, _try: measure(command, folder))
+    print("| work | quorumquake | beside | | ratio | goal |\n|---|---|---|---|---|---|")
+    for row in rows:
+        pairs: list[list[Usage]] = []
+        while not pairs or (len(pairs) < tries and max(pairs[0]).seconds < LONG_S):
+            pairs.append([measured(command, len(pairs)) for command in (row.own, row.other) if command])
+        print(line_of(row, *map(min, zip(*pairs, strict=True))), flush=True)
 
 
-def awdit(file: Path, level: str) -> str:
-    """Measure AWDIT on the committed transactions, in the format of Plume, where 0 is the initial value."""
-    program = shutil.which("awdit")
-    if program is None:
-        return ""
-    text = file.with_suffix(".txt")
-    if not text.exists():
-        with text.open("w") as out:
-            for number, op in enumerate(completions(file)):
-                out.writelines(f"{f}({key},{value or 0},{op.process},{number})\n" for f, key, value in op.value)
-    return f"{measure([program, 'check', '-i', level, str(text)])[0]:.2f} AWDIT"
+def beside_peers(size: int, awdit: str | None, porcupine: str | None) -> Iterator[Row]:
+    file = File("rw-register", size)
+    for work, model, level, goal in AWDIT:
+        peer = Command((awdit, "check", "-i", level), file._replace(suffix="plume"), "Consistent.") if awdit else None
+        yield Row(f"rw-register, {work}", Command((*CHECK, "--model", model), file), "AWDIT", peer, goal)
+    file = File("registers", size)
+    peer = Command((porcupine,), file) if porcupine else None
+    yield Row("registers, linearizable", Command(CHECK, file), "Porcupine", peer, 0.18)
 
 
-def porcupine(file: Path, folder: Path) -> str:
-    """Measure Porcupine, which reads the same file."""
+def beside_itself(size: int) -> Iterator[Row]:
+    for name in ("registers", "list-append"):
+        edn, json = (Command(CHECK, File(name, size, suffix)) for suffix in ("edn", "jsonl"))
+        yield Row(f"{name} in EDN", edn, "JSON lines", json, 2)
+    for name, work in (
+        ("crowd", f"causal, {PROCESSES:,} processes"),
+        ("crowd-stale", "causal, the same, a stale read"),
+    ):
+        long, short = (Command((*CHECK, "--model", "transactional-causal"), File(name, n)) for n in (size, size // 10))
+        yield Row(work, long, f"{size // 10:,} operations", short, 12)
+    for name in ("registers", "list-append"):
+        json = Command(CHECK_IN_PYTHON, File(name, size // 5))
+        for suffix, form in (("txt", "history.txt"), ("csv", "CSV")):
+            own = Command(CHECK_IN_PYTHON, File(name, size // 5, suffix))
+            yield Row(f"{name} in {form}, {size // 5:,}", own, "JSON lines in Python", json, 2, of_memory=True)
+
+
+def line_of(row: Row, own: Usage, other: Usage | None = None) -> str:
+    """Return a line of the table."""
+
+    def text(usage: Usage) -> str:
+        return f"{usage.seconds:.1f} s" + f"; {usage.megabytes} MB" * row.of_memory
+
+    if other is None:
+        return f"| {row.work} | {text(own)} | {row.beside} | not measured | | {row.goal:g} |"
+    ratios = [own.seconds / other.seconds, *[own.megabytes / other.megabytes] * row.of_memory]
+    ratio, goal = "; ".join(f"{each:.2f}" for each in ratios), f"{row.goal:g}" + ", missed" * (max(ratios) > row.goal)
+    return f"| {row.work} | {text(own)} | {row.beside} | {text(other)} | {ratio} | {goal} |"
+
+
+def measure(command: Command, folder: Path) -> Usage:
+    """Run a command; exit with an error unless it finds its history valid."""
+    words: Sequence[str] = [*command.words, str(command.file.path(folder))]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        assert process.stdout is not None
+        output = process.stdout.read()
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+    if process.returncode or command.says not in output:
+        sys.exit(f"{' '.join(words)} must find the history valid: exit code {process.returncode}\n{output[-2000:]}")
+    return Usage(usage.ru_utime + usage.ru_stime, usage.ru_maxrss // 1024)
+
+
+def build_porcupine(folder: Path) -> str | None:
+    """Return the program that gives our JSON lines to Porcupine; None if Go cannot build it."""
+    program, go = str(folder.resolve() / "porcupine"), shutil.which("go")
     source = Path(__file__).parent / "porcupine"
-    program = folder / "porcupine"
-    go = shutil.which("go")
-    if go is None or subprocess.run([go, "build", "-o", str(program), "."], cwd=source, check=False).returncode:
-        return ""
-    return f"{measure([str(program), str(file)])[0]:.2f} Porcupine"
+    if go is None or subprocess.run([go, "build", "-o", program, "."], cwd=source, check=False).returncode:
+        return None
+    return program
 
 
 if __name__ == "__main__":
-    sizes = [int(word) for word in sys.argv[1:] if word != "--alone"]
-    main(sizes[0] if sizes else 1_000_000, alone="--alone" in sys.argv)
+    parser = argparse.ArgumentParser()
+    parser.add_argument("size", metavar="OPERATIONS", type=int, nargs="?", default=1_000_000)
+    parser.add_argument("--alone", action="store_true", help="without AWDIT and Porcupine")
+    parser.add_argument("--keep", metavar="FOLDER", type=Path, help="keep the histories there, and use them again")
+    parser.add_argument("--only", metavar="WORD", default="", help="only the rows with this word")
+    parser.add_argument("--tries", metavar="N", type=int, default=3, help="of short commands; the best one counts")
+    given = parser.parse_args()
+    with tempfile.TemporaryDirectory() as temporary:
+        kept = given.keep or Path(temporary)
+        kept.mkdir(parents=True, exist_ok=True)
+        main(kept, given.size, alone=given.alone, only=given.only, tries=given.tries)

@@ -104,15 +104,15 @@ class Store:
         return done
 
 
-def generate(file: Path, kind: str, size: int, invalid: bool) -> None:
+def generate(file: Path, kind: str, size: int, invalid: bool, clients: int = CLIENTS) -> None:
     """A valid history: every transaction takes effect at one moment between its two entries."""
     rng = random.Random(size)
     write = "append" if kind == "list-append" else "w"
     store = Store(rng, write)
-    threads = list(range(CLIENTS))
+    threads = list(range(clients))
     running: dict[int, tuple[list, bool]] = {}
     encode = msgspec.json.Encoder().encode
-    entries, made, fresh = 0, 0, CLIENTS
+    entries, made, fresh = 0, 0, clients
     with file.open("wb") as out:
 
         def record(process: int, kind: str, value: list) -> None:
@@ -122,11 +122,11 @@ def generate(file: Path, kind: str, size: int, invalid: bool) -> None:
 
         if invalid:
             first = store.take_effect([[write, 0, 0], [write, CHAIN, 0]])
-            record(CLIENTS, "invoke", [["r", LATER, None], *first])
-            record(CLIENTS, "ok", [["r", LATER, [1] if write == "append" else 1], *first])
+            record(clients, "invoke", [["r", LATER, None], *first])
+            record(clients, "ok", [["r", LATER, [1] if write == "append" else 1], *first])
             fresh += 1
         while made < size or running:
-            thread = rng.randrange(CLIENTS)
+            thread = rng.randrange(clients)
             process = threads[thread]
             if process not in running:
                 if made < size:

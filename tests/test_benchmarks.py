@@ -16,7 +16,7 @@ SMALL = {
     "bench_cycles": ["200"],
     "bench_incidents": ["1", "1", "conflict-with-itself"],
     "bench_many_runs": ["1", "21", "1"],
-    "bench_peers": ["--alone", "200"],
+    "bench_peers": ["--alone", "--tries", "1", "200"],
     "bench_reading": ["200"],
     "bench_recorder": ["200"],
     "bench_registers": ["200:5:4"],
