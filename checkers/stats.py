@@ -10,7 +10,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from quorumquake.checkers.arrays import calls_of, f_code, grouped
+from quorumquake.checkers.arrays import calls_of, distinct, f_code, grouped
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import READBACK
@@ -155,7 +155,7 @@ def _between_successes(history: HistoryLike) -> tuple[Longs, Longs]:
     times, kinds = history.time[work], history.type[work]
     open_after = np.cumsum(np.where(kinds == INVOKE_CODE, 1, -1))  # the operations under way after each entry
     idle = np.flatnonzero((open_after[:-1] == 0) & (np.diff(times) > NOTABLE_NS))
-    marks = np.unique(np.concatenate((times[:1], times[kinds == OK_CODE], times[idle], times[idle + 1], times[-1:])))
+    marks = distinct(np.concatenate((times[:1], times[kinds == OK_CODE], times[idle], times[idle + 1], times[-1:])))
     tried = ~np.isin(marks[:-1], times[idle])
     return marks[:-1][tried], marks[1:][tried]
 
