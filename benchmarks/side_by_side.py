@@ -28,7 +28,8 @@ from quorumquake.harness.core.database_url import is_database
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.execution import Watcher, record_run
+from quorumquake.harness.core.watcher import Watcher
+from quorumquake.harness.execution import record_run
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

@@ -255,6 +255,8 @@ _OF_DATA: Final = {
         "A read found a version, but not its value, although garbage collection had not passed its timestamp."),
     "damaged-value": Description("values", "Damaged long value",
         "A read returned a value whose padding is not the one that was written."),
+    "old-data-changed": Description("old-data", "Old data changed",
+        "A key of an earlier epoch of a long run was lost or has changed, although nothing wrote it."),
     "lost-row": Description("rows", "Lost row", "A row was acknowledged, but a later read does not have it."),
     "doubled-row": Description("rows", "Doubled row", "A row was written once, but it is there twice."),
     "sold-twice": Description("stock", "Sold twice", "The same piece was sold to two customers."),

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from textwrap import shorten
 from typing import Final, Literal
 
+import msgspec
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of
@@ -24,11 +25,54 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.user_errors import MISTAKES
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, OK_CODE
-from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 
 LEAST_PER_S: Final = 2  # successful operations in the main phase, on average
 MOST_INFO: Final = 0.2  # share of operations with an unknown outcome, which can hide anything
+
+
+class Shown(msgspec.Struct):
+    """What the clients did in a history, as far as ``Coverage`` asks. That of a long run is the sum of its epochs.
+
+    Attributes:
+        main: successful operations before the final phase.
+        final: successful operations of the final phase.
+        operations: all operations.
+        info: those with an unknown outcome.
+        span: the times of the first and the last entry of the main phase.
+        modes: how many transactions committed and read in each way.
+        overlapped: whether two of them overlapped, if that is required.
+        unfinished: why the final phase proves too little.
+        mistake: the first error in the code of the workload.
+        first_error: the first error of an operation with an unknown outcome.
+    """
+
+    main: int = 0
+    final: int = 0
+    operations: int = 0
+    info: int = 0
+    span: list[int] = []
+    modes: dict[str, int] = {}
+    overlapped: bool = False
+    unfinished: str = ""
+    mistake: str = ""
+    first_error: str = ""
+
+    def __add__(self, later: Shown) -> Shown:
+        """Add an epoch. Whether it has finished is not the question here, but that of the checker ``epochs``."""
+        times, modes = [*self.span, *later.span], Counter(self.modes) + Counter(later.modes)
+        return Shown(
+            self.main + later.main,
+            self.final + later.final,
+            self.operations + later.operations,
+            self.info + later.info,
+            [min(times), max(times)] if times else [],
+            {mode: modes[mode] for mode in _MODES if modes[mode]},
+            self.overlapped or later.overlapped,
+            mistake=self.mistake or later.mistake,
+            first_error=self.first_error or later.first_error,
+        )
 
 
 class Coverage:
@@ -49,8 +93,7 @@ class Coverage:
         """Set the minimum.
 
         Args:
-            main: successful operations before the final phase; a long run needs more, see ``_least_for``. 0: no
-                minimum.
+            main: successful operations before the final phase; a long run needs ``LEAST_PER_S``. 0: no minimum.
             final: successful operations of the final phase.
             faults: the kinds of each requested fault; at least one of them must be verified.
             modes: the requested ways to commit and to read; each of them must have happened.
@@ -67,12 +110,34 @@ class Coverage:
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Judge a ``harness.history.history.History``."""
         del context
-        ok = clients_work(history) & (history.type == OK_CODE)
+        return self.judge(self.measure(history), faults_of(history) if self._faults else [])
+
+    def measure(self, history: History) -> Shown:
+        """Measure what the clients did."""
+        work = clients_work(history)
+        ok = work & (history.type == OK_CODE)
         begin = _begin_of_final_phase(history)
-        main, final = int(ok[:begin].sum()), int(ok[begin:].sum())
-        least_main = max(self._main, _least_for(history, begin, self._limit_ns)) if self._main else 0
-        share = outcomes(history)["info_share"]
-        injected = faults_of(history) if self._faults else []
+        main, final, counts = int(ok[:begin].sum()), int(ok[begin:].sum()), outcomes(history)
+        times = history.time[:begin][work[:begin]]
+        return Shown(
+            main,
+            final,
+            operations=counts["ok"] + counts["fail"] + counts["info"],
+            info=counts["info"],
+            span=[int(times[0]), int(times[-1])] if len(times) else [],
+            modes=modes_used(history) if self._modes else {},
+            overlapped=bool(main) and self._has_overlap(history, begin),
+            unfinished=_unfinished(history, begin) if final >= self._final > 0 else "",
+            mistake=_first_error(history, _is_mistake),
+            first_error=_first_error(history),
+        )
+
+    def judge(self, shown: Shown, injected: Sequence[InjectedFault]) -> Verdict:
+        """Judge what the clients did, and the faults."""
+        main, final, modes, mistake = shown.main, shown.final, shown.modes if self._modes else {}, shown.mistake
+        length_ns = min(shown.span[1] - shown.span[0], self._limit_ns) if shown.span else 0
+        least_main = max(self._main, int(length_ns) * LEAST_PER_S // SECOND) if self._main else 0
+        share = round(shown.info / shown.operations, 6) if shown.operations else 0.0
         seen: dict[str, dict[str, int]] = {}
         for name, kinds in self._faults.items():
             verified = [fault.verified for fault in injected if fault.kind in kinds]
@@ -83,24 +148,21 @@ class Coverage:
             for phase, count, least in (("main", main, least_main), ("final", final, self._final))
             if count < least
         ]
-        if final >= self._final > 0 and (reason := _unfinished(history, begin)):
-            reasons.append(reason)
+        reasons += [shown.unfinished] if shown.unfinished else []
         reasons += [
             f"no verified fault of {name} ({counts['tried']} tried)"
             for name, counts in seen.items()
             if not counts["verified"]
         ]
-        modes = _modes_used(history) if self._modes else {}
-        if missing := [_MODES[mode] for mode in self._modes if not modes.get(mode)]:
+        if missing := modes_missed(modes, self._modes):
             reasons.append(f"requested, but never happened: {', '.join(missing)}")
-        mistake = _first_error(history, _is_mistake)
         if mistake:
             reasons.append(f"the workload could not carry out an operation: {mistake}")
         if share > MOST_INFO:
             reason = f"{share:.0%} of the operations have an unknown outcome, at most {MOST_INFO:.0%} allowed"
-            first = "" if mistake else _first_error(history)
+            first = "" if mistake else shown.first_error
             reasons.append(f"{reason} (the first error: {first})" if first else reason)
-        if main and not self._has_overlap(history, begin):
+        if main and not shown.overlapped:
             reasons.append(_NO_OVERLAP + (_CONNECTIONS if self._overlap == "transactions" else ""))
         reasons += [f"nothing proves that a {kind} was in force" for kind in dict.fromkeys(unproved)]
         partly = ", ".join(
@@ -134,13 +196,12 @@ _MODES: Final = {
 }
 
 
-def modes_missed(history: History, modes: Sequence[str]) -> list[str]:
-    """Return the words for those of these ways to commit and to read that never happened."""
-    used = _modes_used(history) if modes else {}
+def modes_missed(used: Mapping[str, int], modes: Sequence[str]) -> list[str]:
+    """Return the words for those of these ways to commit and to read that never happened; see ``modes_used``."""
     return [_MODES[mode] for mode in modes if mode not in used]
 
 
-def _modes_used(history: History) -> dict[str, int]:
+def modes_used(history: History) -> dict[str, int]:
     """Count the successful transactions that committed in each way, and those with a read of each kind."""
     used: Counter[str | None] = Counter()
     for op in history.ops(OK_CODE):
@@ -162,12 +223,6 @@ def _is_mistake(word: str) -> bool:
     """Return whether an error comes from the workload, not from the cluster or the network."""
     kind = getattr(builtins, word, None)
     return word in ("unrecordable", WORKLOAD_ERROR) or (isinstance(kind, type) and issubclass(kind, MISTAKES))
-
-
-def _least_for(history: HistoryLike, begin_of_final: int, limit_ns: float) -> int:
-    """Return how many operations must succeed in a main phase of this length, or in one of ``limit_ns``."""
-    times = history.time[:begin_of_final][clients_work(history)[:begin_of_final]]
-    return int(min(times[-1] - times[0], limit_ns)) * LEAST_PER_S // SECOND if len(times) else 0
 
 
 def _unfinished(history: HistoryLike, begin_of_final: int) -> str:

@@ -22,7 +22,7 @@ from __future__ import annotations
 import functools
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
@@ -51,14 +51,14 @@ class Version(NamedTuple):
     deleted: bool = False
 
 
-class SeenTxn(msgspec.Struct):
-    """What the history notes of a transaction that succeeded.
+class SeenTxn(msgspec.Struct, gc=False):
+    """What the history notes of a transaction that succeeded. A million of them must fit into memory.
 
     Attributes:
         position: the position of its completion.
         read_ts: the timestamp at which all its reads were made; None if the client does not reveal it.
         commit_ts: its commit timestamp; None if it wrote nothing.
-        reads: the key and the writer of each version that it read.
+        seen: the key and the writer of each version that it read, one after the other.
         scanned: whether all keys without a read were absent.
         written: the keys that it wrote.
         deleted: those of them that it deleted.
@@ -67,14 +67,20 @@ class SeenTxn(msgspec.Struct):
     position: int
     read_ts: int | None
     commit_ts: int | None
-    reads: list[tuple[Key, str | None]]
+    seen: tuple[Any, ...]
     scanned: bool
-    written: list[Key]
-    deleted: frozenset[Key]
+    written: tuple[Key, ...]
+    deleted: tuple[Key, ...]
+
+    @property
+    def reads(self) -> Iterator[tuple[Key, str | None]]:
+        """The pairs in ``seen``."""
+        each = iter(self.seen)
+        return zip(each, each, strict=True)
 
     @staticmethod
-    def of(position: int, notes: Mapping[str, Any]) -> SeenTxn:
-        """Read the notes of a transaction.
+    def of(position: int, notes: Mapping[str, Any], shared: Callable[[Any], Any] = lambda each: each) -> SeenTxn:
+        """Read the notes of a transaction. ``shared`` returns one object for all equal keys and writers.
 
         A pessimistic one reads each key when it locks it. Only a commit proves that it still held all locks at its last
         for_update_ts, so that nothing it had read had changed by then.
@@ -87,10 +93,10 @@ class SeenTxn(msgspec.Struct):
             position,
             read_ts,
             commit_ts,
-            notes.get("reads", []),
+            tuple([shared(each) for key, writer in notes.get("reads", ()) for each in (key, writer)]),
             notes.get("scanned", False),
-            list(dict.fromkeys(notes.get("written", []))),  # older versions named a key once for each write
-            frozenset(notes.get("deleted", ())),
+            tuple(dict.fromkeys(map(shared, notes.get("written", ())))),  # older versions named a key for each write
+            tuple(notes.get("deleted", ())),
         )
 
 
@@ -173,6 +179,12 @@ class UnknownDeletions:
         return since
 
 
+class _Shared(dict[Any, Any]):
+    def __missing__(self, value: Any) -> Any:
+        self[value] = value
+        return value
+
+
 class Snapshots:
     """The checker of timestamps."""
 
@@ -181,10 +193,11 @@ class Snapshots:
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Judge a ``harness.history.history.History``. Anomalies that the requested models allow are no failure."""
         timelines, txns, named = Timelines(), [], False
+        shared = _Shared().__getitem__
         for op in history.ops(OK_CODE):
             for notes in transactions_in(op) if op.process != NEMESIS else ():
-                txns.append(txn := SeenTxn.of(op.index, notes))
-                timelines.add(txn, notes.get("writer", ""))
+                txns.append(txn := SeenTxn.of(op.index, notes, shared))
+                timelines.add(txn, shared(notes.get("writer", "")))
                 named |= "writer" in notes  # older versions noted neither writers nor timestamps of reads
         timelines.sort(txns)
         evidence = FoundAnomalies(history.pair)
@@ -276,7 +289,7 @@ class _Contradictions:
             ts = txn.read_ts
             if ts is None:
                 continue
-            own = {key for key, _ in txn.reads}
+            own = {key for key, _ in txn.reads} if txn.scanned else ()
             absent = [(key, None) for key in self._timelines.versions if key not in own] if txn.scanned else []
             for key, writer in (*txn.reads, *absent):
                 seen = self._timelines.committed(key, writer)

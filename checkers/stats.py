@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -17,14 +17,14 @@ from quorumquake.harness.core.op import READBACK
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, OK_CODE
-from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery, faults_of, in_force
+from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery, faults_of
 from quorumquake.harness.history.history import History
 
 NOTABLE_NS: Final = SECOND  # shorter outages are not reported
 _NEVER: Final = np.iinfo(np.int64).max
-_QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99, "max": 1.0}
+QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99, "max": 1.0}
 _ERRORS_READ: Final = 2000  # of a history with more errors, evenly spread: only the JSON lines hold them
-_KINDS: Final = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
+OUTCOMES: Final = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
 
 
 class Stats:
@@ -35,22 +35,24 @@ class Stats:
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Measure a ``harness.history.history.History``."""
         del context
-        faults = faults_of(history)
-        measure_recovery(faults, history)
-        longest = max(outages(history, faults), key=lambda outage: outage.length, default=None)
-        recoveries = [(fault, fault.recovery) for fault in faults if fault.recovery]
-        details = {
-            "operations": outcomes(history),
-            "by_f": by_kind(history),
-            "errors": _errors(history),
-            "longest_outage": longest and {"begin_ns": longest.begin, "end_ns": longest.end},
-            "served_share": served_share(history),
-            "recoveries": [
-                {"kind": fault.kind, "end_ns": fault.end_ns, "first_ns": found.first_ns, "last_ns": found.last_ns}
-                for fault, found in recoveries
-            ],
-        }
-        return Verdict(self.name, valid=True, details=details)
+        details = {"operations": outcomes(history), "by_f": by_kind(history), "errors": count_errors(history)}
+        return Verdict(self.name, valid=True, details=details | availability(history))
+
+
+def availability(history: History, threads: int = 0) -> dict[str, Any]:
+    """Return the longest outage, the share of the time without outages, and the recoveries from the faults."""
+    faults = faults_of(history)
+    measure_recovery(faults, history, threads)
+    longest = max(outages(history, ()), key=lambda outage: outage.length, default=None)
+    return {
+        "longest_outage": longest and {"begin_ns": longest.begin, "end_ns": longest.end},
+        "served_share": served_share(history),
+        "recoveries": [
+            {"kind": fault.kind, "end_ns": fault.end_ns, "first_ns": found.first_ns, "last_ns": found.last_ns}
+            for fault in faults
+            if (found := fault.recovery)
+        ],
+    }
 
 
 def outcomes(history: HistoryLike) -> dict[str, Any]:
@@ -73,22 +75,22 @@ def by_kind(history: HistoryLike) -> dict[str, dict[str, Any]]:
 
 
 def _counts(kinds: NDArray[Any]) -> dict[str, Any]:
-    counts: dict[str, Any] = {name: int((kinds == code).sum()) for name, code in _KINDS.items()}
+    counts: dict[str, Any] = {name: int((kinds == code).sum()) for name, code in OUTCOMES.items()}
     total = sum(counts.values())
     return counts | {"info_share": round(counts["info"] / total, 6) if total else 0.0}
 
 
 def _latencies(took: Longs, kinds: NDArray[Any]) -> dict[str, dict[str, int]]:
     found = {}
-    for name, code in _KINDS.items():
+    for name, code in OUTCOMES.items():
         own = took[kinds == code]
         if len(own):
-            quantiles = np.quantile(own, list(_QUANTILES.values()), method="inverted_cdf")  # latencies that occurred
-            found[name] = dict(zip(_QUANTILES, quantiles.astype(int).tolist(), strict=True))
+            quantiles = np.quantile(own, list(QUANTILES.values()), method="inverted_cdf")  # latencies that occurred
+            found[name] = dict(zip(QUANTILES, quantiles.astype(int).tolist(), strict=True))
     return found
 
 
-def _errors(history: HistoryLike) -> dict[str, Any]:
+def count_errors(history: HistoryLike) -> dict[str, Any]:
     """Count the words of errors by outcome."""
     work = clients_work(history)
     at = np.flatnonzero(work & np.isin(history.type, (FAIL_CODE, INFO_CODE)) & (history.pair >= 0))
@@ -133,7 +135,7 @@ def outages(history: HistoryLike, faults: Sequence[InjectedFault]) -> list[Outag
         return []
     lengths = ends - begins
     found = np.union1d(np.flatnonzero(lengths > NOTABLE_NS), np.argmax(lengths))
-    return [_outage(int(begins[at]), int(ends[at]), faults) for at in found]
+    return with_causes(zip(begins[found].tolist(), ends[found].tolist(), strict=True), faults)
 
 
 def served_share(history: HistoryLike) -> float | None:
@@ -160,11 +162,18 @@ def _between_successes(history: HistoryLike) -> tuple[Longs, Longs]:
     return marks[:-1][tried], marks[1:][tried]
 
 
-def _outage(begin: int, end: int, faults: Sequence[InjectedFault]) -> Outage:
-    active = in_force(faults, begin, end)
-    is_calm = all(fault.start_ns > begin for fault in active)
-    ended = [fault for fault in faults if fault.error is None and fault.end_ns < begin] if is_calm else []
-    return Outage(begin, end, tuple(active), max(ended, key=lambda fault: fault.end_ns, default=None))
+def with_causes(spans: Iterable[tuple[int, int]], faults: Sequence[InjectedFault]) -> list[Outage]:
+    """Return the outages with these begins and ends. A day has thousands of them, and of faults."""
+    faults = [fault for fault in faults if fault.error is None]
+    starts, ends = np.array([(fault.start_ns, fault.end_ns) for fault in faults], np.int64).reshape(-1, 2).T
+
+    def outage(begin: int, end: int) -> Outage:
+        active = np.flatnonzero((starts <= end) & (ends >= begin))
+        ended = np.flatnonzero(ends < begin)
+        last = faults[ended[np.argmax(ends[ended])]] if len(ended) and (starts[active] > begin).all() else None
+        return Outage(begin, end, tuple(faults[at] for at in active.tolist()), last)
+
+    return [outage(*span) for span in spans]
 
 
 def measure_recovery(faults: Sequence[InjectedFault], history: HistoryLike, threads: int = 0) -> None:

@@ -21,6 +21,7 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.options import CheckOptions, HistoryOptions
 from quorumquake.harness.core.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
 from quorumquake.harness.core.verdict import Results, exit_code
+from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, long_run_at
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
 from quorumquake.harness.judge import Report, judge_file
@@ -71,7 +72,8 @@ def check(targets: Sequence[str], options: CheckOptions) -> ExitCode:
 def _judge_limited(target: str, options: CheckOptions) -> tuple[_Message, Ended]:
     """Judge one target in a child process. If that does not finish, its last results count."""
     started, cpu = time.monotonic(), _cpu_of_children()
-    limits = Limits(options.check_timeout_s, options.check_memory)
+    run = long_run_at(Path(target))
+    limits = Limits(options.check_timeout_s * (len(epochs_of(run)) if run else 1), options.check_memory)
     child = run_limited(
         limits, lambda send: _judge(target, options, lambda message: send(msgspec.json.encode(message)))
     )
@@ -122,12 +124,16 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _Message:
     path = Path(target)
     if not path.exists():
         raise UsageError(f"there is no run or history at {target}")
-    if in_run_folder(path):
+    if in_run_folder(path) or EpochFolder.at(path):
         return _outcome_of_run(target, options, report)
     keep_freed_memory()
     is_json = options.format == "json"  # the text does not show the SHA-256
     results, history = judge_history(path, options, report, _read_known(options), sha256=is_json)
-    if is_json:
+    return _outcome_of_file(target, options, results, history)
+
+
+def _outcome_of_file(target: str, options: CheckOptions, results: Results, history: History) -> _Message:
+    if options.format == "json":
         return _Message(output=results_json(results, target), code=results.exit_code)
     found = outcomes(history)
     counts = (found["ok"], found["fail"], found["info"])
@@ -140,12 +146,15 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
     for name, value in {**own, "--order": options.order, "--ignore-fields": options.ignore_fields}.items():
         if value not in (None, ()):
             raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
-    from quorumquake.harness.judge_run import judge_run  # noqa: PLC0415 (only needed for runs, and slow)
-    from quorumquake.harness.stored_run import read_results  # noqa: PLC0415 (as judge_run)
+    from quorumquake.harness.judge_run import judge_again  # noqa: PLC0415 (only needed for runs, and slow)
+    from quorumquake.harness.stored_run import read_results  # noqa: PLC0415 (as judge_again)
 
+    if epoch := EpochFolder.at(Path(target)):
+        results, history = judge_epoch(epoch, options, _read_known(options) if options.known is not None else None)
+        return _outcome_of_file(target, options, results, history)
     folder = RunFolder.open(Path(target))
     before, deadline = read_results(folder), _search_deadline(options)
-    results, history = judge_run(
+    results, history = judge_again(
         folder,
         interrupted=before.interrupted,
         models=options.model,
@@ -161,6 +170,20 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
         error = str(failure)
     output = run_output(results, history, options.format, folder, target)
     return _Message(output=output, error=error, code=results.exit_code)
+
+
+def judge_epoch(
+    epoch: EpochFolder, options: HistoryOptions, known: Sequence[KnownAnomaly] | None = None
+) -> tuple[Results, History]:
+    """Judge one epoch of a long run by itself. Raises UsageError."""
+    from quorumquake.harness.judge_run import check_of  # noqa: PLC0415 (as in _outcome_of_run)
+    from quorumquake.harness.stored_run import read_spec  # noqa: PLC0415
+
+    check = check_of(read_spec(epoch.run), options.model, known, _search_deadline(options))
+    history = check.load(epoch.open())
+    if history is None:
+        raise UsageError(f"{epoch.path} has no operations")
+    return check.judge(history).results, history
 
 
 def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:

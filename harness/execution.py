@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -25,8 +26,9 @@ from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.batch_scheduling import batch_scheduling
+from quorumquake.harness.core.epoch_sizes import is_planned_long, why_no_epochs
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
-from quorumquake.harness.core.generators import on_nemesis, phases, unless
+from quorumquake.harness.core.generators import deferred, on_nemesis, phases, unless
 from quorumquake.harness.core.interfaces import Client, Generator, Inspects, StreamsChecks
 from quorumquake.harness.core.interpreter import Outcome, interpret
 from quorumquake.harness.core.lost_errors import warn_of_lost_errors
@@ -35,7 +37,10 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.signals import StopRequest
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.user_errors import explain
+from quorumquake.harness.core.watcher import Watcher
 from quorumquake.harness.deep import follow_safe_point
+from quorumquake.harness.disk_watch import DiskWatch
+from quorumquake.harness.epochs.live import LiveEpochs
 from quorumquake.harness.fail_fast import FailFast
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
@@ -49,26 +54,9 @@ from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
 from quorumquake.nemesis.client import NemesisClient
 from quorumquake.nemesis.upgrade import UPGRADE, describe_step
-from quorumquake.reports.progress import LiveLine
 
 DEADLINE_NS: Final = 10 * SECOND  # for each operation on a simulated cluster
 REAL_DEADLINE_NS: Final = 20 * SECOND  # on others, where waiting for a lock takes up to 13 s
-
-
-class Watcher:
-    """Receives the progress of a run. This one ignores it."""
-
-    def say(self, sentence: str) -> None:
-        """Report what happens now."""
-
-    def step(self, what: str) -> None:
-        """Receive the next step before or after the operations, such as ``creating the containers``."""
-
-    def observe(self, op: Op) -> None:
-        """Receive each invocation and completion."""
-
-    def tick(self) -> None:
-        """Called about ten times a second of the cluster's time, even if no operation completes."""
 
 
 class RecordingResult(msgspec.Struct):
@@ -85,7 +73,7 @@ class RecordingResult(msgspec.Struct):
     warnings: list[str] = []
 
 
-def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine | None = None) -> RecordingResult:
+def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | None = None) -> RecordingResult:
     """Run a test, and record its history in ``folder``.
 
     Raises:
@@ -93,7 +81,6 @@ def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine | None
     """
     watcher = watcher or Watcher()
     live = LiveRun(plan, folder, watcher)
-    assert live.journal is not None
     recorded = RecordingResult()
     try:
         with live.stop.on_signals(), batch_scheduling() if live.pool else contextlib.nullcontext():
@@ -110,8 +97,7 @@ def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine | None
             raise failure from failure.__cause__
         recorded.failure = failure
     finally:
-        live.recorder.close()
-        live.journal.close()
+        live.close()
     if live.stop.requested and not live.recorder.ops:
         _leave(folder, watcher)
         raise KeyboardInterrupt
@@ -119,7 +105,7 @@ def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine | None
     return recorded
 
 
-def _leave(folder: RunFolder, watcher: Watcher | LiveLine, failure: Exception | None = None) -> None:
+def _leave(folder: RunFolder, watcher: Watcher, failure: Exception | None = None) -> None:
     """Remove the folder of a run without operations. If it has logs, which can explain why, name them instead."""
     found = [log for log in (*folder.logs.glob("*.log"), folder.clients) if log.is_file() and log.stat().st_size]
     if not found:
@@ -136,21 +122,24 @@ def _leave(folder: RunFolder, watcher: Watcher | LiveLine, failure: Exception | 
 def simulate_run(plan: Plan) -> History:
     """Run a test on the simulated cluster, and return its history. Nothing is written, and no signal is handled.
 
-    The history is the same as that of ``record_run``.
+    The history is the same as that of ``record_run``, up to the first border of a long run.
     """
+    if plan.spec.epoch_size:
+        raise UsageError("--epoch-size is for runs that are recorded in a folder, not for a search: omit it")
     live = LiveRun(plan, None, Watcher())
     try:
         plan.cluster.run(live.phases())
     except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
         raise explain(error, plan.workload) from error.__cause__
-    live.recorder.close()
+    live.close()
+    assert isinstance(live.recorder, MemoryRecorder)
     return History.recorded(live.recorder)
 
 
 class LiveRun:
     """A test in progress. Without a folder it writes nothing, which only a simulated cluster allows."""
 
-    def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher | LiveLine) -> None:
+    def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher) -> None:
         self._spec, self._cluster, self._workload = plan.spec, plan.cluster, plan.workload
         self._schedule = plan.schedule
         self._folder = folder
@@ -159,17 +148,20 @@ class LiveRun:
         self.warnings: list[str] = []  # about background tasks
         self.ended_early = ""  # why
         workload = plan.workload
-        checker = workload.streaming() if plan.spec.fail_fast and isinstance(workload, StreamsChecks) else None
-        self.fail_fast = FailFast(checker)
+        self.fail_fast = FailFast(
+            workload.streaming if plan.spec.fail_fast and isinstance(workload, StreamsChecks) else None
+        )
         self.mistake: UsageError | None = None  # in the code of an operation
         self.journal = None if folder is None else Journal(folder.journal)
-        encoder = plan.workload.encoder()
-        if folder is None:
-            self.recorder = MemoryRecorder(encoder, self._observe_recorded)
-        else:
-            self.recorder = Recorder(folder.history, folder.columns, encoder, self._observe_recorded)
         self._safe_point = follow_safe_point(plan.spec, plan.workload)
         self._pruning = Pruning(plan.spec, plan.cluster)
+        self.epochs = self._disk = None
+        if folder is not None and not why_no_epochs(plan.spec):
+            self.epochs = LiveEpochs(plan, folder, watcher, self._observe_recorded, self.fail_fast)
+        self.recorder = self.epochs.recorder if self.epochs else self._one_recorder()
+        if folder is not None and is_planned_long(plan.spec):
+            plain_ops = self.epochs.sizes.first if self.epochs else math.inf
+            self._disk = DiskWatch(folder, plan.spec.time_limit_ns, plain_ops, watcher.say, self.end_early)
         self.pool = None
         if plan.cluster.pd_addresses or plan.spec.uses_sql:  # a client can hang or crash its process, or be killed
             assert folder is not None
@@ -196,6 +188,17 @@ class LiveRun:
                 journal,
                 clients=self.pool or getattr(plan.cluster, "service", None),
             )
+
+    def _one_recorder(self) -> MemoryRecorder:
+        folder, encoder, check = self._folder, self._workload.encoder(), self.fail_fast.observer()
+
+        def observe(op: Op) -> None:
+            check(op)
+            self._observe_recorded(op)
+
+        return (
+            Recorder(folder.history, folder.columns, encoder, observe) if folder else MemoryRecorder(encoder, observe)
+        )
 
     async def phases(self) -> Outcome:
         """Run all phases. However they end, heal the faults, save the logs of the nodes and release the cluster.
@@ -247,12 +250,13 @@ class LiveRun:
             yield
 
     def _observe_recorded(self, op: Op) -> None:
-        if op.index == 0 and self._folder is not None:
+        if self.recorder.ops == 1 and self._folder is not None:
             self._folder.make_latest()
         if op.f == UPGRADE and "evidence" in op.value and (sentence := describe_step(op)):
             self._watcher.say(sentence)
-        self.fail_fast.observe(op)
         self._pruning.observe(op)
+        if self._disk is not None:
+            self._disk.observe(op)
         if self.mistake is None and op.error_word == WORKLOAD_ERROR and isinstance(op.error, list):
             self.mistake = UsageError(op.error[1])
             if self.pool is not None:  # a simulated run ends soon
@@ -273,7 +277,8 @@ class LiveRun:
             self._watcher.say(f"ending the run early: {reason}")
 
     def _should_stop(self) -> bool:
-        self._watcher.tick()
+        for each in filter(None, (self._watcher, self.epochs, self._disk)):
+            each.tick()
         return self.stop.requested or self.fail_fast.found() or bool(self.alarm)
 
     async def _start(self) -> None:
@@ -345,14 +350,30 @@ class LiveRun:
         spec, workload, folder = self._spec, self._workload, self._folder
         judge_main = partial(judge_main_phase, folder) if folder and spec.extends else None
         judge_all = partial(judge_run, folder, known=()) if folder and self._cluster.pd_addresses else None
-        main = main_phase(spec, workload, self._nemesis, self._schedule, judge=judge_main, say=self._watcher.say)
+        chain = self.epochs and self.epochs.chain
+        load = chain or workload.generator()
+        main = main_phase(spec, load, self._nemesis, self._schedule, judge=judge_main, say=self._watcher.say)
         main = unless(main, lambda: bool(self.ended_early))
         healing = [] if self._nemesis is None else [on_nemesis(self._nemesis.healing())]
-        rest = [*healing, *final_phases(spec, workload, judge_all)]
-        if self._safe_point is None:
-            return phases(main, *rest)
-        main = WithCollection(main, self._safe_point, collects=COLLECT_GARBAGE not in getattr(workload, "needs", ()))
-        return Followed(phases(main, *rest), self._safe_point)
+        final = phases(*final_phases(spec, workload, judge_all))
+        if chain:
+            main = chain.beside(main)
+        if self._safe_point is not None:
+            main = WithCollection(
+                main, self._safe_point, collects=COLLECT_GARBAGE not in getattr(workload, "needs", ())
+            )
+        whole = phases(main, *healing, deferred(lambda: chain.ending() if chain and chain.is_long else final))
+        whole = chain.watching(whole) if chain else whole
+        return whole if self._safe_point is None else Followed(whole, self._safe_point)
+
+    def close(self) -> None:
+        """Close the files, and wait for the checks of the last epochs."""
+        with contextlib.closing(self.epochs) if self.epochs else contextlib.nullcontext():
+            self.recorder.close()
+            if self.journal is not None:
+                self.journal.close()
+            if self.epochs:
+                self.epochs.finish()
 
     async def _release(self) -> None:
         try:

@@ -23,12 +23,14 @@ from quorumquake.checkers.untimed import Untimed, judgeable
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.op import SET_UP
 from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.core.verdict import Results, Verdict, exit_code
 from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.reader import each_op
-from quorumquake.harness.history.run_folder import history_file, is_in_run
+from quorumquake.harness.history.run_folder import is_in_run
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 from quorumquake.harness.known import accept
@@ -108,6 +110,7 @@ def judge_file(
     report(about)
     readings = Readings(History.load(source, chosen.encoder()), order, asked)
     history = readings.history
+    require_one_bank(history)
     if history.implied.any():
         asked = tuple(models) or judgeable(asked)
         about.asked = list(asked)
@@ -137,7 +140,7 @@ def judge_file(
 
 def open_source(path: str | Path | Source, columns: Mapping[str, str] | None) -> Source:
     """Open a history in any format, or that of a folder."""
-    return as_json_lines(path if isinstance(path, Source) else Source.open(history_file(path)), columns)
+    return as_json_lines(path if isinstance(path, Source) else open_history(path), columns)
 
 
 def kind_in(source: Source, name: str | None) -> Kind:
@@ -147,7 +150,8 @@ def kind_in(source: Source, name: str | None) -> Kind:
 
 def initial_in(source: Source, initial: Any) -> Any:
     """Return the initial value of registers as far as it is known: the keys of our own runs begin with nil."""
-    return None if initial is UNSET and is_in_run(Path(source.name)) else initial
+    file = Path(source.name)
+    return None if initial is UNSET and (is_in_run(file) or is_of_long_run(file)) else initial
 
 
 def require_models(models: Sequence[str], kind: Kind) -> None:
@@ -159,6 +163,15 @@ def require_models(models: Sequence[str], kind: Kind) -> None:
             if model == CAUSAL and TRANSACTIONAL_CAUSAL in kind.models:
                 raise UsageError(f"{model} is a model of registers; of transactions ask for {TRANSACTIONAL_CAUSAL}")
             raise UsageError(f"{model} is no model of {kind.name} histories; theirs are {', '.join(kind.models)}")
+
+
+def require_one_bank(history: History) -> None:
+    """Raise a UsageError if it has all epochs of a bank. They use the same accounts, so together they make no sense."""
+    if SET_UP in history.f_names and "writer" in history.rows:
+        raise UsageError(
+            f"{history.source.name} has several epochs of a bank, each with its own money: check the folder of the "
+            f"run, or convert one of its epochs, such as RUN/epochs/00001"
+        )
 
 
 def run_checkers(

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 
-from quorumquake.checkers.coverage import modes_missed
+from quorumquake.checkers.coverage import modes_missed, modes_used
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.stored_values import NAME, failed_at_values, find_wrong_values
 from quorumquake.harness.core.interfaces import Checker, Workload
@@ -44,11 +45,11 @@ def required_modes(spec: RunSpec) -> tuple[str, ...]:
     return tuple(mode for mode in modes.unusual() if mode not in optional)
 
 
-def depth_warnings(spec: RunSpec, history: History) -> list[str]:
-    """Return what a deep run has tried without success, or could not try."""
+def depth_warnings(spec: RunSpec, history: History, used: Mapping[str, int] | None = None) -> list[str]:
+    """Return what a deep run has tried without success, or could not try. ``used``: its modes, if they are known."""
     if not spec.deep or spec.operations is not None:
         return []
-    missed = modes_missed(history, Modes.of(spec).unusual())
+    missed = modes_missed(modes_used(history) if used is None else used, Modes.of(spec).unusual())
     if not _has_collected(history):
         missed.append("garbage collection")
     warnings = [f"this deep run had no {either(missed)}"] if missed else []

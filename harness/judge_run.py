@@ -1,53 +1,33 @@
-"""Judges runs: takes the checkers of the workload and those of the run, and merges their verdicts."""
+"""Judges the run in a folder: its history, or its epochs."""
 
 from __future__ import annotations
 
-import functools
+import contextlib
 import math
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, ParamSpec
+import time
+from collections.abc import Sequence
+from typing import Final
 
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY, CLIENT_CHECKERS, blame_client, note_origin
-from quorumquake.checkers.coverage import Coverage
-from quorumquake.checkers.dropped_writes import DroppedWrites
-from quorumquake.checkers.false_failures import FalseFailures
-from quorumquake.checkers.kinds import BANK
-from quorumquake.checkers.older_histories import missing_checks
-from quorumquake.checkers.server_exits import ServerExits
-from quorumquake.checkers.snapshots import Snapshots
-from quorumquake.checkers.stuck_locks import StuckLocks
-from quorumquake.checkers.upgrade import Upgraded
 from quorumquake.cluster.reach_watch import read_reach
-from quorumquake.harness.core.errors import UsageError, unknown_name
-from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.options import RunSpec
-from quorumquake.harness.core.replaced import replaces, warn_replaced
+from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.database import (
-    claim_of,
-    deployment_warnings,
-    doubt_assumed,
-    has_tikv_transactions,
-    judge_replicas,
-    missing_locks,
-    needs_freshness,
-    unasked_locks,
-)
+from quorumquake.harness.epochs.check import EpochCheck, Judged, long_history
+from quorumquake.harness.epochs.verdict import judge_epochs
+from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.server_exits import ServerExit, read_exits
-from quorumquake.harness.judge import Report, accepting, ignore, merged, names_of, run_checkers
-from quorumquake.harness.judge_depth import depth_warnings, required_modes, value_checkers
-from quorumquake.harness.known import accept
-from quorumquake.harness.plan import make_spec
+from quorumquake.harness.history.server_exits import read_exits
+from quorumquake.harness.judge import Report, ignore
+from quorumquake.harness.judge_workload import coverage_of, diagnose_run, judge
 from quorumquake.harness.registry import make_workload
 from quorumquake.harness.stored_run import load_history, read_spec
-from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
-from quorumquake.reports.incidents.diagnosis import with_incidents
-from quorumquake.reports.text import listed
+from quorumquake.reports.text import count, say
 
-P = ParamSpec("P")
+_PROGRESS_S: Final = 10.0
 
 
 @replaces(tell="report")
@@ -63,8 +43,11 @@ def judge_run(
     """Judge the history in a run folder, without writing anything.
 
     The arguments are those of ``judge``. If ``known`` is None, the run says which anomalies are accepted.
+    Each epoch of a long run gets the time until ``deadline``.
     """
     spec = read_spec(folder)
+    if folder.is_long:
+        return judge_epochs(folder, check_of(spec, models, known, deadline), interrupted=interrupted, report=report)
     history = load_history(folder, spec)
     results = judge(
         history,
@@ -81,146 +64,57 @@ def judge_run(
     return diagnose_run(results, history, spec, report), history
 
 
-def diagnose_run(results: Results, history: History, spec: RunSpec, report: Report = ignore) -> Results:
-    """Add the incidents to the results of ``judge``, which leaves them out because searches call it often."""
-    if results.valid is not False:
-        return results
-    report(results)  # the verdict stands if the check is stopped now
-    kind = getattr(make_workload(spec.workload, spec.workload_options, "check"), "kind", None)
-    return with_incidents(results, history, kind.name if kind else "")
+def judge_recorded(folder: RunFolder, *, interrupted: bool) -> tuple[Results, History]:
+    """Judge a run that has just ended. The epochs of a long one were judged while it went on."""
+    if not folder.is_long:
+        return judge_run(folder, interrupted=interrupted)
+    spec = read_spec(folder)
+    return judge_epochs(folder, EpochCheck(spec, known=spec.accepted), interrupted=interrupted, reuse=True)
 
 
-def _takes_names(judge: Callable[P, Results]) -> Callable[P, Results]:
-    """Let ``judge`` also take the name of a workload and its options instead of a spec, as in the first release."""
-
-    @functools.wraps(judge)
-    def call(history: History, *names: Any, **others: Any) -> Any:
-        names = (*names, *(others.pop(name) for name in ("workload", "options") if name in others))
-        if names and isinstance(names[0], str):
-            warn_replaced("judge(history, workload, options)", "judge(history, spec)")
-            asked = {"nemesis": others.pop("nemeses", ()), "client_anomalies": others.pop("client_anomalies", None)}
-            if others.pop("simulated", True):
-                del asked["client_anomalies"]  # it has no effect there
-            else:
-                asked["cluster"] = "docker"
-            names = (make_spec(*names, **asked),)
-        return judge(history, *names, **others)  # pyright: ignore[reportCallIssue]
-
-    return call
-
-
-@replaces(tell="report")
-@_takes_names
-def judge(
-    history: History,
-    spec: RunSpec,
+def judge_again(
+    folder: RunFolder,
     *,
-    interrupted: bool = False,
+    interrupted: bool,
     models: Sequence[str] = (),
     deadline: float = math.inf,
     report: Report = ignore,
-    exits: Sequence[ServerExit] | None = None,
-    known: Sequence[KnownAnomaly] = (),
-) -> Results:
-    """Judge the history of a run.
+    known: Sequence[KnownAnomaly] | None = None,
+) -> tuple[Results, History]:
+    """Do what ``judge_run`` does. Of a long run, also save the outcome of each epoch, and show the progress."""
+    if not folder.is_long:
+        return judge_run(folder, interrupted=interrupted, models=models, deadline=deadline, report=report, known=known)
+    epochs, next_line = count(len(epochs_of(folder)), "epoch"), time.monotonic() + _PROGRESS_S
 
-    Args:
-        history: loaded with the encoder of the workload.
-        spec: the spec of the run.
-        interrupted: whether the user stopped the run.
-        models: the consistency models that decide whether the run is valid. Empty: those of the spec, or its claim.
-        deadline: when searches give up, in seconds of ``time.process_time()``.
-        report: receives intermediate results, which count if the check does not finish.
-        exits: the servers that ended by themselves; None if nothing is known about them.
-        known: the anomalies that are accepted.
+    def on_epoch(epoch: EpochFolder, judged: Judged) -> None:
+        nonlocal next_line
+        with contextlib.suppress(EnvironmentFailure):  # the folder may be read-only
+            judged.save(epoch)
+        if time.monotonic() >= next_line:
+            next_line = time.monotonic() + _PROGRESS_S
+            say(f"{epoch.number + 1:,} of {epochs} judged")
 
-    Raises:
-        UsageError: the history is malformed, or the spec has unknown names.
-    """
-    workload = make_workload(spec.workload, spec.workload_options, "check")
-    models = models or spec.model or ()
-    checkers = [*_checkers_of(spec, workload, models), *value_checkers(spec, workload, history)]
-    context = CheckContext(
-        spec.workload_options,
-        claim_of(spec, workload),
-        tuple(models),
-        deadline,
-        client=spec.client,
-        client_anomalies=spec.client_anomalies,
-        known=names_of(known),
-    )
-    report = accepting(known, report)
-    about = Results(
-        cluster=spec.cluster,
-        workload=spec.workload,
-        claim=context.claim,
-        asked=list(context.asked),
-        interrupted=interrupted,
-        exceeds_assumptions=any(beyond_assumptions(f.removeprefix("start-")) for f in history.f_names),
-        warnings=[*history.warnings, *missing_checks(history, checkers), *missing_locks(spec, workload)],
-    )
-    verdicts = run_checkers(checkers, history, context, about, report)
-    about.warnings += depth_warnings(spec, history)
-    if spec.uses_library and blame_client(context)[1]:
-        note_origin(verdicts)
-    elif spec.uses_library:
-        errors = FalseFailures(history, is_bank=getattr(workload, "kind", None) is BANK)
-        verdicts += run_checkers([errors], history, context, about, ignore) if errors.denials else []
-    if spec.uses_sql:
-        about.warnings += deployment_warnings(spec)
-        verdicts[0].assumed = [*verdicts[0].assumed, *unasked_locks(spec, workload)]
-        verdicts += [judge_replicas(history)] if spec.reader else []
-        doubt_assumed(spec, "" if models else context.claim, verdicts)
-    if exits is not None:  # apart from the others: dropped writes do not excuse a crash
-        verdicts += run_checkers([ServerExits(exits)], history, context, about, ignore)
-    for verdict in verdicts:
-        if verdict.valid is True and verdict.checker not in CLIENT_CHECKERS:
-            verdict.anomalies, verdict.counts = [], {}  # the claim allows them, for example write skew
-    if undecided := set(models).difference(*(verdict.models for verdict in verdicts)):
-        note = f"no checker of the workload {spec.workload} decides {listed(sorted(undecided))}"
-        verdicts.append(Verdict("models", "unknown", note=note))
-    return accept(merged(about, verdicts, history), known)
+    check = check_of(read_spec(folder), models, known, deadline)
+    return judge_epochs(folder, check, interrupted=interrupted, report=report, on_epoch=on_epoch)
+
+
+def check_of(spec: RunSpec, models: Sequence[str], known: Sequence[KnownAnomaly] | None, deadline: float) -> EpochCheck:
+    """Return how to judge the epochs of a run; the arguments are those of ``judge_run``."""
+    accepted = spec.accepted if known is None else tuple(known)
+    return EpochCheck(spec, tuple(models), accepted, seconds=deadline - time.process_time())
+
+
+def history_of(folder: RunFolder, spec: RunSpec) -> History:
+    """Return the history of a run. That of a long run is not read before it is needed."""
+    return long_history(folder, spec) if folder.is_long else load_history(folder, spec)
 
 
 def judge_main_phase(folder: RunFolder) -> Verdict:
     """Judge whether the main phase of a run has shown enough, also if it still goes on."""
     spec = read_spec(folder)
     workload = make_workload(spec.workload, spec.workload_options, "check")
-    coverage = _coverage_of(spec, workload, {**workload.MINIMUMS, "final": 0})
+    coverage = coverage_of(spec, workload, {**workload.MINIMUMS, "final": 0})
     try:
         return coverage.check(load_history(folder, spec), CheckContext())
     except UsageError as error:  # the checks after the run report it
         return Verdict(coverage.name, "unknown", note=str(error))
-
-
-def _coverage_of(spec: RunSpec, workload: Workload, minimums: Mapping[str, int]) -> Coverage:
-    """Return the checker that decides whether the run has shown enough."""
-    for name in spec.nemesis:
-        if name not in NEMESES:
-            raise unknown_name("nemesis", name, NEMESES)
-    faults = {name: NEMESES[name].kinds for name in spec.nemesis}
-    if spec.operations is None:
-        modes = (*getattr(workload, "own_modes", ()), *required_modes(spec))
-        overlap = "" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations"
-        return Coverage(**minimums, faults=faults, modes=modes, limit_ns=spec.time_limit_ns, overlap=overlap)
-    return Coverage(main=0, faults=faults)  # the author of the scenario decides how many operations are enough
-
-
-def _checkers_of(spec: RunSpec, workload: Workload, models: Sequence[str]) -> list[Checker]:
-    """Return the checkers of the workload, and those of the run."""
-    checkers = [*workload.checkers(), _coverage_of(spec, workload, workload.MINIMUMS)]
-    if spec.upgrade_to and spec.docker:
-        nodes = spec.docker.pd + spec.docker.kv
-        checkers.append(Upgraded(spec.docker.version, spec.upgrade_to, nodes, spec.concurrency))
-    if spec.uses_sql and needs_freshness(spec, workload, models):
-        from quorumquake.checkers.txn.freshness import with_freshness  # noqa: PLC0415 (slow to import)
-
-        checkers = with_freshness(checkers)
-    if spec.uses_sql:  # a checker without the data that it needs must not be listed as passed
-        idle = {CLIENT_ANOMALY} if has_tikv_transactions(spec) else {CLIENT_ANOMALY, Snapshots.name}
-        return [each for each in checkers if each.name not in idle]
-    if not spec.uses_library:
-        return checkers
-    # The checkers of the bank take into account themselves which writes tikv-client has dropped.
-    own = any(each.name == CLIENT_ANOMALY for each in checkers)
-    return [*([] if own else [DroppedWrites()]), *checkers, StuckLocks()]

@@ -35,7 +35,7 @@ Judge = Callable[[], tuple[Results, History]]  # judges the history so far
 
 def main_phase(
     spec: RunSpec,
-    workload: Workload,
+    load: Generator,
     nemesis: NemesisClient | None,
     schedule: Schedule,
     *,
@@ -44,7 +44,7 @@ def main_phase(
 ) -> Generator:
     """The operations of the clients, and the faults. With ``judge`` it may last longer: see ``extension``."""
     limit, operations = spec.time_limit_ns, spec.operations
-    work = _work(workload, spec.rate, "rate") if operations is None else clients(written(operations))
+    work = _work(load, spec.rate, "rate") if operations is None else clients(written(operations))
     if nemesis is None:
         main = time_limit(work, limit)
     elif schedule.upgrade is None:
@@ -61,15 +61,15 @@ def final_phases(spec: RunSpec, workload: Workload, judge: Judge | None) -> list
     final = workload.final_generator()
     last = [] if final is None else [clients(marked_final(final))]
     if isinstance(workload, Inspects):
-        last.append(workload.inspection(_work(workload, spec.rate, "rate after the faults")))
+        last.append(workload.inspection(_work(workload.generator(), spec.rate, "rate after the faults")))
     if judge is not None and isinstance(workload, ReadsBack):
         last.append(clients(readback(workload, spec.readback, judge)))
     return last
 
 
-def _work(workload: Workload, rate: float, name: str) -> Generator:
+def _work(load: Generator, rate: float, name: str) -> Generator:
     """The operations of the main phase at the rate of the run; ``name`` is that of the stream of gaps."""
-    work = clients(workload.generator())
+    work = clients(load)
     return stagger(work, round(SECOND / rate), name) if rate else work
 
 

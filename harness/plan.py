@@ -24,6 +24,7 @@ from quorumquake.cluster.tikv.clients.library import (
 )
 from quorumquake.harness.clusters import faults_on_hosts, make_cluster, obstacle
 from quorumquake.harness.core.cluster_choice import parse_cluster
+from quorumquake.harness.core.epoch_sizes import require_epochs
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
 from quorumquake.harness.core.given_options import cluster_in, read_options, run_fields, use_replacements
 from quorumquake.harness.core.interfaces import HasModes, StreamsChecks, Workload
@@ -48,6 +49,7 @@ from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.client import Keyspace
 from quorumquake.workloads.parts.modes import Modes
 
+_FIXES_LENGTH: Final = frozenset(("time-limit", "target", "epoch-size"))
 MODES: Final = ("locks", "commit", "read-from", "staleness")  # the options about transactions
 
 
@@ -74,6 +76,7 @@ def plan_run(spec: RunSpec) -> Plan:
         EnvironmentFailure: the cluster cannot have one of the faults, or an SQL database does not answer.
     """
     require_depth(spec)
+    require_epochs(spec)
     run_id = "sim" if spec.simulated else secrets.token_hex(6)
     workload = make_workload(spec.workload, spec.workload_options, run_id)
     if spec.target and SERVICE not in getattr(workload, "needs", ()):
@@ -248,7 +251,7 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
     fields["workload_options"] = resolve_options(workload, fields["workload_options"])
     fields["accepted"] = read_known(Path(fields["known"])) if fields["known"] else ()
     # Elections of a real cluster take up to 20 s, so one minute may be too short for a verdict.
-    fields["extends"] = cluster.owned and not cluster.simulated and not {"time-limit", "target"} & {*typed, *file}
+    fields["extends"] = cluster.owned and not cluster.simulated and not _FIXES_LENGTH & {*typed, *file}
     spec = RunSpec(workload=workload, **{**fields, "nemesis": ()})
     if ALL not in names:
         return dataclasses.replace(spec, nemesis=expand(names, {}))

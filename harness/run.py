@@ -13,17 +13,17 @@ import msgspec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.verdict import Results, code_of
+from quorumquake.harness.core.watcher import Watcher
 from quorumquake.harness.database import claim_of
-from quorumquake.harness.execution import Watcher, record_run
+from quorumquake.harness.execution import record_run
 from quorumquake.harness.history.garbage import no_garbage_collection
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
-from quorumquake.harness.judge_run import judge_run
+from quorumquake.harness.judge_run import history_of, judge_recorded
 from quorumquake.harness.plan import Plan
 from quorumquake.harness.scenario import scenario_of, write_scenario
-from quorumquake.harness.stored_run import load_history, read_results, write_spec
+from quorumquake.harness.stored_run import read_results, write_spec
 from quorumquake.reports.html import write_report
-from quorumquake.reports.progress import LiveLine
 
 
 class Finished(msgspec.Struct):
@@ -36,7 +36,7 @@ class Finished(msgspec.Struct):
     failure: str = ""
 
 
-def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
+def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
     """Carry out a plan: record, judge, report.
 
     Raises:
@@ -51,10 +51,10 @@ def run(plan: Plan, watcher: Watcher | LiveLine | None = None) -> Finished:
 
     run_in_job(plan, folder, watcher.say)
     results = read_results(folder)
-    return Finished(folder, results, load_history(folder, spec), ExitCode(results.exit_code), results.failure)
+    return Finished(folder, results, history_of(folder, spec), ExitCode(results.exit_code), results.failure)
 
 
-def run_here(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine) -> Finished:
+def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
     """Do the same in this process, and in an empty folder."""
     spec = plan.spec
     write_spec(folder, spec, plan.cluster, plan.trace_seed)
@@ -62,7 +62,7 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher | LiveLine) -> Fini
     folder.write_json(folder.results, Results(stage="running", workload=spec.workload, claim=claim))
     recorded = record_run(plan, folder, watcher)
     watcher.say("checking the history")
-    results, history = judge_run(folder, interrupted=recorded.interrupted)
+    results, history = judge_recorded(folder, interrupted=recorded.interrupted)
     results.warnings += recorded.warnings
     failure = recorded.failure or faults_left(spec, folder)
     _note_failure(results, failure)

@@ -19,7 +19,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_regular
 from quorumquake.harness.registry import make_workload, source_folder, use_source_folder
 
-FORMAT: Final = 1  # the newest ``schema_version`` of run folders; docs/compatibility.md names the commit of each
+# The newest ``schema_version`` of run folders, which only those with epochs have. docs/compatibility.md lists them.
+FORMAT: Final = 2
 
 
 def read_spec(folder: RunFolder) -> RunSpec:
@@ -54,7 +55,7 @@ def read_results(folder: RunFolder) -> Results:
         results = msgspec.json.decode(read_regular(folder.results), type=Results)
     except (OSError, msgspec.MsgspecError):
         return Results()
-    return results if results.schema_version <= FORMAT else Results()
+    return results if results.schema_version <= Results().schema_version else Results()
 
 
 def load_history(folder: RunFolder, spec: RunSpec) -> History:
@@ -65,7 +66,7 @@ def load_history(folder: RunFolder, spec: RunSpec) -> History:
 def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:
     """Write ``spec.json``: the spec, and the versions of everything that took part in the run."""
     content = {
-        "schema_version": FORMAT,
+        "schema_version": FORMAT if folder.is_long else 1,
         **msgspec.to_builtins(spec),
         "command": spec.command_line() if spec.faults is None else f"quorumquake replay {folder.path}",
         "versions": {

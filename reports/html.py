@@ -18,12 +18,14 @@ from markupsafe import Markup
 
 from quorumquake.checkers.client_blame import CLIENT_CHECKERS
 from quorumquake.checkers.models import is_model
+from quorumquake.checkers.outline import LongHistory
 from quorumquake.checkers.stats import Outage, by_kind
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.verdict import Results, code_of
+from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
 from quorumquake.reports import fault_wording, model_table, wording
@@ -31,6 +33,14 @@ from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.fault_wording import fault_names
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import LeaderMove, Term, leader_moves, leader_terms, leaders_words, read_leaders
+from quorumquake.reports.long_run import (
+    anomalies_of,
+    epochs_figure,
+    epochs_section,
+    error_rows,
+    invalid_epochs,
+    slowest_faults,
+)
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.plots import balance_figure, leader_figure, performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
@@ -39,9 +49,9 @@ from quorumquake.reports.reads import reads_section
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.server_exits import exits_in
 from quorumquake.reports.settings import applied_command, applied_settings
-from quorumquake.reports.statistics import Frame, Overview, balances, completed, overview
+from quorumquake.reports.statistics import Frame, Overview, balances, begin_of_epoch, completed, overview
 from quorumquake.reports.story import list_steps
-from quorumquake.reports.text import count, duration, either, instant, listed, period, printable
+from quorumquake.reports.text import count, duration, either, instant, length, listed, period, printable
 from quorumquake.reports.timeline import draw_timeline, window_around
 from quorumquake.reports.traces import Traces
 from quorumquake.reports.upgrade import upgrade_section
@@ -69,10 +79,20 @@ def write_report(folder: RunFolder, history: History, *, trace_url: str = "") ->
     """
     spec, results = _read(folder.spec, dict[str, Any]) or {}, _read(folder.results, Results) or Results()
     spec |= {"trace_url": trace_url} if trace_url else {}
-    leaders, logs = read_leaders(folder.leaders), NodeLogs.open(folder)
-    page = render_report(results, history, spec, leaders, logs, facts=run_facts(folder))
+    leaders = read_leaders(folder.leaders)
+    if isinstance(history, LongHistory):
+        page = _render_long_run(folder, results, history, spec, leaders)
+    else:
+        page = render_report(results, history, spec, leaders, NodeLogs.open(folder), facts=run_facts(folder))
     write_whole(folder.report, page.encode())
     return folder.report
+
+
+def write_epoch_report(epoch: EpochFolder, results: Results, history: History) -> Path:
+    """Write the report on one epoch of a long run into its folder, and return its path. It raises the same."""
+    spec, facts = _read(epoch.run.spec, dict[str, Any]), {"epoch": str(epoch.number), **run_facts(epoch.run)}
+    write_whole(epoch.report, render_report(results, history, spec, (), NodeLogs.open(epoch.run), facts=facts).encode())
+    return epoch.report
 
 
 def write_file_report(path: Path, results: Results, history: History) -> Path:
@@ -116,10 +136,9 @@ def render_report(
         facts: what the header says about the run, see ``run_facts``.
     """
     spec = spec or {}
-    threads = spec.get("concurrency")
-    threads = threads if type(threads) is int and threads > 0 else 0
+    threads = _threads(spec)
     seen = overview(history, threads)
-    done = completed(history)
+    done, begin = completed(history), begin_of_epoch(history)
     windows = LogWindows(logs)
     traces = Traces.of_run(spec)
     evidence = show_anomalies(history, results, windows, traces)
@@ -129,17 +148,12 @@ def render_report(
     timed = bool(seen.operations and seen.duration_ns)  # some formats record no times
     terms = leader_terms(leaders)
     moves = leader_moves(terms, seen.causes)
-    return render_page(
-        "report",
-        wording.headline(results),
-        code_of(results.valid),
-        subject=f"{results.workload} workload" if results.workload else f"{results.kind} history",
-        spec=spec,
-        is_simulated=parse_cluster(str(spec.get("cluster"))).simulated,
+    return _render(
+        results,
+        seen,
+        spec,
         facts=facts or {},
-        results=results,
-        seen=seen,
-        notes=_notes(spec, results, seen),
+        length_ns=seen.duration_ns - begin,
         incidents=show_incidents(history, results, traces),
         evidence=evidence,
         explorer=explorer,
@@ -147,22 +161,70 @@ def render_report(
         story=list_steps(history, seen.causes, moves) if spec.get("operations") else [],
         window=window,
         timeline=draw_timeline(history, window, involved, seen.causes) if window else "",
+        faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
+        logs_left_out=windows.full,
+        performance=performance_figure(done, seen.causes, seen.duration_ns, begin) if timed else "",
+        reads=reads_section(history, results, spec),
+        kinds=_kinds(by_kind(history)),
+        errors=_errors(history, done),
+        epochs=None,
+        **_leaders(terms, moves, seen),
+        **_balances(spec, history, seen, begin),
+    )
+
+
+def _render_long_run(
+    folder: RunFolder, results: Results, history: LongHistory, spec: Mapping[str, Any], leaders: Sequence[LeaderChange]
+) -> str:
+    """Return the report on a run with epochs. It has no operations: the reports on single epochs have them."""
+    seen, outline = overview(history, _threads(spec)), history.outline
+    moves = leader_moves(leader_terms(leaders), seen.causes)
+    absent = ("story", "window", "logs_left_out", "reads", "balances")
+    return _render(
+        results,
+        seen,
+        spec,
+        facts=run_facts(folder),
+        length_ns=seen.duration_ns,
+        incidents=[(msgspec.structs.replace(incident, ops=[]), []) for incident in results.incidents],
+        evidence=anomalies_of(results),
+        explorer=dict.fromkeys(("style", "script", "markup"), ""),
+        faults=[(fault, []) for fault in slowest_faults(seen.faults, _FAULTS)],
+        performance=epochs_figure(outline.rows, invalid_epochs(results)),
+        kinds=_kinds(outline.by_kind()),
+        errors=error_rows(results),
+        epochs=epochs_section(folder, results, outline),
+        **_leaders({}, moves, seen),
+        **dict.fromkeys(absent),
+    )
+
+
+def _threads(spec: Mapping[str, Any]) -> int:
+    threads = spec.get("concurrency")
+    return threads if type(threads) is int and threads > 0 else 0
+
+
+def _render(results: Results, seen: Overview, spec: Mapping[str, Any], **values: Any) -> str:
+    """Add the parts that need no operations."""
+    return render_page(
+        "report",
+        wording.headline(results),
+        code_of(results.valid),
+        subject=f"{results.workload} workload" if results.workload else f"{results.kind} history",
+        spec=spec,
+        is_simulated=parse_cluster(str(spec.get("cluster"))).simulated,
+        results=results,
+        seen=seen,
+        notes=_notes(spec, results, seen),
         models={model: valid for model, valid in results.models.items() if is_model(model)},
         upgrade=upgrade_section(results),
         reach=reach_section(results),
-        faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
-        logs_left_out=windows.full,
         exits=exits_in(results),
-        performance=performance_figure(done, seen.causes, seen.duration_ns) if timed else "",
         outages=_outages(seen.outages),
-        reads=reads_section(history, results, spec),
-        kinds=_kinds(history),
-        errors=_errors(history, done),
         known=[entry for entry in entries_of([results.known]) if entry.covers],
         options=applied_settings(spec),
         command=applied_command(spec),
-        **_leaders(terms, moves, seen),
-        **_balances(spec, history, seen),
+        **values,
     )
 
 
@@ -188,6 +250,7 @@ def _environment() -> jinja2.Environment:
         duration=duration,
         edge_class=lambda label: f"edge-{label}" if label in ("ww", "wr", "rw") else "edge-order",
         instant=instant,
+        length=length,
         listed=listed,
         period=period,
         fault_wording=fault_wording,
@@ -231,10 +294,10 @@ def _outages(outages: Sequence[Outage]) -> list[tuple[str, str, str]]:
     ]
 
 
-def _kinds(history: History) -> list[list[str]]:
+def _kinds(kinds: Mapping[str, Mapping[str, Any]]) -> list[list[str]]:
     """Return for each kind of operation its outcomes and the latencies of the successful ones."""
     rows: list[list[str]] = []
-    for name, found in by_kind(history).items():
+    for name, found in kinds.items():
         counts = [found[outcome] for outcome in ("ok", "fail", "info")]
         latencies = found["latency_ns"].get("ok", {})
         quantiles = [duration(latencies[each]) if latencies else "-" for each in ("p50", "p95", "p99", "max")]
@@ -273,7 +336,7 @@ def _leaders(terms: Mapping[str, Sequence[Term]], moves: Sequence[LeaderMove], s
     }
 
 
-def _balances(spec: Mapping[str, Any], history: History, seen: Overview) -> dict[str, Any]:
+def _balances(spec: Mapping[str, Any], history: History, seen: Overview, begin: int) -> dict[str, Any]:
     found = balances(history)
     if found is None:
         return {"balances": "", "balances_note": ""}
@@ -286,4 +349,4 @@ def _balances(spec: Mapping[str, Any], history: History, seen: Overview) -> dict
         note += f" {wrong:,} of them saw another total than {total:,}." if wrong else f" All saw a total of {total:,}."
     if found.left_out:
         note += f" {count(found.left_out, 'account')} not drawn."
-    return {"balances": balance_figure(found, total, seen.causes, seen.duration_ns), "balances_note": note}
+    return {"balances": balance_figure(found, total, seen.causes, seen.duration_ns, begin), "balances_note": note}

@@ -89,7 +89,7 @@ _REFERENCE: Final = re.compile(r'(\sid="|href="#|url\(#)')
 _UNPRINTABLE: Final = re.compile(r"[^\x20-\x7e]")
 
 
-def _figure(name: str, title: str, heights: Sequence[float], draw: Callable[..., None]) -> Markup:
+def figure_of(name: str, title: str, heights: Sequence[float], draw: Callable[..., None]) -> Markup:
     """Return a figure as an ``svg`` element that scales with its place.
 
     Args:
@@ -128,7 +128,7 @@ def _fit_into_page(tag: str, name: str) -> str:
     return _REFERENCE.sub(rf"\1{name}-", tag.replace("xlink:href", "href"))
 
 
-def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int) -> Markup:
+def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int, begin: int = 0) -> Markup:
     """Draw the faults by kind, latency and throughput of the operations in ``done`` (see ``statistics.completed``)."""
     kinds: dict[str, list[InjectedFault]] = {}
     for fault in faults:
@@ -138,11 +138,11 @@ def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int) -
         if kinds:
             _draw_faults(axes[0], kinds, end)
         _draw_latency(axes[-2], done)
-        _draw_throughput(axes[-1], done, end)
-        _share_time(axes, faults, end, shade=axes[-2:])
+        _draw_throughput(axes[-1], done, end, begin)
+        _share_time(axes, faults, end, begin, shade=axes[-2:])
 
     heights = [_ROW * len(kinds)] * bool(kinds) + [2.3, 1.5]
-    return _figure("performance", "Faults, latency and throughput over the time of the run", heights, draw)
+    return figure_of("performance", "Faults, latency and throughput over the time of the run", heights, draw)
 
 
 def _draw_faults(axes: Any, kinds: Mapping[str, Sequence[InjectedFault]], length: int) -> None:
@@ -184,7 +184,7 @@ def _draw_latency(axes: Any, done: Frame) -> None:
         axes.set_ylim(max(done["latency"].min(), 1) / 1.6, done["latency"].max() * 1.8 + 1)
     axes.yaxis.set_major_formatter(lambda value, _: duration(round(value)))
     axes.yaxis.set_minor_formatter(lambda _value, _: "")
-    _legend(axes)
+    add_legend(axes)
 
 
 def _draw_quantiles(axes: Any, at: npt.NDArray[np.float64], latency: Longs) -> None:
@@ -226,31 +226,33 @@ def _sample(candidates: Longs, weight: Longs, limit: int) -> Longs:
     return np.unique(np.concatenate((heaviest, spaced)))
 
 
-def _draw_throughput(axes: Any, done: Frame, end: int) -> None:
+def _draw_throughput(axes: Any, done: Frame, end: int, begin: int) -> None:
     axes.set_title("operations completed per second")
-    seconds = max(end, MILLISECOND) / SECOND
+    seconds = max(end - begin, MILLISECOND) / SECOND
     buckets = int(np.clip(len(done) // 20, 10, _BUCKETS))
-    edges = np.linspace(0, seconds, buckets + 1)
+    edges = np.linspace(0, seconds, buckets + 1) + begin / SECOND
     middle = (edges[:-1] + edges[1:]) / 2
     styles = {"ok": (OKAY, "-"), "fail": (FAILED, (0, (5, 2))), "info": (UNSURE, (0, (1.5, 1.5)))}
     for outcome, (colour, dashes) in styles.items():
         amount, _ = np.histogram(done["end"][done["outcome"] == outcome] / SECOND, edges)
         axes.plot(middle, amount * buckets / seconds, color=colour, linestyle=dashes, linewidth=1.5, label=outcome)
     axes.set_ylim(bottom=0)
-    _legend(axes)
+    add_legend(axes)
 
 
-def balance_figure(balances: Balances, expected: int | None, faults: Sequence[InjectedFault], end: int) -> Markup:
+def balance_figure(
+    balances: Balances, expected: int | None, faults: Sequence[InjectedFault], end: int, begin: int = 0
+) -> Markup:
     """Draw the total that each read saw, and the balance of each account."""
 
     def draw(total: Any, accounts: Any) -> None:
         _draw_total(total, balances.totals, expected)
         _draw_accounts(accounts, balances.accounts)
-        _share_time((total, accounts), faults, end, shade=(total, accounts))
+        _share_time((total, accounts), faults, end, begin, shade=(total, accounts))
 
     heights = [1.2, _ROW * max(balances.accounts.shape[1], 1)]
     title = "The total in each read, and the balance of each account, over the time of the run"
-    return _figure("balance", title, heights, draw)
+    return figure_of("balance", title, heights, draw)
 
 
 def _draw_total(axes: Any, totals: Series, expected: int | None) -> None:
@@ -269,7 +271,7 @@ def _draw_total(axes: Any, totals: Series, expected: int | None) -> None:
     axes.set_ylim(min(seen) - margin, max(seen) + margin)
     axes.yaxis.set_major_formatter(lambda value, _: f"{value:,.0f}")
     axes.locator_params(axis="y", nbins=4, integer=True)
-    _legend(axes)
+    add_legend(axes)
 
 
 def _draw_accounts(axes: Any, accounts: Frame) -> None:
@@ -297,7 +299,9 @@ def leader_figure(terms: Mapping[str, Sequence[Term]], faults: Sequence[Injected
             _draw_terms(axes, row, terms[group][:_TERMS], end)
         _share_time((axes,), faults, end, shade=(axes,))
 
-    figure = _figure("leaders", "The leaders of PD and the regions over the time of the run", [_ROW * len(names)], draw)
+    figure = figure_of(
+        "leaders", "The leaders of PD and the regions over the time of the run", [_ROW * len(names)], draw
+    )
     return figure, len(terms) - len(names)
 
 
@@ -334,17 +338,20 @@ def _rows(axes: Any, names: Sequence[str]) -> None:
     axes.set_ylim(len(names) - 0.4, -0.6)
 
 
-def _legend(axes: Any) -> None:
+def add_legend(axes: Any) -> None:
+    """Name the lines above the axes."""
     handles, labels = axes.get_legend_handles_labels()
     if handles:
         place: dict[str, Any] = {"loc": "lower right", "bbox_to_anchor": (1.0, 1.01), "borderaxespad": 0}
         axes.legend(handles, labels, ncols=len(handles), handlelength=1.6, columnspacing=1.4, **place)
 
 
-def _share_time(axes: Sequence[Any], faults: Sequence[InjectedFault], end: int, *, shade: Iterable[Any]) -> None:
+def _share_time(
+    axes: Sequence[Any], faults: Sequence[InjectedFault], end: int, first: int = 0, *, shade: Iterable[Any]
+) -> None:
     """Give all axes the same time, with numbers below the last one, and shade the faults in some of them."""
     for each in axes:
-        each.set_xlim(0, max(end, MILLISECOND) / SECOND)
+        each.set_xlim(first / SECOND, max(end, first + MILLISECOND) / SECOND)
         each.tick_params(axis="x", bottom=each is axes[-1], labelbottom=each is axes[-1], length=3)
     for each in shade:
         for begin, finish in merge_spans((fault.start_ns, fault.end_ns) for fault in faults if fault.lasting):

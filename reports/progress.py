@@ -12,15 +12,32 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
-from quorumquake.harness.core.op import FAIL, HEAL_ALL, INFO, INVOKE, NEMESIS, OK, READBACK, Op
+from quorumquake.harness.core.epoch_sizes import LONG_S
+from quorumquake.harness.core.op import (
+    AGAIN,
+    EPOCH,
+    FAIL,
+    HEAL_ALL,
+    INFO,
+    INVOKE,
+    NEMESIS,
+    OK,
+    READBACK,
+    REQUESTS,
+    SET_UP,
+    Op,
+)
 from quorumquake.harness.core.time import SECOND
-from quorumquake.reports.text import printable
+from quorumquake.harness.core.watcher import Watcher
+from quorumquake.reports.text import count, length, printable
 
 _LIVE_EVERY: Final = 0.1  # seconds between two updates of the live line
 _PLAIN_EVERY: Final = 5.0  # seconds between two plain lines
+_PLAIN_LINES: Final = 60  # after so many, one a minute is enough for the log of a long run
+_PLAIN_LATER: Final = 60.0
 
 
-class LiveLine:
+class LiveLine(Watcher):
     """Counts the operations of a run and shows the numbers, with the active faults and the time left.
 
     Before and after the operations it shows what the harness does.
@@ -46,6 +63,7 @@ class LiveLine:
         self._now = now
         self._time = 0
         self._faults: Counter[str] = Counter()
+        self._injected = self._judged = self._lines = 0
         self._pending: set[str] = set()
         self._healed = self._final = self._extended = False
         self._step = ""
@@ -63,10 +81,11 @@ class LiveLine:
         self._step = ""
         if op.process == NEMESIS:
             self._observe_nemesis(op)
-        else:
+        elif op.f != SET_UP and not (op.ext and AGAIN in op.ext):
             self.counts[op.type] += 1
             if op.type == INVOKE:  # the main phase may go on after healing, and after its time limit
-                self._final = op.is_final or op.f == READBACK
+                is_last = op.is_final or op.f == READBACK
+                self._final = is_last and (op.time >= self._limit or self._healed or EPOCH not in (op.ext or ()))
                 self._extended = not self._final and op.time > self._limit + SECOND
         self._time = op.time
         self.tick()
@@ -85,7 +104,12 @@ class LiveLine:
         elif op.error is None:
             verb, _, kind = op.f.partition("-")
             change = {"start": 1, "stop": -1}.get(verb, 0)
+            self._injected += change >= 0 and op.f not in REQUESTS
             self._faults[kind] = max(self._faults[kind] + change, 0)
+
+    def judged(self, operations: int) -> None:
+        """Show how many operations have been judged so far."""
+        self._judged = max(self._judged, operations)
 
     def tick(self) -> None:
         """Update the line if it is time to."""
@@ -99,6 +123,8 @@ class LiveLine:
             self._live.update(self.line(), refresh=True)
         else:
             self._console.print(self.line(), soft_wrap=True)
+            self._lines += 1
+            self._every = _PLAIN_EVERY if self._lines < _PLAIN_LINES else _PLAIN_LATER
 
     def step(self, what: str) -> None:
         """Show a step until the next one begins, or an operation."""
@@ -117,13 +143,19 @@ class LiveLine:
             passed = int(self._now() - self._step_since)
             return text.append(printable(self._step, 100)).append(f"  {passed} s" if passed else " ...", style="dim")
         text.append(f"{counts[INVOKE]:,} operations", style="bold")
-        for outcome, style in ((OK, "green"), (FAIL, "yellow"), (INFO, "magenta")):
+        is_long = bool(self._judged) or self._limit >= LONG_S * SECOND
+        for outcome, style in () if is_long and self._live else ((OK, "green"), (FAIL, "yellow"), (INFO, "magenta")):
             text.append("  ")
             text.append(f"{counts[outcome]:,} {outcome}", style=style)
-        text.append("  |  ")
+        if is_long:  # 80 columns have no room for the outcomes, too
+            text.append(f"  {min(100 * self._judged // max(counts[INVOKE], 1), 100)}% judged", style="green")
+            text.append(f"  |  {self._phase()}  |  {count(self._injected, 'fault')}")
         names = [
             printable(kind, 20) + (f" x{number}" if number > 1 else "") for kind, number in (+self._faults).items()
         ]
+        if is_long:
+            return text.append(f", now {', '.join(names)}" if names else "", style="red")
+        text.append("  |  ")
         text.append(", ".join(names) or ("healed" if self._healed else "no fault"), style="red" if names else "dim")
         text.append("  |  ")
         return text.append(self._phase())
@@ -134,6 +166,8 @@ class LiveLine:
         if self._extended:
             return f"{(self._time - self._limit) // SECOND} s over the time limit"
         left = max(-((self._time - self._limit) // SECOND), 0)
+        if left >= LONG_S:
+            return f"{length(left * SECOND)} left"
         return f"{left} s left" if left or not +self._faults else "ending the faults"
 
     def close(self) -> None:

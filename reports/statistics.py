@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -9,6 +10,7 @@ import numpy as np
 
 from quorumquake.checkers.bank.columns import OLD_SNAPSHOT, READ
 from quorumquake.checkers.coverage import MOST_INFO
+from quorumquake.checkers.outline import LongHistory
 from quorumquake.checkers.stats import (
     NOTABLE_NS,
     Outage,
@@ -17,16 +19,19 @@ from quorumquake.checkers.stats import (
     outages,
     outcomes,
     served_share,
+    with_causes,
 )
 from quorumquake.checkers.upgrade_steps import UPGRADE
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 
 Frame = Any  # a ``pandas.DataFrame``, whose types pyright cannot follow
 Series = Any  # a ``pandas.Series``
 
+_QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99}
 _STEPS: Final = 300  # points of a curve of balances
 _ACCOUNTS: Final = 24  # accounts that are drawn
 
@@ -79,11 +84,15 @@ def overview(history: History, threads: int = 0) -> Overview:
         history: the history.
         threads: the number of client threads, see ``measure_recovery``.
     """
+    outline = history.outline if isinstance(history, LongHistory) else None
+    history = outline.skeleton if outline else history
     faults = faults_of(history)
     measure_recovery(faults, history, threads)
     found = outages(history, faults)
+    if outline and all(outage.length <= NOTABLE_NS for outage in found):
+        found = with_causes([outline.longest_gap], faults)
     return Overview(
-        **outcomes(history),
+        **(outline.outcomes() if outline else outcomes(history)),
         duration_ns=int(history.time[-1]) if history.n else 0,
         faults=[fault for fault in faults if fault.kind != UPGRADE],
         steps=[
@@ -103,12 +112,7 @@ def measure(history: History, seen: Overview) -> dict[str, float]:
     - ``recovery``: from the end of a fault until every client has succeeded again, at worst.
     - ``unavailable``: the longest time without a successful operation, although some were tried.
     """
-    begun, ended = history.time[history.pair], history.time
-    done = np.flatnonzero(clients_work(history) & (history.type == OK_CODE) & (history.pair >= 0))
-    found: dict[str, float] = {}
-    if len(done):
-        quantiles = np.quantile((ended[done] - begun[done]) / SECOND, (0.5, 0.95, 0.99))
-        found |= zip(("p50", "p95", "p99"), map(float, quantiles), strict=True)
+    found = dict(zip(_QUANTILES, _latencies(history), strict=True)) if seen.ok else {}
     if seen.duration_ns:
         found["throughput"] = seen.ok * SECOND / seen.duration_ns
     if times := recoveries(seen):
@@ -116,6 +120,14 @@ def measure(history: History, seen: Overview) -> dict[str, float]:
     if seen.longest_outage is not None:
         found["unavailable"] = seen.longest_outage.length / SECOND
     return found
+
+
+def _latencies(history: History) -> list[float]:
+    if isinstance(history, LongHistory):
+        return [history.outline.latency(share) / SECOND for share in _QUANTILES.values()]
+    done = np.flatnonzero(clients_work(history) & (history.type == OK_CODE) & (history.pair >= 0))
+    took = history.time[done] - history.time[history.pair[done]]
+    return np.quantile(took / SECOND, list(_QUANTILES.values())).tolist()
 
 
 def recoveries(seen: Overview) -> dict[str, float]:
@@ -129,6 +141,12 @@ def recoveries(seen: Overview) -> dict[str, float]:
             took_ns = seen.duration_ns - fault.end_ns if fault.recovery.failed else fault.recovery.last_ns or 0
             found[fault.kind] = max(found.get(fault.kind, 0.0), took_ns / SECOND)
     return found
+
+
+def begin_of_epoch(history: History) -> int:
+    """Return the time of the first entry if it is the history of a later epoch of a long run, and else 0."""
+    epoch = EpochFolder.at(Path(history.source.name))
+    return int(history.time[0]) if epoch and epoch.number else 0
 
 
 def completed(history: History) -> Frame:

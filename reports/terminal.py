@@ -17,6 +17,7 @@ from quorumquake.checkers.stats import NOTABLE_NS
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, code_of
+from quorumquake.reports.epoch_words import epoch_lines
 from quorumquake.reports.fault_wording import in_force_words, outage_faults
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
@@ -24,7 +25,18 @@ from quorumquake.reports.model_table import as_text, boundary, boundary_words, p
 from quorumquake.reports.reach import missed_line, reach_lines
 from quorumquake.reports.server_exits import exits_in
 from quorumquake.reports.statistics import Overview
-from quorumquake.reports.text import as_json, count, duration, either, escaped, instant, listed, lower_first, printable
+from quorumquake.reports.text import (
+    as_json,
+    count,
+    duration,
+    either,
+    escaped,
+    instant,
+    length,
+    listed,
+    lower_first,
+    printable,
+)
 from quorumquake.reports.upgrade import anomaly_words, placed, upgrade_lines
 from quorumquake.reports.wording import (
     anomaly_counts,
@@ -148,6 +160,8 @@ def run_text(
         page.add("The run was interrupted. The verdict is about what was recorded until then.")
     _add_warnings(page, results)
     _add_operations(page, (seen.ok, seen.fail, seen.info), seen)
+    for name, words in zip(("epochs", "old data"), epoch_lines(results), strict=False):
+        page.entry(name, words)
     page.entry("faults", fault_counts(seen.faults))
     for number, words in enumerate(upgrade_lines(results)):
         page.entry("" if number else "upgrade", words)
@@ -240,10 +254,14 @@ def _add_anomalies(page: Page, results: Results, elsewhere: str) -> None:
     more = f" ({elsewhere} {len(found)} of {sum(results.counts().values()):,})" if elsewhere else ""
     page.add(f"All anomalies, by the indices of their operations{more}:")
     for name, number in results.counts().items():
-        of_name = [anomaly.ops for anomaly in found if anomaly.name == name and anomaly.ops][:_PLACES]
-        places = [" ".join(map(str, ops[:_PARTIES])) + " ..." * (len(ops) > _PARTIES) for ops in of_name]
+        places = [_place(anomaly) for anomaly in found if anomaly.name == name and anomaly.ops][:_PLACES]
         where = f": {'; '.join(places)}{'; ...' * (number > len(places))}" if places else ""
         page.add(f"{anomaly_counts({name: number})}{where}", indent=2)
+
+
+def _place(anomaly: Anomaly) -> str:
+    ops = " ".join(map(str, anomaly.ops[:_PARTIES])) + " ..." * (len(anomaly.ops) > _PARTIES)
+    return f"{ops} in epoch {anomaly.epoch}" if isinstance(anomaly.epoch, int) else ops
 
 
 def _add_other_incidents(page: Page, others: Sequence[Incident]) -> None:
@@ -288,8 +306,8 @@ def _add_warnings(page: Page, results: Results) -> None:
 def _add_operations(page: Page, outcomes: tuple[int, int, int], seen: Overview | None = None) -> None:
     ok, fail, info = outcomes
     share = f" ({seen.info_share:.0%})" if seen and seen.much_info else ""
-    length = f" in {duration(seen.duration_ns)}" if seen else ""
-    page.entry("operations", f"{sum(outcomes):,}{length}: {ok:,} ok, {fail:,} fail, {info:,} info{share}")
+    took = f" in {length(seen.duration_ns)}" if seen else ""
+    page.entry("operations", f"{sum(outcomes):,}{took}: {ok:,} ok, {fail:,} fail, {info:,} info{share}")
 
 
 def _add_availability(page: Page, seen: Overview, leaders: Sequence[LeaderChange]) -> None:

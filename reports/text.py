@@ -61,6 +61,19 @@ def duration(ns: int) -> str:
     return f"{ns} ns"
 
 
+def length(ns: int) -> str:
+    """``3 h 20 min``, ``12 min``: the length of a run or a part of it. Below ten minutes it is its ``duration``."""
+    hours, minutes = divmod(round(ns / (60 * SECOND)), 60)
+    if not hours and minutes < 10:
+        return duration(ns)
+    return " ".join(f"{number} {unit}" for number, unit in ((hours, "h"), (minutes, "min")) if number)
+
+
+def size(number: float) -> str:
+    """``640 MB``, ``12.5 GB``: bytes with a unit."""
+    return f"{number / 1e6:.0f} MB" if number < 999.5e6 else f"{number / 1e9:,.1f} GB"
+
+
 def instant(ns: int) -> str:
     """``12.304 s``: a time in nanoseconds since the start of the run."""
     return f"{ns / SECOND:.3f} s"

@@ -5,38 +5,59 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from itertools import zip_longest
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Self
 
 from quorumquake.checkers.kinds import LIST_APPEND
 from quorumquake.harness.core.generators import deferred, repeat, sequence, stagger, time_limit, until_ok
 from quorumquake.harness.core.interfaces import Generator, WorkloadOption
 from quorumquake.harness.core.rng import Stream
-from quorumquake.workloads.parts.base import FINAL_NS, KEYS, RETRY_NS, TxnWorkload, read_share
+from quorumquake.workloads.parts.base import FINAL_NS, KEYS, RETRY_NS, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction, TxnClient
+from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.variation import PAUSES, Varied
 
 WRITES_PER_KEY: Final = 32  # then another key takes its place, so that lists stay short
+LENGTH: Final = 4
 FINAL_KEYS: Final = 64  # read by one final transaction
 
 MicroOp = list[Any]  # what is done, the key, the value; of a read the value is None until it was read
 Step = tuple[MicroOp, int]  # with the pause after it, in milliseconds
 
 
-class Append(TxnWorkload):
+class Append(InEpochs):
     """Append to lists and read them, several in one transaction."""
 
     name = "append"
     claim = "strong-snapshot-isolation"
     kind = LIST_APPEND
-    OPTIONS = (KEYS, WorkloadOption("length", 4, "operations in one transaction, at most", minimum=1), read_share())
+    OPTIONS = (
+        KEYS,
+        WorkloadOption("length", LENGTH, "operations in one transaction, at most", minimum=1),
+        read_share(),
+    )
     write_op: ClassVar[str] = "append"
     reading_ops: ClassVar[tuple[str, ...]] = ("r", "append")  # those that read a key
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
         super().__init__(options, run_id)
-        self._in_use = list(range(options["keys"]))
-        self._writes = [0] * options["keys"]  # to each key so far
+        self._keys = range(options["keys"])  # all that were in use so far
+        self._in_use = list(self._keys)
+        self._writes = [0] * options["keys"]  # to each key in use
         self.writes_per_key = WRITES_PER_KEY
+
+    def successor(self) -> Self:
+        """Make the workload of the next epoch, with the next keys. This one must draw no more operations."""
+        following, keys = super().successor(), range(self._keys.stop, self._keys.stop + len(self._in_use))
+        following._keys, following._in_use = keys, list(keys)  # noqa: SLF001
+        return following
+
+    def _new_key(self) -> int:
+        self._keys = range(self._keys.start, self._keys.stop + 1)
+        return self._keys[-1]
+
+    def weight(self) -> int:
+        """Return by how much the transactions are longer than usual."""
+        return max(self.options["length"] // LENGTH, 1)
 
     async def perform(self, client: TxnClient, f: str, value: list[MicroOp]) -> None:
         """Carry out a transaction, with the pauses that its invocation asks for."""
@@ -78,8 +99,8 @@ class Append(TxnWorkload):
 
     def _older_keys(self, draw: Stream) -> list[int]:
         """Return keys that were in use together, a moment or long ago. A replica that is far behind has no others."""
-        newest = len(self._writes) - len(self._in_use)
-        first = max(newest - draw.below(2 ** draw.below(newest.bit_length() + 1)), 0)
+        newest = len(self._keys) - len(self._in_use)
+        first = self._keys.start + max(newest - draw.below(2 ** draw.below(newest.bit_length() + 1)), 0)
         return list(range(first, first + len(self._in_use)))
 
     def next_write(self, draw: Stream) -> tuple[str, list[MicroOp]]:
@@ -93,16 +114,15 @@ class Append(TxnWorkload):
     def _next_append(self, draw: Stream) -> MicroOp:
         slot = draw.below(len(self._in_use))
         key = self._in_use[slot]
-        self._writes[key] += 1
-        if self._writes[key] >= self.writes_per_key:
-            self._in_use[slot] = len(self._writes)
-            self._writes.append(0)
-        return [self.write_op, key, self._writes[key]]
+        value = self._writes[slot] = self._writes[slot] + 1
+        if value >= self.writes_per_key:
+            self._in_use[slot], self._writes[slot] = self._new_key(), 0
+        return [self.write_op, key, value]
 
     def new_writes(self, count: int) -> list[MicroOp]:
         """Return so many writes of a new key, which no other transaction will use."""
-        self._writes.append(count)
-        return [[self.write_op, len(self._writes) - 1, value] for value in range(1, count + 1)]
+        key = self._new_key()
+        return [[self.write_op, key, value] for value in range(1, count + 1)]
 
     def generator(self) -> Generator:
         """Return the main phase."""
@@ -122,6 +142,9 @@ class Append(TxnWorkload):
 
     def final_operations(self) -> list[tuple[str, list[MicroOp]]]:
         """Read every list after all faults."""
-        keys = range(len(self._writes))
-        chunks = [keys[start : start + FINAL_KEYS] for start in keys[::FINAL_KEYS]]
-        return [("read", [["r", key, None] for key in chunk]) for chunk in chunks]
+        return [("read", value) for value in self.closing_reads()]
+
+    def closing_reads(self) -> list[Any]:
+        """Read every list."""
+        chunks = (self._keys[start : start + FINAL_KEYS] for start in range(0, len(self._keys), FINAL_KEYS))
+        return [[["r", key, None] for key in chunk] for chunk in chunks]

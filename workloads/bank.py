@@ -28,12 +28,12 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.bank_client import BankClient
+from quorumquake.workloads.parts.bank_client import BankClient, open_accounts
 from quorumquake.workloads.parts.bank_record import AccountKeys, RecordCodec, initial_record
-from quorumquake.workloads.parts.base import TxnWorkload, read_share
+from quorumquake.workloads.parts.base import read_share
+from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.readback import ReadbackGenerator
-from quorumquake.workloads.parts.setup import write_initial
 
 TEMPORARY: Final = 8  # accounts that are opened and closed during a run
 VIAS: Final = ("batch_get", "scan", "snapshot", "old-snapshot")  # how all accounts are read
@@ -42,7 +42,7 @@ FINAL_ATTEMPTS: Final = 30
 RETRY_NS: Final = 500 * MILLISECOND
 
 
-class Bank(TxnWorkload):
+class Bank(InEpochs):
     """Transfer money between accounts, and read all of them: the total stays the same."""
 
     name = "bank"
@@ -79,9 +79,24 @@ class Bank(TxnWorkload):
 
     async def setup(self, store: Store) -> None:
         """Share the money out; return once all accounts are surely there."""
+        await open_accounts(store, self._layout, self._codec, self.set_up())
+
+    def set_up(self) -> list[int]:
+        """Return the first balance of each account."""
         share, rest = divmod(self.options["total"], self.options["accounts"])
-        records = [initial_record(account, share + (account < rest)) for account in range(self.options["accounts"])]
-        await write_initial(store, {self._layout.keys[each.account]: self._codec.encode(each) for each in records})
+        return [share + (account < rest) for account in range(self.options["accounts"])]
+
+    def closing_reads(self) -> list[Any]:
+        """Read all accounts at once."""
+        return [{"via": "batch_get", "final": True}]
+
+    def attempt(self, value: Any) -> Any:
+        """Give the read an id."""
+        return {"id": next(self.unique), **value}
+
+    def weight(self) -> int:
+        """Return by how much the reads are longer than usual."""
+        return len(self._layout.keys) // (2 * TEMPORARY) or 1
 
     def client(self, store: Store) -> BankClient:
         """Make the client of one process."""

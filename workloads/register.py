@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Self
 
 from quorumquake.checkers.kinds import REGISTER
 from quorumquake.checkers.streaming.registers import StreamingRegisters
 from quorumquake.harness.core.op import OK, Op
 from quorumquake.harness.core.rng import Stream
-from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
+from quorumquake.workloads.parts.base import KEYS, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction
+from quorumquake.workloads.parts.epochs import InEpochs
 
 
-class Register(TxnWorkload):
+class Register(InEpochs):
     """Read, write, and compare-and-set registers, each operation on one of them."""
 
     name = "register"
@@ -24,6 +25,13 @@ class Register(TxnWorkload):
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
         super().__init__(options, run_id)
         self._latest: dict[int, Any] = {}  # of each register, the last value that an operation reported
+        self._keys = range(options["keys"])
+
+    def successor(self) -> Self:
+        """Make the workload of the next epoch, with the next registers."""
+        following = super().successor()
+        following._keys = range(self._keys.stop, self._keys.stop + len(self._keys))  # noqa: SLF001
+        return following
 
     async def read(self, txn: Reads, operation: list[Any]) -> list[Any]:
         """Read a register."""
@@ -44,11 +52,11 @@ class Register(TxnWorkload):
 
     def next_read(self, draw: Stream) -> tuple[str, Any]:
         """Read any register."""
-        return "read", [draw.below(self.options["keys"]), None]
+        return "read", [draw.choice(self._keys), None]
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
         """Write a value that was never there, or expect the latest known one."""
-        key, value = draw.below(self.options["keys"]), next(self.unique)
+        key, value = draw.choice(self._keys), next(self.unique)
         if draw.chance(1, 2):
             return "write", [key, value]
         return "cas", [key, [self._latest.get(key), value]]
@@ -65,4 +73,8 @@ class Register(TxnWorkload):
 
     def final_operations(self) -> list[tuple[str, Any]]:
         """Read every register after all faults."""
-        return [("read", [key, None]) for key in range(self.options["keys"])]
+        return [("read", value) for value in self.closing_reads()]
+
+    def closing_reads(self) -> list[Any]:
+        """Read every register."""
+        return [[key, None] for key in self._keys]

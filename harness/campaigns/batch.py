@@ -14,12 +14,12 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from quorumquake.checkers.stats import Stats
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.history.columns import INFO_CODE
-from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.plan import plan_run
-from quorumquake.harness.run import run
+from quorumquake.harness.run import Finished, run
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.reads import compares_reads, find_reads, measure_reads
 from quorumquake.reports.statistics import measure, overview
@@ -45,8 +45,8 @@ def run_one(spec: RunSpec) -> RunOutcome:
     if finished.code == ExitCode.INTERRUPTED:
         return msgspec.structs.replace(_INTERRUPTED, folder=str(finished.folder.path), took_s=time.monotonic() - begun)
     seen = overview(finished.history, spec.concurrency)
-    unknown = finished.history.ops(INFO_CODE)
-    reads = find_reads(finished.history) if compares_reads(spec.zones, finished.results) else []
+    is_long = finished.folder.is_long
+    reads = find_reads(finished.history) if compares_reads(spec.zones, finished.results) and not is_long else []
     text = finished.failure
     if not text and finished.results.anomalies():
         told = incident_summary(finished.results) if incident_words(finished.results) else ""
@@ -57,14 +57,20 @@ def run_one(spec: RunSpec) -> RunOutcome:
         headline=headline(finished.results),
         summary=text or summary(finished.results, seen, names_faults=False),
         anomalies=finished.results.anomaly_names(),
-        faults=dict(Counter(fault.kind for fault in faults_of(finished.history) if fault.verified)),
+        faults=dict(Counter(fault.kind for fault in seen.causes if fault.verified)),
         measures=measure(finished.history, seen) | measure_reads(reads),
         took_s=time.monotonic() - begun,
         known=finished.results.known,
         assumed=finished.results.assumptions(),
         reach=finished.results.reach,
-        info_errors=dict(Counter(str(op.error_word) for op in unknown if op.is_regular and op.error)),
+        info_errors=_info_errors(finished),
     )
+
+
+def _info_errors(finished: Finished) -> dict[str, int]:
+    if finished.folder.is_long:
+        return finished.results.details_of(Stats.name)["errors"]["info"]
+    return dict(Counter(str(op.error_word) for op in finished.history.ops(INFO_CODE) if op.is_regular and op.error))
 
 
 def each_done(work: Callable[[T], R], tasks: Iterable[T], executor: Executor) -> Generator[tuple[int, Future[R]]]:

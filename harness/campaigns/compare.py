@@ -14,10 +14,10 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
-from quorumquake.harness.judge_run import judge_run
+from quorumquake.harness.judge_run import history_of, judge_run
 from quorumquake.harness.known_file import read_known
 from quorumquake.harness.registry import workload_class
-from quorumquake.harness.stored_run import load_history, read_results, read_spec
+from quorumquake.harness.stored_run import read_results, read_spec
 from quorumquake.reports.comparison import AFTER, ComparedRun, Side, Upgrade, compare_sides
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.many_runs import verdict_of
@@ -182,7 +182,7 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
     verdict = verdict_of(results.exit_code) if results.stage == "judged" else "failed"
     measures: dict[str, float] = {}
     if verdict != "failed":
-        history = load_history(folder, spec)
+        history = history_of(folder, spec)
         seen = overview(history, spec.concurrency)
         measures = measure(history, seen) | {f"{AFTER}{kind}": took for kind, took in recoveries(seen).items()}
     return ComparedRun(

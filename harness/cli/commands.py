@@ -13,25 +13,29 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.seeds import run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
-from quorumquake.harness.check import in_run_folder, is_bare_history, judge_history, run_output
+from quorumquake.harness.check import in_run_folder, is_bare_history, judge_epoch, judge_history, run_output
 from quorumquake.harness.cli.history_commands import history_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.given_options import read_file
 from quorumquake.harness.core.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, HistoryOptions, RunSpec
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.core.version import own_version
+from quorumquake.harness.epochs.check import EpochCheck, Judged
+from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
-from quorumquake.harness.judge_run import diagnose_run, judge_run
+from quorumquake.harness.judge_run import history_of, judge_again
+from quorumquake.harness.judge_workload import diagnose_run
 from quorumquake.harness.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.plan import Plan, plan_run, spec_of, used_client
 from quorumquake.harness.registry import WORKLOADS, judges_only_timestamps, mistakes, summary
 from quorumquake.harness.run import Finished
 from quorumquake.harness.run import run as run_plan
 from quorumquake.harness.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
-from quorumquake.harness.stored_run import load_history, read_results, read_spec
+from quorumquake.harness.stored_run import read_results, read_spec
 from quorumquake.nemesis.registry import NEMESES
-from quorumquake.reports.html import write_file_report, write_report
+from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
+from quorumquake.reports.html import write_epoch_report, write_file_report, write_report
 from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.progress import LiveLine
@@ -144,10 +148,14 @@ def _carry_out(plan: Plan, form: str | None) -> Finished:
 def report(target: str, typed: dict[str, Any]) -> ExitCode:
     """Write the report of a run or of a history file, or the index of a folder with runs, and print its path."""
     path = Path(target)
-    is_bare = is_bare_history(path)
+    epoch = EpochFolder.at(path)
+    is_bare = is_bare_history(path) or epoch is not None
     runs = list(find_runs(path)) if path.is_dir() and not is_bare and not in_run_folder(path) else []
     if (is_bare or runs) and "trace-url" in typed:
         raise UsageError(f"--trace-url is for the folder of one run, which {path} is not")
+    if epoch:
+        show(str(write_epoch_report(epoch, *judge_epoch(epoch, history_options(HistoryOptions, typed)))))
+        return ExitCode.VALID
     if is_bare:
         results, history = judge_history(path, history_options(HistoryOptions, typed))
         show(str(write_file_report(path, results, history)))
@@ -161,14 +169,23 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     before = read_results(folder)
     if before.stage == "judged":
         spec = read_spec(folder)
-        history = load_history(folder, spec)
-        if before.valid is False and not before.incidents:  # an earlier release has judged it
+        history = history_of(folder, spec)
+        if before.valid is False and not before.incidents and not folder.is_long:  # an earlier release has judged it
             folder.write_json(folder.results, diagnose_run(before, history, spec))
     else:
-        results, history = judge_run(folder, interrupted=before.interrupted)
+        results, history = judge_again(folder, interrupted=before.interrupted)
         folder.write_json(folder.results, results)
+    _report_epochs(folder)
     show(str(write_report(folder, history, trace_url=typed.get("trace-url", ""))))
     return ExitCode.VALID
+
+
+def _report_epochs(folder: RunFolder) -> None:
+    """Write the reports on the first epochs with an anomaly, to which that on the run links."""
+    for number in invalid_epochs(read_results(folder))[:REPORTED]:
+        epoch = EpochFolder(folder, number)
+        if (judged := Judged.saved(epoch)) and (history := EpochCheck(read_spec(folder)).load(epoch.open())):
+            write_epoch_report(epoch, judged.results, history)
 
 
 def replay(target: str, typed: dict[str, Any]) -> ExitCode:
@@ -207,6 +224,10 @@ def known(target: str) -> ExitCode:
 def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> ExitCode:
     """Shrink a run with an anomaly, then carry out and report what is left of it."""
     spec = read_scenario(target, typed).spec if target.suffix == ".toml" else read_spec(RunFolder.open(target))
+    if spec.epoch_size or (target.suffix != ".toml" and RunFolder.open(target).is_long):
+        raise UsageError(
+            "a run with epochs cannot shrink; look for its anomaly in short runs with `quorumquake explore`"
+        )
     spec = dataclasses.replace(spec, trace_url=typed.get("trace-url", spec.trace_url))
     spec = dataclasses.replace(spec, known="", accepted=())  # the anomaly to look for may be a known one
     found = shrink_run(spec, say=say)
@@ -219,7 +240,7 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
 
 
 def _compare(before: RunFolder, finished: Finished, spec: RunSpec) -> ExitCode:
-    old = History.load(before.path).sha256()
+    old = sha256_of(before) if before.is_long else History.load(before.path).sha256()
     new = finished.results.history_sha256
     if old == new:
         say(f"The history is the same as before: {new}")

@@ -13,8 +13,8 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.given_options import fields_of
 from quorumquake.harness.core.options import CheckOptions, HistoryOptions, options_of
 from quorumquake.harness.history.convert import convert as convert_history
-from quorumquake.harness.history.run_folder import history_file
-from quorumquake.harness.history.source import Source
+from quorumquake.harness.history.convert import convert_run
+from quorumquake.harness.history.epoch_folder import long_run_at, open_history
 from quorumquake.reports.text import say
 
 Options = TypeVar("Options", bound=HistoryOptions)
@@ -36,7 +36,10 @@ def history_options(table: type[Options], typed: dict[str, Any]) -> Options:
 
 def convert(source: str, target: str, typed: dict[str, Any]) -> ExitCode:
     """Write a history in another format."""
-    history = Source.open(history_file(Path(source)))
+    if run := long_run_at(Path(source)):
+        convert_run(run, target)
+        return ExitCode.VALID
+    history = open_history(source)
     convert_history(history, target, typed.get("columns"))
     for warning in history.warnings:
         say(warning)

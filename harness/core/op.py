@@ -24,6 +24,11 @@ WORKLOAD_ERROR: Final = "workload-error"  # the word of an error in the code of 
 OPEN_US: Final = "open_us"  # in ``ext``: when the database had begun a transaction, and when its work was done
 CLIENT_SAID: Final = "client_said"  # in ``ext``: the library and the error by which it denied a commit that may show
 COMMIT_DEADLINE_US: Final = "commit_deadline_us"  # in ``ext``: the deadline that ended a commit
+EPOCH: Final = "epoch"  # in ``ext``: the epoch on whose keys it works; without it, the first
+PART: Final = "part"  # in ``ext`` of a read that closes an epoch: its number, and how many such reads there are
+AGAIN: Final = "again"  # in ``ext`` of a read of an old epoch: the number of the closing read that it repeats
+AT: Final = "at"  # in ``ext``: the index of the entry in the history of all epochs together
+SET_UP: Final = "set-up"  # the operation that writes the initial values of an epoch
 HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all faults
 
 # What the nemesis does for workloads after that; see ``nemesis.requests``.
@@ -62,8 +67,13 @@ class Op(msgspec.Struct, omit_defaults=True):
 
     @property
     def is_regular(self) -> bool:
-        """Whether a client carried it out under the claim of the workload: it is no readback and no stale read."""
-        return self.process != NEMESIS and self.f not in (READBACK, STALE_READ)
+        """Whether a client carried it out under the claim of the workload: no readback, stale read or set-up."""
+        return self.process != NEMESIS and self.f not in (READBACK, STALE_READ, SET_UP)
+
+    @property
+    def epoch(self) -> int:
+        """The epoch of a long run on whose keys it works, from 0."""
+        return self.ext.get(EPOCH, 0) if self.ext else 0
 
     @property
     def is_final(self) -> bool:

@@ -303,6 +303,12 @@ class RunSpec:
         "", text("TAG"), "Replace the nodes one by one by images with this tag.", needs=DOCKER, off=""
     )
     fail_fast: bool = check_option(False, FLAG, "Stop the run at the first anomaly; for bank and register.", off=False)
+    epoch_size: int | None = check_option(
+        None,
+        whole_number(10),
+        "Operations after which a run goes on with fresh keys; see docs/long-runs.md. [default: 1000000, then fewer]",
+        off=None,
+    )
     known: str = check_option("", FILE, "TOML file with anomalies that do not fail the run; see docs/known.md.", off="")
     workload_options: dict[str, Any] = load_option({}, PAIRS, "Option of the workload.", name="workload-opt")  # noqa: RUF009
     out: str = output_option("runs", text("DIR"), "Folder for the run folders.")

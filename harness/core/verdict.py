@@ -53,6 +53,7 @@ class Anomaly(msgspec.Struct, frozen=True):
         start_ns: when the first of ``ops`` started, in ns since the start of the run; None if ``ops`` is empty.
         end_ns: when the last of them ended.
         faults: the faults in force between ``start_ns`` and ``end_ns``; None if the history records no faults.
+        epoch: in a long run, the epoch whose history has ``ops``; unset: the common history has them.
     """
 
     name: str
@@ -63,6 +64,7 @@ class Anomaly(msgspec.Struct, frozen=True):
     start_ns: int | None = None
     end_ns: int | None = None
     faults: list[FaultSpan] | None = None
+    epoch: int | msgspec.UnsetType = msgspec.UNSET
 
 
 class Incident(msgspec.Struct, frozen=True):
@@ -82,6 +84,7 @@ class Incident(msgspec.Struct, frozen=True):
         anomalies: the names of the anomalies that belong to it.
         proof: the positions of these anomalies in ``Results.anomalies()``; first those with one of ``ops``.
         count: how many operations the sentence counts; None if it only describes an anomaly.
+        epoch: as in ``Anomaly``.
     """
 
     kind: str
@@ -95,6 +98,7 @@ class Incident(msgspec.Struct, frozen=True):
     anomalies: list[str] = []
     proof: list[int] = []
     count: int | None = None
+    epoch: int | msgspec.UnsetType = msgspec.UNSET
 
 
 class Verdict(msgspec.Struct):

@@ -70,10 +70,10 @@ def expand(stream: io.BufferedReader, name: str) -> Iterator[bytes]:
 class GzipWriter:
     """Compresses a history so that ``expand`` accepts it: a very repetitive one is padded with empty blocks."""
 
-    def __init__(self, file: BinaryIO) -> None:
+    def __init__(self, file: BinaryIO, level: int = 9) -> None:
         self._file = file
         # Without name and time, the same history always gives the same bytes.
-        self._packed = gzip.GzipFile(filename="", mode="wb", fileobj=file, mtime=0)
+        self._packed = gzip.GzipFile(filename="", mode="wb", compresslevel=level, fileobj=file, mtime=0)
         self._ratio = GZIP_RATIO.default  # the reader may have another environment
         self._excess = _Excess(self._ratio)
         self._most = GZIP_FLOOR.most // _WRITER_SHARE

@@ -15,9 +15,11 @@ from quorumquake.harness.core.input_limits import LINE
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.compression import GzipWriter
 from quorumquake.harness.history.edn_writer import edn_line
+from quorumquake.harness.history.epoch_folder import all_entries
 from quorumquake.harness.history.format import validated
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.reader import format_of
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 
@@ -48,16 +50,25 @@ def convert(source: Source, target: str, columns: Mapping[str, str] | None = Non
     source = as_json_lines(source, columns)
     if isinstance(source, Spreadsheet):
         source.warnings += dict.fromkeys(f"{source.name} has other readings; {each.question}" for each in source.doubts)
+    _write(_ops(source), source.name, target, line_of)
+
+
+def convert_run(run: RunFolder, target: str) -> None:
+    """Do the same with all epochs of a long run together."""
+    _write(all_entries(run), str(run.path), target, _writer(target))
+
+
+def _write(ops: Iterator[Op], name: str, target: str, line_of: Callable[[Op], bytes]) -> None:
     with _opened(target) as write:
         count = 0
-        for op in _ops(source):
+        for op in ops:
             try:
                 write(_readable(line_of(op)))
             except (ValueError, TypeError, OverflowError, RecursionError) as error:
-                raise UsageError(f"cannot write operation {op.index} of {source.name}: {error}") from None
+                raise UsageError(f"cannot write operation {op.index} of {name}: {error}") from None
             count += 1
         if not count:
-            raise UsageError(f"{source.name} has no operations")
+            raise UsageError(f"{name} has no operations")
 
 
 def _readable(line: bytes) -> bytes:

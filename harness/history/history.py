@@ -18,10 +18,11 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.verdict import Reading
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, TYPES, Chunk, PlainEncoder
 from quorumquake.harness.history.entries import placed
+from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.format import Format, JsonLines, history_error
 from quorumquake.harness.history.reader import format_of, read
 from quorumquake.harness.history.recorder import MemoryRecorder
-from quorumquake.harness.history.run_folder import COLUMNS, history_file, is_in_run
+from quorumquake.harness.history.run_folder import COLUMNS, is_in_run
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 
@@ -89,7 +90,7 @@ class History:
             raise self.malformed(error.index, f"{self.f_names[self.f[error.index]]!a} {error}") from None
         self.warnings = list(source.warnings)
         is_open = self.pair < 0
-        if form.foreign:
+        if form.foreign or is_of_long_run(Path(source.name)):  # an epoch may end during a fault
             is_open &= self.process != NEMESIS_CODE
         count = int(np.count_nonzero(is_open))
         if count:
@@ -103,6 +104,9 @@ class History:
     def load(path: str | Path | Source, encoder: RowEncoder | None = None) -> History:
         """Read a run folder or a file of any known format.
 
+        All epochs of a long run together need as much memory as one history of that length. The folder of one epoch
+        gives only its history.
+
         Args:
             path: the folder, the file, or an open file.
             encoder: makes the columns ``fields`` and ``rows``.
@@ -111,13 +115,13 @@ class History:
             UsageError: it is not a history.
         """
         encoder = encoder or PlainEncoder()
-        source = path if isinstance(path, Source) else Source.open(history_file(path))
+        source = path if isinstance(path, Source) else open_history(path)
         file = Path(source.name)
-        is_run = is_in_run(file)
+        is_run = is_in_run(file) or is_of_long_run(file)
         source = source if is_run else as_json_lines(source)
         form = JsonLines() if is_run else format_of(source)
-        columns = file.with_name(COLUMNS)
-        use_columns = columns.is_file() and not form.foreign
+        columns = file.parent / COLUMNS
+        use_columns = columns.is_file() and not form.foreign and not file.is_dir()
         chunks = read(source, form, encoder, columns if use_columns else None)
         return History(source, form, chunks, encoder)
 

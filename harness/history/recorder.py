@@ -17,7 +17,7 @@ from array import array
 from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
-from typing import Final, Self
+from typing import Final, Protocol, Self
 
 import msgspec
 
@@ -47,6 +47,18 @@ class Prepared(msgspec.Struct):
     op: Op
     rest: bytes
     encoded: tuple[array[int], array[int]]
+
+
+class Records(Protocol):
+    """The two steps of ``MemoryRecorder.record``."""
+
+    def prepare(self, op: Op) -> Prepared:
+        """Prepare an operation for ``append``."""
+        ...
+
+    def append(self, prepared: Prepared, time: int) -> Op:
+        """Write the next operation with this ``time``."""
+        ...
 
 
 class MemoryRecorder:

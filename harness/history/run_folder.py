@@ -39,6 +39,7 @@ ORIGIN = "origin.json"
 RESULTS = "results.json"
 REPORT = "report.html"
 LATEST = "latest"
+EPOCHS = "epochs"
 
 _DEPTH = 3  # folders below a run folder in which ``RunFolder.open`` finds it
 
@@ -63,6 +64,12 @@ class RunFolder:
         self.origin = self.logs / ORIGIN
         self.results = path / RESULTS
         self.report = path / REPORT
+        self.epochs = path / EPOCHS
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the run has epochs, and so no ``history``: see ``harness.history.epoch_folder``."""
+        return self.epochs.is_dir()
 
     @staticmethod
     def create(base: Path, name: str, label: str) -> RunFolder:
@@ -220,6 +227,7 @@ def _point(link: Path, target: str) -> None:
 
 def _newest(parent: Path) -> RunFolder:
     files = (*parent.glob(f"*/{HISTORY}"), *parent.glob(f"*/*/{HISTORY}"))
+    files += (*parent.glob(f"*/{EPOCHS}"), *parent.glob(f"*/*/{EPOCHS}"))
     found = [file.parent for file in files if file.stat().st_size]
     if not found:
         raise UsageError(f"there is no run in {parent}")

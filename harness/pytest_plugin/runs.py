@@ -40,7 +40,7 @@ def failure_text(finished: Finished) -> str:
         return ""
     folder = finished.folder
     text = run_text(finished.results, overview(finished.history), report=folder.report, run=folder.path)
-    ops = leading_anomaly(finished.results).ops if finished.results.anomalies() else []
+    ops = leading_anomaly(finished.results).ops if finished.results.anomalies() and not folder.is_long else []
     lines = [_describe(finished.history, index) for index in ops[:SHOWN]]
     operations = "".join(f"  {line}\n" for line in lines)
     failure = f"{finished.failure}\n" if finished.failure else ""

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from quorumquake.harness.core.op import INVOKE, Op
-from quorumquake.harness.history.recorder import MemoryRecorder, Prepared
+from quorumquake.harness.history.recorder import Prepared, Records
 
 WRITE_EVERY_S: Final = 0.04
 
@@ -29,7 +29,7 @@ class Sequencer:
             every invocation is final.
     """
 
-    def __init__(self, recorder: MemoryRecorder, complete_until: Callable[[], int]) -> None:
+    def __init__(self, recorder: Records, complete_until: Callable[[], int]) -> None:
         self._recorder = recorder
         self._complete_until = complete_until
         self._open: dict[int | str, Prepared] = {}  # invocations whose time may still change, by process
@@ -101,7 +101,7 @@ class Sequencer:
 
 
 @contextlib.asynccontextmanager
-async def sequenced(recorder: MemoryRecorder, complete_until: Callable[[], int]) -> AsyncIterator[Callable[[Op], Op]]:
+async def sequenced(recorder: Records, complete_until: Callable[[], int]) -> AsyncIterator[Callable[[Op], Op]]:
     """Give the interpreter the ``record`` method of a new sequencer, and write the history regularly."""
     sequencer = Sequencer(recorder, complete_until)
 

@@ -21,6 +21,7 @@ from quorumquake.reports.explorer.lives import describe, identity
 from quorumquake.reports.explorer.selection import find_invocations
 from quorumquake.reports.fault_wording import plan_words
 from quorumquake.reports.leaders import leader_terms
+from quorumquake.reports.statistics import begin_of_epoch
 from quorumquake.reports.text import count, printable
 
 _DAY: Final = 86_400 * SECOND
@@ -42,7 +43,7 @@ class Scene:
 
     Attributes:
         timed: whether the history has times.
-        origin: whole seconds, in ns; 0 unless the history begins later than a day after time 0.
+        origin: whole seconds, in ns; 0 unless the history begins later than a day after time 0, or is a later epoch.
         clock: the time of each entry.
         end: the time of the last entry, at least 1.
         faults: in the order of their start, on the clock of the history.
@@ -53,7 +54,7 @@ class Scene:
         self._history = history
         self.timed = bool(history.time[-1] > history.time[0])
         first = int(history.time[0])
-        self.origin = first - first % SECOND if self.timed and first > _DAY else 0
+        self.origin = first - first % SECOND if self.timed and (first > _DAY or begin_of_epoch(history)) else 0
         self.clock: Longs = history.time - self.origin if self.timed else np.arange(history.n)
         self.end = max(int(self.clock[-1]), 1)
         nemesis = [op if self.timed else op.replace(time=op.index) for op in history.nemesis_ops()]

@@ -94,7 +94,7 @@ def test_an_old_run_with_an_anomaly_shrinks(files, tmp_path):
     assert shrunk.code == 1, shrunk
 
 
-@pytest.mark.parametrize("number", [2, "1"])
+@pytest.mark.parametrize("number", [3, "1"])
 def test_a_newer_format_is_refused_in_one_sentence(number, files, tmp_path):
     folder = shutil.copytree(files / RUNS[0], tmp_path / "run")
     spec = json.loads((folder / "spec.json").read_text())

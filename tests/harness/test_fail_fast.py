@@ -51,8 +51,9 @@ class Broken:
 
 
 def test_a_crashing_checker_does_not_stop_the_run():
-    follower = FailFast(Broken())
+    follower = FailFast(Broken)
+    observe = follower.observer()
     for index in range(2):
-        follower.observe(Op(index, 0, 0, "invoke", "read"))
+        observe(Op(index, 0, 0, "invoke", "read"))
     assert not follower.found()
     assert follower.reason == "--fail-fast gave up: KeyError: 0"

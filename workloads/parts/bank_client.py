@@ -7,17 +7,26 @@ cancelled.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import TooOld
 from quorumquake.cluster.api.store_abilities import reads_latest
-from quorumquake.workloads.parts.bank_record import AccountKeys, CorruptRecord, Record, RecordCodec
+from quorumquake.harness.core.op import EPOCH, SET_UP
+from quorumquake.workloads.parts.bank_record import AccountKeys, CorruptRecord, Record, RecordCodec, initial_record
 from quorumquake.workloads.parts.client import Refused, TxnClient
+from quorumquake.workloads.parts.setup import write_initial
 
 # An old snapshot is read at the oldest of this many timestamps: seconds ago at usual rates.
 REMEMBERED: Final = 8
+SCANNED: Final = 8  # accounts that a scan of a later epoch scans, each by itself: other epochs lie between them
+
+
+async def open_accounts(store: Store, layout: AccountKeys, codec: RecordCodec, balances: Sequence[int]) -> None:
+    """Write the first record of each account; return once all are surely there."""
+    records = [initial_record(account, balance) for account, balance in enumerate(balances)]
+    await write_initial(store, {layout.keys[each.account]: codec.encode(each) for each in records})
 
 
 class BankClient(TxnClient):
@@ -25,14 +34,26 @@ class BankClient(TxnClient):
 
     def __init__(self, store: Store, layout: AccountKeys, codec: RecordCodec) -> None:
         super().__init__(store, self._perform)
-        self._layout = layout
-        self._codec = codec
+        self._layout, self._codec = self._of_first_epoch = layout, codec
+        self._epoch = 0  # that of the layout and the codec
         self._has_snapshots = not reads_latest(store)
         self._timestamps: deque[int] = deque(maxlen=REMEMBERED)
 
-    async def _perform(self, _: TxnClient, f: str, value: dict[str, Any]) -> None:
+    async def _perform(self, _: TxnClient, f: str, value: Any) -> None:
+        self._enter(self.modes.get(EPOCH, 0))
+        if f == SET_UP:
+            await open_accounts(self.store, self._layout, self._codec, value)
+            return
         await {"transfer": self._transfer, "read": self._read, "readback": self._read_back}[f](value)
         self._remember(value)
+
+    def _enter(self, epoch: int) -> None:
+        """Use the keys of an epoch. Timestamps from another one may be older than its set-up."""
+        if epoch != self._epoch:
+            layout, codec = self._of_first_epoch
+            self._layout, self._codec = (layout.in_epoch(epoch), codec.in_epoch(epoch)) if epoch else (layout, codec)
+            self._epoch = epoch
+            self._timestamps.clear()
 
     # Transfers.
 
@@ -103,9 +124,25 @@ class BankClient(TxnClient):
         self._note_read(value, pairs)
 
     async def _read_all(self, txn: Txn | Snapshot, via: str) -> Iterable[tuple[bytes, bytes]]:
-        if via == "scan":
-            return await txn.scan(self._layout.start, self._layout.end, len(self._layout.keys) + 1)
-        return (await txn.batch_get(self._layout.keys)).items()
+        keys = self._layout.keys
+        if via != "scan":
+            return (await txn.batch_get(keys)).items()
+        if not self._epoch:
+            return await self._scan(txn)
+        scanned = [pair for key in keys[-SCANNED:] for pair in await txn.scan(key, key + b"\xff", 2)]
+        return [*(await txn.batch_get(keys[:-SCANNED])).items(), *scanned]
+
+    async def _scan(self, txn: Txn | Snapshot) -> list[tuple[bytes, bytes]]:
+        """Scan the keys of the first epoch. Towards its end, those of the next one appear between them."""
+        layout = self._layout
+        pairs: list[tuple[bytes, bytes]] = []
+        start, limit = layout.start, len(layout.keys) + 1
+        while True:
+            page = await txn.scan(start, layout.end, limit)
+            pairs += [pair for pair in page if not layout.is_of_later_epoch(pair[0])]
+            if len(page) < limit or len(pairs) >= limit:
+                return pairs
+            start = page[-1][0] + b"\0"
 
     async def _snapshot(self, value: dict[str, Any]) -> Snapshot:
         try:

@@ -77,6 +77,10 @@ class RecordCodec:
         self._run_id = run_id
         self._last: dict[int, tuple[bytes, Record]] = {}  # of each account; most reads find it unchanged
 
+    def in_epoch(self, epoch: int) -> RecordCodec:
+        """Return the codec of a later epoch, in which a record of another one is corrupt."""
+        return RecordCodec(f"{self._run_id}/{epoch}")
+
     def encode(self, record: Record) -> bytes:
         """Return the record as a JSON object in canonical form."""
         body = (
@@ -108,12 +112,25 @@ class RecordCodec:
 
 
 class AccountKeys(Keyspace):
-    """The keys of the accounts ``0 .. accounts-1``, in the order of the accounts."""
+    """The keys of the accounts ``0 .. accounts-1``, in the order of the accounts.
 
-    def __init__(self, run_id: str, accounts: int) -> None:
+    In a later epoch each key has a suffix. So an account stays in its region, at which the faults aim.
+    """
+
+    def __init__(self, run_id: str, accounts: int, epoch: int = 0) -> None:
         super().__init__("bank", run_id)
-        self.keys = tuple(self.start + b"%08d" % account for account in range(accounts))
+        suffix = b"/%d/" % epoch if epoch else b""
+        self.keys = tuple(self.start + b"%08d%b" % (account, suffix) for account in range(accounts))
+        self._run_id = run_id
         self._account_of = {key: account for account, key in enumerate(self.keys)}
+
+    def in_epoch(self, epoch: int) -> AccountKeys:
+        """Return the keys of a later epoch."""
+        return AccountKeys(self._run_id, len(self.keys), epoch)
+
+    def is_of_later_epoch(self, key: bytes) -> bool:
+        """Whether it is one of these keys with the suffix of an epoch."""
+        return key.endswith(b"/") and key.rsplit(b"/", 2)[0] in self._account_of
 
     def account_of(self, key: bytes) -> int:
         """Return the account of a key; for other keys the number after the last account."""

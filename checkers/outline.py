@@ -1,0 +1,296 @@
+"""What is judged and measured of a long run as a whole: each epoch leaves a summary, and these add up to an outline.
+
+A summary keeps few operations: in each second the first and the last that begin, end or succeed, all that take more
+than a second, and the first ones of each thread after each fault. So the outline has exactly the outages of more than
+a second and the recoveries of the whole history, also across borders. Latencies are exact to 1 %.
+"""
+
+from __future__ import annotations
+
+import functools
+import math
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping
+from typing import Any, Final, NamedTuple, cast
+
+import msgspec
+import numpy as np
+
+from quorumquake.checkers.arrays import Calls, calls_of, grouped
+from quorumquake.checkers.coverage import Shown
+from quorumquake.checkers.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
+from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.op import AT, PART, READBACK, Op
+from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
+from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.history import History
+
+_STEP: Final = math.log(1.02)  # between two buckets of latencies
+
+Histogram = dict[int, int]
+
+
+class Summary(msgspec.Struct):
+    """An epoch in brief; ``summary.json``.
+
+    Attributes:
+        sha256: of its history.
+        shown: what its clients did.
+        is_closed: whether all its closing reads succeeded.
+        entries: the number of entries of clients.
+        last_at: the index of the last of them in the whole run.
+        end_ns: its time.
+        counts: the number of operations by their name and outcome.
+        latencies: likewise, of those that were completed.
+        errors: see ``checkers.stats``.
+        longest_gap: the two successes that are furthest apart while it was the current epoch.
+        kept: of some operations the time of the invocation and of the completion (-1: none), the outcome, the process.
+    """
+
+    sha256: str
+    shown: Shown
+    is_closed: bool
+    entries: int
+    last_at: int
+    end_ns: int
+    counts: dict[str, dict[str, int]]
+    latencies: dict[str, dict[str, Histogram]]
+    errors: dict[str, Any]
+    longest_gap: tuple[int, int]
+    kept: list[tuple[int, int, int, int]]
+
+
+def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
+    """Return the closing reads of an epoch that succeeded, each with its invocation, and how many there should be."""
+    calls, found, parts = calls_of(history), {}, 0
+    calls = calls.where(clients_work(history)[calls.invoked])
+    for invoked, completed, outcome in zip(*(column[::-1] for column in calls), strict=True):
+        op = history.op(int(invoked))
+        if not op.ext or PART not in op.ext:
+            break
+        part, parts = op.ext[PART]
+        if outcome == OK_CODE:
+            found[part] = op, history.op(int(completed))
+    return found, parts
+
+
+def summarise(history: History, shown: Shown, threads: int) -> Summary:
+    """Summarise the history of an epoch."""
+    calls = calls_of(history)
+    begun, ended = history.time[calls.invoked], np.where(calls.completed < 0, -1, history.time[calls.completed])
+    counts: dict[str, dict[str, int]] = {}
+    latencies: dict[str, dict[str, Histogram]] = {}
+    for code in np.unique(history.f[calls.invoked]).tolist():
+        masks = {name: (history.f[calls.invoked] == code) & (calls.outcome == each) for name, each in OUTCOMES.items()}
+        counts[history.f_names[code]] = {name: int(mask.sum()) for name, mask in masks.items()}
+        latencies[history.f_names[code]] = {
+            name: _histogram((ended - begun)[mask & (ended >= 0)]) for name, mask in masks.items()
+        }
+    work = clients_work(history)[calls.invoked]
+    calls, begun, ended = calls.where(work), begun[work], ended[work]
+    table = np.column_stack((begun, ended, calls.outcome, history.process[calls.invoked]))
+    own = np.flatnonzero(history.process >= 0)
+    last = history.op(int(own[-1]) if len(own) else history.n - 1)
+    closing, parts = closing_reads(history)
+    successes = np.sort(ended[(calls.outcome == OK_CODE) & (ended <= _last_start(history, calls))])
+    widest = int(np.argmax(np.diff(successes))) if len(successes) > 1 else None
+    return Summary(
+        history.sha256(),
+        shown,
+        is_closed=0 < parts == len(closing),
+        entries=len(own),
+        last_at=(last.ext or {}).get(AT, last.index) if len(own) else -1,
+        end_ns=last.time,
+        counts=counts,
+        latencies=latencies,
+        errors=count_errors(history),
+        longest_gap=(0, 0) if widest is None else (int(successes[widest]), int(successes[widest + 1])),
+        kept=list(map(tuple, table[_needed(history, table, threads)].tolist())),
+    )
+
+
+def _last_start(history: History, calls: Calls) -> int:
+    """Return when the last operation before the closing reads began."""
+    ops = (history.op(at) for at in map(int, calls.invoked[::-1]))
+    return next((op.time for op in ops if not op.is_final), 0)
+
+
+def _histogram(took: Longs) -> Histogram:
+    buckets, counts = np.unique(np.rint(np.log(np.maximum(took, 1)) / _STEP).astype(np.int64), return_counts=True)
+    return dict(zip(buckets.tolist(), counts.tolist(), strict=True))
+
+
+def quantile(histogram: Mapping[int, int], share: float) -> int:
+    """Return a quantile of latencies in ns; 0 if there are none."""
+    left = share * sum(histogram.values())
+    for bucket in sorted(histogram):
+        left -= histogram[bucket]
+        if left <= 0:
+            return round(math.exp(bucket * _STEP))
+    return 0
+
+
+def _needed(history: History, table: Longs, threads: int) -> Mask:
+    """Mark the operations that decide outages and recoveries."""
+    begun, ended, outcome, process = table.T
+    keep = (ended < 0) | (ended - begun > NOTABLE_NS)
+    for times, among in ((begun, begun >= 0), (ended, ended >= 0), (ended, outcome == OK_CODE)):
+        order = np.flatnonzero(among)
+        order = order[np.argsort(times[order], kind="stable")]
+        changes = np.flatnonzero(np.diff(times[order] // NOTABLE_NS, prepend=-1, append=-1))
+        keep[order[changes[:-1]]] = keep[order[changes[1:] - 1]] = True
+    ends = np.array([0, *(fault.end_ns for fault in faults_of(history))], np.int64)
+    for own in grouped(np.arange(len(table)), process % threads):
+        for among in (own, own[outcome[own] == OK_CODE]):
+            places = np.searchsorted(begun[among], ends)
+            keep[among[places[places < len(among)]]] = True
+    return keep
+
+
+class EpochRow(NamedTuple):
+    """An epoch in a line. ``begin_ns`` and ``end_ns`` are those of its load; latencies are those of successes."""
+
+    number: int
+    begin_ns: int
+    end_ns: int
+    ok: int
+    fail: int
+    info: int
+    median_ns: int
+    p99_ns: int
+    is_closed: bool
+
+
+class Outline:
+    """The sum of the epochs of a run.
+
+    Args:
+        common: the common history.
+
+    Attributes:
+        shown: what the clients of all epochs did.
+        rows: the epochs.
+        entries: the number of entries in all histories, without copies.
+        last_at: the highest index that an entry has in the whole run.
+    """
+
+    def __init__(self, common: History | None) -> None:
+        self.shown = Shown()
+        self.rows: list[EpochRow] = []
+        self.entries = common.n if common else 0
+        self.last_at = (common.op(common.n - 1).ext or {}).get(AT, 0) if common else -1
+        self._nemesis = common.nemesis_ops() if common else []
+        self._end_ns = int(common.time[-1]) if common else 0
+        self._counts: dict[str, Counter[str]] = defaultdict(Counter)
+        self._latencies: dict[str, dict[str, Counter[int]]] = defaultdict(lambda: defaultdict(Counter))
+        self._errors: dict[str, Any] = {"looked_at": 0, "of": 0, "fail": Counter(), "info": Counter()}
+        self._kept = [np.zeros((0, 4), np.int64)]
+        self.longest_gap = (0, 0)
+
+    def add(self, number: int, summary: Summary) -> None:
+        """Add the next epoch."""
+        self.shown += summary.shown
+        self.entries += summary.entries
+        self.last_at, self._end_ns = max(self.last_at, summary.last_at), max(self._end_ns, summary.end_ns)
+        self.longest_gap = max(self.longest_gap, summary.longest_gap, key=lambda gap: gap[1] - gap[0])
+        self._kept.append(np.array(summary.kept, np.int64).reshape(-1, 4))
+        for name, value in summary.errors.items():
+            self._errors[name] += Counter(value) if isinstance(value, dict) else value
+        for f, counts in summary.counts.items():
+            self._counts[f].update(counts)
+            for outcome, histogram in summary.latencies[f].items():
+                self._latencies[f][outcome].update(histogram)
+        counts = _total(summary.counts)
+        ok = _total({f: each["ok"] for f, each in summary.latencies.items()})
+        begin, end = summary.shown.span or (summary.end_ns, summary.end_ns)
+        outcomes = (counts["ok"], counts["fail"], counts["info"])
+        self.rows.append(
+            EpochRow(number, begin, end, *outcomes, quantile(ok, 0.5), quantile(ok, 0.99), summary.is_closed)
+        )
+
+    def outcomes(self) -> dict[str, Any]:
+        """Return the same as ``checkers.stats.outcomes`` of the whole."""
+        return _with_share(_total(self._counts))
+
+    def latency(self, share: float) -> int:
+        """Return a quantile of the latency of successful operations in ns; 0 if there are none."""
+        return quantile(_total({f: each["ok"] for f, each in self._latencies.items()}), share)
+
+    def by_kind(self) -> dict[str, dict[str, Any]]:
+        """Return the same as ``checkers.stats.by_kind`` of the whole."""
+
+        def quantiles(f: str) -> dict[str, dict[str, int]]:
+            found = {outcome: each for outcome, each in self._latencies[f].items() if each}
+            return {key: {name: quantile(each, at) for name, at in QUANTILES.items()} for key, each in found.items()}
+
+        return {f: _with_share(counts) | {"latency_ns": quantiles(f)} for f, counts in self._counts.items()}
+
+    def stats(self, threads: int) -> dict[str, Any]:
+        """Return the details of the checker ``stats``."""
+        errors = {
+            name: dict(each.most_common()) if isinstance(each, Counter) else each for name, each in self._errors.items()
+        }
+        found = availability(self.skeleton, threads)
+        if (longest := found["longest_outage"]) and longest["end_ns"] - longest["begin_ns"] <= NOTABLE_NS:
+            found["longest_outage"] = dict(zip(("begin_ns", "end_ns"), self.longest_gap, strict=True))
+        return {"operations": self.outcomes(), "by_f": self.by_kind(), "errors": errors} | found
+
+    @functools.cached_property
+    def skeleton(self) -> History:
+        """The nemesis, and the operations that were kept. It serves only to find faults, outages and recoveries."""
+        return cast("History", _Skeleton(np.concatenate(self._kept), self._nemesis, self._end_ns))
+
+
+def _total(by_f: Mapping[str, Mapping[Any, int]]) -> Counter[Any]:
+    total: Counter[Any] = Counter()
+    for f, counts in by_f.items():
+        total.update(counts if f != READBACK else {})
+    return total
+
+
+def _with_share(counts: Mapping[str, int]) -> dict[str, Any]:
+    found = {name: counts.get(name, 0) for name in OUTCOMES}
+    return found | {"info_share": round(found["info"] / max(sum(found.values()), 1), 6)}
+
+
+class _Skeleton:
+    def __init__(self, kept: Longs, nemesis: list[Op], end_ns: int) -> None:
+        begun, ended, outcome, process = kept.T
+        done = np.flatnonzero(ended >= 0)
+        time = np.concatenate((begun, ended[done], [end_ns]))
+        order = np.argsort(time, kind="stable")
+        place = np.argsort(order)
+        self.n = len(time)
+        self.time = time[order]
+        self.process = np.concatenate((process, process[done], [NEMESIS_CODE]))[order]
+        self.type = np.concatenate((np.full(len(kept), INVOKE_CODE), outcome[done], [INFO_CODE]))[order].astype(np.int8)
+        self.f, self.f_names = np.zeros(self.n, np.int32), [""]
+        self.pair = np.full(self.n, -1, np.int64)
+        self.pair[place[done]], self.pair[place[len(kept) : -1]] = place[len(kept) : -1], place[done]
+        self._nemesis = nemesis
+
+    def nemesis_ops(self) -> list[Op]:
+        return self._nemesis
+
+
+class LongHistory(History):
+    """The history of a run with epochs. It is read only if a caller needs more than its ``outline``."""
+
+    def __init__(self, load: Callable[[], History], outline: Callable[[], Outline], sha256: Callable[[], str]) -> None:
+        self._load, self._outline, self._sha256 = load, outline, sha256
+
+    @functools.cached_property
+    def outline(self) -> Outline:
+        """What the epochs add up to."""
+        return self._outline()
+
+    def sha256(self) -> str:
+        """Return the digest of the histories of all epochs."""
+        return self._sha256()
+
+    def __getattr__(self, name: str) -> Any:
+        """Read all epochs."""
+        if name.startswith("__") or "n" in vars(self) or name in ("_load", "outline"):
+            raise AttributeError(name)
+        vars(self).update(vars(self._load()))
+        return getattr(self, name)

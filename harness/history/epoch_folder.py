@@ -1,0 +1,197 @@
+"""The files of a run with epochs. docs/long-runs.md describes them for users.
+
+Each epoch has a folder with a history of its own, in the format of a short run. It has copies of the entries of the
+nemesis from its time. The common history has all entries of the nemesis, the set-ups, and the reads of old epochs.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import heapq
+import os
+import tempfile
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.op import AT, NEMESIS, Op
+from quorumquake.harness.history.compression import GzipWriter
+from quorumquake.harness.history.format import JsonLines, validated
+from quorumquake.harness.history.run_folder import (
+    COLUMNS,
+    EPOCHS,
+    HISTORY,
+    REPORT,
+    RESULTS,
+    SPEC,
+    RunFolder,
+    history_file,
+)
+from quorumquake.harness.history.source import Source
+
+COMMON: Final = "common.jsonl"
+LEVEL: Final = 3  # of gzip: a higher one takes longer than the check
+_BLOCK: Final = 1 << 20  # bytes
+_AHEAD: Final = 100  # epochs that are searched for an entry which should come next
+
+
+class EpochFolder:
+    """The folder of one epoch. The attributes are the paths of its files, which need not exist."""
+
+    def __init__(self, run: RunFolder, number: int) -> None:
+        self.run = run
+        self.number = number
+        self.path = path = run.epochs / f"{number:05d}"
+        self.history = path / HISTORY
+        self.compressed = path / f"{HISTORY}.gz"
+        self.columns = path / COLUMNS
+        self.state = path / "state.json.gz"
+        self.summary = path / "summary.json"
+        self.results = path / RESULTS
+        self.report = path / REPORT
+
+    @staticmethod
+    def at(path: Path) -> EpochFolder | None:
+        """Return the epoch whose folder or history this is; None if it is none."""
+        path = Path(os.path.normpath(path.absolute()))
+        folder = path.parent if path.name in (HISTORY, f"{HISTORY}.gz") else path
+        if folder.parent.name != EPOCHS or not folder.name.isdecimal() or not (folder.parents[1] / SPEC).exists():
+            return None
+        return EpochFolder(RunFolder(folder.parents[1].resolve()), int(folder.name))
+
+    def open(self) -> Source:
+        """Open its history, wherever it is just now.
+
+        Raises:
+            UsageError: it cannot be read.
+        """
+        for file in (self.history,) if self.number else (self.run.history, self.history):
+            with contextlib.suppress(UsageError):  # it was moved or compressed
+                return Source.open(file)
+        return Source.open(self.compressed)
+
+    def compress(self) -> None:
+        """Replace the history, which must be complete, by a compressed one.
+
+        Raises:
+            EnvironmentFailure: it cannot be written. The history is still there.
+        """
+        draft = self.path / ".history.gz"
+        try:
+            with self.history.open("rb") as plain, draft.open("wb") as file:
+                with contextlib.closing(GzipWriter(file, LEVEL)) as packed:
+                    while block := plain.read(_BLOCK):
+                        packed.write(block)
+                file.flush()
+                os.fsync(file.fileno())
+            draft.replace(self.compressed)
+            self.columns.unlink(missing_ok=True)
+            self.history.unlink()
+        except OSError as error:
+            draft.unlink(missing_ok=True)
+            raise EnvironmentFailure(f"cannot compress {self.history}: {error.strerror}") from None
+
+
+def common_history(run: RunFolder) -> Path:
+    """Return the path of the common history."""
+    return run.epochs / COMMON
+
+
+def epochs_of(run: RunFolder) -> list[EpochFolder]:
+    """Return the epochs that have a folder, in order. The first one is always among them."""
+    names = (path.name for path in run.epochs.iterdir())
+    return [EpochFolder(run, number) for number in sorted({0, *(int(name) for name in names if name.isdecimal())})]
+
+
+def long_run_at(path: Path) -> RunFolder | None:
+    """Return the run if ``path`` is the folder of one with epochs."""
+    folder = RunFolder(path)
+    return folder if folder.is_long and folder.spec.exists() else None
+
+
+def is_of_long_run(file: Path) -> bool:
+    """Whether it is the history of an epoch, the common one, or the folder of the whole."""
+    is_common = file.name == COMMON and long_run_at(file.parent.parent) is not None
+    return is_common or EpochFolder.at(file) is not None or long_run_at(file) is not None
+
+
+def open_history(path: str | Path) -> Source:
+    """Open a history file, or the history in a folder: of a run, of an epoch, or of Jepsen.
+
+    Raises:
+        UsageError: it cannot be read.
+    """
+    path = Path(path)
+    if run := long_run_at(path):
+        return _Whole(run)
+    epoch = EpochFolder.at(path) if path.is_dir() else None
+    return epoch.open() if epoch else Source.open(history_file(path))
+
+
+def joint_sha256(of_common: str, of_epochs: Iterable[str]) -> str:
+    """Return the digest of a long run's history, given those of its files."""
+    return hashlib.sha256("\n".join([of_common, *of_epochs]).encode()).hexdigest()
+
+
+def sha256_of(run: RunFolder) -> str:
+    """Read all histories of a long run, and return their ``joint_sha256``."""
+    sources = (epoch.open() for epoch in epochs_of(run))
+    return joint_sha256(Source.open(common_history(run)).sha256(), (each.sha256() for each in sources if each.size))
+
+
+def all_entries(run: RunFolder) -> Iterator[Op]:
+    """Yield the entries of all epochs in the order in which they were recorded, with indices that count through.
+
+    Raises:
+        UsageError: a history is damaged or missing.
+    """
+    unopened = iter(epochs_of(run))
+    heap: list[tuple[int, int, Op, Iterator[Op]]] = []
+
+    def push(number: int, entries: Iterator[Op]) -> None:
+        if (op := next(entries, None)) is not None:
+            heapq.heappush(heap, (op.index, number, op, entries))
+
+    push(-1, _entries(Source.open(common_history(run))))
+    index = searched = 0
+    while True:
+        if heap and heap[0][0] == index:
+            _, number, op, entries = heapq.heappop(heap)
+            yield op
+            push(number, entries)
+            index, searched = index + 1, 0
+        elif searched < _AHEAD and (epoch := next(unopened, None)):
+            push(epoch.number, (op for op in _entries(epoch.open()) if op.process != NEMESIS))
+            searched += 1
+        elif heap:
+            raise UsageError(f"the histories in {run.epochs} are incomplete: none has the entry {index}")
+        else:
+            return
+
+
+def _entries(source: Source) -> Iterator[Op]:
+    for block in validated(source, JsonLines().blocks(source)):
+        for op in block.ops:
+            if op.ext and type(op.ext.get(AT)) is int:
+                op.index = op.ext.pop(AT)
+                op.ext = op.ext or None
+            yield op
+
+
+class _Whole(Source):
+    """The history of all epochs together, in a temporary file."""
+
+    def __init__(self, run: RunFolder) -> None:
+        encode = msgspec.json.Encoder().encode
+        with tempfile.TemporaryFile() as file:
+            file.writelines(encode(op) + b"\n" for op in all_entries(run))
+            file.flush()
+            super().__init__(os.dup(file.fileno()), str(run.path), [])
+        self._run = run
+
+    def sha256(self) -> str:
+        return sha256_of(self._run)

@@ -1,0 +1,187 @@
+"""Records a run that may go on in epochs. Until its first border, the files are those of any other run."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.interfaces import RowEncoder
+from quorumquake.harness.core.op import AGAIN, AT, EPOCH, HEAL_ALL, NEMESIS, SET_UP, Op
+from quorumquake.harness.history.epoch_folder import EpochFolder, common_history
+from quorumquake.harness.history.recorder import Prepared, Recorder
+from quorumquake.harness.history.run_folder import RunFolder
+
+Observer = Callable[[Op], None]
+
+_AT: Final = b'"%b":%%d}}' % AT.encode()
+_DECODE: Final = msgspec.json.Decoder(Op).decode
+
+
+class EpochRecorder:
+    """Has the methods of ``Recorder``, and writes each entry to the history to which it belongs.
+
+    A kill at any moment leaves all entries up to one, and none of the later ones.
+
+    Args:
+        folder: that of the run.
+        make_encoder: each epoch gets a new encoder, because some remember all values.
+        observe: receives each entry once.
+        observer_of: returns what receives the entries of one epoch's history, the copies of the nemesis included.
+        on_long: called at the first border, before the history moves.
+
+    Attributes:
+        ops: the number of entries of the whole run.
+        written: the number of entries of clients in each epoch that is not sealed.
+    """
+
+    def __init__(
+        self,
+        folder: RunFolder,
+        make_encoder: Callable[[], RowEncoder],
+        observe: Observer,
+        observer_of: Callable[[int], Observer | None],
+        on_long: Callable[[], None],
+    ) -> None:
+        self._folder = folder
+        self._make_encoder = make_encoder
+        self._observe, self._observer_of, self._on_long = observe, observer_of, on_long
+        self._open = {0: Recorder(folder.history, folder.columns, make_encoder(), observer_of(0))}
+        self._common: Recorder | None = None
+        self._of_nemesis: list[bytes] = []  # before the first border, for the common history
+        self._in_force = _FaultsInForce()
+        self._warning = ""
+        self.ops = 0
+        self.written: Counter[int] = Counter()
+
+    @property
+    def warning(self) -> str:
+        """A sentence, if columns could not be written."""
+        return self._warning or next((each.warning for each in self._open.values() if each.warning), "")
+
+    @property
+    def unsealed(self) -> list[int]:
+        """The epochs that have a history which is not sealed."""
+        return list(self._open)
+
+    def record(self, op: Op) -> Op:
+        """See ``Recorder``."""
+        return self.append(self.prepare(op), op.time)
+
+    def prepare(self, op: Op) -> Prepared:
+        """See ``Recorder``."""
+        if self._common is None and op.ext and EPOCH in op.ext:
+            self._become_long()
+        return self._recorder_of(op).prepare(op)
+
+    def append(self, prepared: Prepared, time: int) -> Op:
+        """See ``Recorder``."""
+        op, at = prepared.op, self.ops
+        recorder = self._recorder_of(op)
+        if recorder is not self._common and op.process != NEMESIS:
+            for entry in () if recorder.ops else self._in_force.entries():
+                recorder.record(entry.replace())
+            self.written[op.epoch] += 1
+        if self._common is None:
+            recorder.append(prepared, time)
+        else:
+            recorder.append(_with_place(prepared if op.process != NEMESIS else recorder.prepare(op), at), time)
+        self.ops += 1
+        if op.process == NEMESIS:
+            self._spread(op)
+        self._observe(op)
+        return op
+
+    def _spread(self, op: Op) -> None:
+        """Copy an entry of the nemesis to the epochs that have begun, and keep it for those that will."""
+        self._in_force.observe(op)
+        if self._common is None:
+            self._of_nemesis.append(msgspec.json.encode(op))
+            return
+        for number, recorder in self._open.items():
+            if recorder.ops or not number:
+                recorder.record(op.replace())
+
+    def _recorder_of(self, op: Op) -> Recorder:
+        if self._common is None:
+            return self._open[0]
+        if op.process == NEMESIS or op.f == SET_UP or (op.ext and AGAIN in op.ext):
+            return self._common
+        if op.epoch not in self._open:
+            epoch = EpochFolder(self._folder, op.epoch)
+            with self._writing():
+                epoch.path.mkdir()
+            self._open[op.epoch] = Recorder(
+                epoch.history, epoch.columns, self._make_encoder(), self._observer_of(op.epoch)
+            )
+        return self._open[op.epoch]
+
+    def _become_long(self) -> None:
+        """Begin the common history, and make the history so far that of the first epoch."""
+        run, first = self._folder, EpochFolder(self._folder, 0)
+        draft = run.path / f".{run.epochs.name}"  # a kill must not leave half of the nemesis
+        with self._writing():
+            (draft / first.path.name).mkdir(parents=True)
+            common = Recorder(draft / common_history(run).name)
+            for op in map(_DECODE, self._of_nemesis):
+                at = op.index
+                common.append(_with_place(common.prepare(op), at), op.time)
+            draft.rename(run.epochs)
+            self._common, self._of_nemesis = common, []
+            self._on_long()
+            run.history.rename(first.history)
+            with contextlib.suppress(FileNotFoundError):
+                run.columns.rename(first.columns)
+
+    @contextlib.contextmanager
+    def _writing(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise EnvironmentFailure(f"cannot record to {self._folder.epochs}: {error.strerror}") from None
+
+    def seal(self, number: int) -> None:
+        """Close the history of an epoch, which gets no more entries."""
+        recorder = self._open.pop(number)
+        recorder.close()
+        self._warning = self._warning or recorder.warning
+        del self.written[number]
+
+    def close(self) -> None:
+        """Close all histories."""
+        with contextlib.ExitStack() as all_of_them:
+            for recorder in filter(None, (*self._open.values(), self._common)):
+                all_of_them.callback(recorder.close)
+
+
+def _with_place(prepared: Prepared, at: int) -> Prepared:
+    """Add ``AT`` to the line. ``ext`` is its last field, and encoding it again would take as long as the first time."""
+    ext, rest = prepared.op.ext, prepared.rest
+    begin = rest[:-1] + b',"ext":{' if ext is None else rest[:-2] + b"," if ext else rest[:-2]
+    return Prepared(prepared.op, begin + _AT % at, prepared.encoded)
+
+
+class _FaultsInForce:
+    """The entries of the nemesis without which a history that begins now would not know its faults."""
+
+    def __init__(self) -> None:
+        self._of_fault: dict[tuple[str, Any], list[Op]] = {}
+
+    def entries(self) -> list[Op]:
+        return sorted((op for ops in self._of_fault.values() for op in ops), key=lambda op: op.time)
+
+    def observe(self, op: Op) -> None:
+        starts, stops = op.f.startswith("start-"), op.f.startswith("stop-")
+        key = (op.f.partition("-")[2] if starts or stops else op.f, op.value.get("id"))
+        ops = self._of_fault.setdefault(key, [])
+        ops.append(op)
+        if sum(each.f == op.f for each in ops) % 2:  # an invocation
+            return
+        if op.f == HEAL_ALL:
+            self._of_fault.clear()
+        elif not (stops if op.error else starts):
+            del self._of_fault[key]

@@ -1,0 +1,37 @@
+"""The epochs of a long run in a few words."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.harness.core.verdict import Results
+from quorumquake.reports.text import count, length, listed
+
+EPOCHS: Final = "epochs"  # the checker that says whether all epochs are there, and were closed
+REPORTED: Final = 3  # epochs with an anomaly that get a report without being asked for
+OLD_DATA: Final = "old-data"  # the checker of the reads of old epochs
+_NAMED: Final = 8  # epochs in a sentence
+
+
+def invalid_epochs(results: Results) -> list[int]:
+    """Return the epochs whose own history has an anomaly."""
+    return results.details_of(EPOCHS).get("invalid", [])
+
+
+def epoch_lines(results: Results) -> list[str]:
+    """Say how many epochs were judged, and what was read again; nothing if the run has no epochs."""
+    chain, old = results.details_of(EPOCHS), results.details_of(OLD_DATA)
+    if not chain or not old:
+        return []
+    states = (("with an anomaly", "invalid"), ("unknown", "unknown"), ("not closed", "not_closed"))
+    others = "".join(f"; {words}: {_named(chain[name])}" for words, name in states if chain[name])
+    sample = f"{count(old['reads'], 'read')} of {count(old['keys'], 'key')} in {count(old['epochs'], 'old epoch')}"
+    again = f"{sample}, up to {length(old['oldest_ns'])} after its end" if old["reads"] else "no read of an old epoch"
+    failed = f"; {old['failed']:,} failed, which is no loss" if old["failed"] else ""
+    return [f"{count(chain['epochs'], 'epoch')}, each judged whole on keys of its own{others}", f"{again}{failed}"]
+
+
+def _named(numbers: Sequence[int]) -> str:
+    more = [f"{len(numbers) - _NAMED:,} more"] if len(numbers) > _NAMED else []
+    return listed([*map(str, numbers[:_NAMED]), *more])

@@ -1,0 +1,48 @@
+"""What a workload needs so that a long run can go on with fresh keys; see ``harness.epochs``."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Mapping
+from typing import Any, Self
+
+from quorumquake.workloads.parts.base import TxnWorkload
+
+
+class InEpochs(TxnWorkload):
+    """The base of such a workload. Each epoch has an object of its own; the clients of the first one serve all.
+
+    ``checkers.old_data`` must know the kind of its histories.
+    """
+
+    def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
+        super().__init__(options, run_id)
+        self._run_id = run_id
+
+    @property
+    def kind_name(self) -> str:
+        """The name of the kind of its histories."""
+        assert self.kind is not None
+        return self.kind.name
+
+    @abstractmethod
+    def closing_reads(self) -> list[Any]:
+        """Return the values of reads that together return every key which this epoch has used."""
+
+    def set_up(self) -> Any:
+        """Return the value of the operation that writes the initial values of an epoch; None if there are none."""
+        return None
+
+    def attempt(self, value: Any) -> Any:
+        """Return the value for one attempt at a closing read."""
+        return value
+
+    def weight(self) -> int:
+        """Return how many times as long its operations are as with the default options; at least 1."""
+        return 1
+
+    def successor(self) -> Self:
+        """Make the workload of the next epoch. Give it keys that no epoch has used, unless the clients do."""
+        following = type(self)(self.options, self._run_id)
+        following.modes, following.oldest_ts = self.modes, self.oldest_ts
+        return following
