@@ -42,10 +42,11 @@ def main(sizes: list[int]) -> None:
             print(f"{size:>12} {total:>8} {peak:>8}", flush=True)
 
 
-def generate(folder: Path, size: int) -> None:
-    """A valid history: every operation takes effect at one moment between its two entries."""
+def generate(folder: Path, size: int, balance: int = 0) -> list[list[int]]:
+    """A valid history: every operation takes effect at one moment between its two entries. Return the last records."""
     rng = random.Random(size)
-    state = [[account, size * LARGEST_AMOUNT, 0, 0, -1] for account in range(ACCOUNTS)]  # none can be overdrawn
+    balance = balance or size * LARGEST_AMOUNT  # none can be overdrawn
+    state = [[account, balance, 0, 0, -1] for account in range(ACCOUNTS)]
     running: dict[int, tuple[str, dict, bool]] = {}
     threads = list(range(CLIENTS))
     fresh, made, ts = CLIENTS, 0, 0
@@ -74,6 +75,7 @@ def generate(folder: Path, size: int) -> None:
                 fresh += 1
             else:
                 recorder.record(Op(0, now, process, "ok", f, value, ext=ext))
+    return state
 
 
 def _draw(rng: random.Random, number: int) -> tuple[str, dict]:

@@ -15,6 +15,7 @@ SMALL = {
     "bench_check": ["200"],
     "bench_cycles": ["200"],
     "bench_incidents": ["1", "1", "conflict-with-itself"],
+    "bench_long_run": ["400"],
     "bench_many_runs": ["1", "21", "1"],
     "bench_peers": ["--alone", "--tries", "1", "200"],
     "bench_reading": ["200"],

@@ -134,13 +134,13 @@ class LiveEpochs:
         """See ``Host``. A simulated cluster stands still while the checks are behind."""
         if state := epoch.last_state():
             self._rereads.keep(epoch.number, state)
-        self._submit(epoch.number)
+        operations = self.recorder.written[epoch.number] // 2
+        self.recorder.seal(epoch.number)
+        self._submit(epoch.number, operations)
         while self._spec.simulated and len(self._judges) > BACKLOG:
             self._judges.poll(1)
 
-    def _submit(self, number: int) -> None:
-        operations = self.recorder.written[number] // 2
-
+    def _submit(self, number: int, operations: int) -> None:
         def on_outcome(outcome: Outcome) -> None:
             self._operations += operations
             self._on_judged(self._operations)
@@ -151,7 +151,6 @@ class LiveEpochs:
             if (report := EpochFolder(self._folder, number).report).exists():
                 self._watcher.say(f"the report on epoch {number} is {report}")
 
-        self.recorder.seal(number)
         self._judges.submit(Job(number, wants_report=len(self._announced) < REPORTED), on_outcome)
 
     def gap_ns(self, now: int) -> int:
@@ -175,8 +174,8 @@ class LiveEpochs:
         if self._slowed_ns:
             with contextlib.suppress(EnvironmentFailure):
                 self._folder.write_json(self._folder.epochs / SLOWED, self._slowed_ns)
-        for number in self.recorder.unsealed:
-            self._submit(number)
+        for number, entries in sorted(self.recorder.written.items()):
+            self._submit(number, entries // 2)
         self._watcher.step("checking the last epochs")
         while self._judges:
             self._judges.poll(0.5)

@@ -63,11 +63,6 @@ class EpochRecorder:
         """A sentence, if columns could not be written."""
         return self._warning or next((each.warning for each in self._open.values() if each.warning), "")
 
-    @property
-    def unsealed(self) -> list[int]:
-        """The epochs that have a history which is not sealed."""
-        return list(self._open)
-
     def record(self, op: Op) -> Op:
         """See ``Recorder``."""
         return self.append(self.prepare(op), op.time)
@@ -152,9 +147,10 @@ class EpochRecorder:
         del self.written[number]
 
     def close(self) -> None:
-        """Close all histories."""
+        """Close all histories. ``written`` keeps the epochs that were not sealed."""
+        self._warning, unsealed, self._open = self.warning, self._open, {}
         with contextlib.ExitStack() as all_of_them:
-            for recorder in filter(None, (*self._open.values(), self._common)):
+            for recorder in filter(None, (*unsealed.values(), self._common)):
                 all_of_them.callback(recorder.close)
 
 
