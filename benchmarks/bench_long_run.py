@@ -24,7 +24,8 @@ from pathlib import Path
 import bench_check
 import msgspec
 
-from quorumquake.harness.core.epoch_sizes import FIRST, MOST, WORKLOADS
+from quorumquake.harness.core.epoch_sizes import MOST, WORKLOADS
+from quorumquake.harness.core.planned import LONG_RUN
 from quorumquake.harness.execution import record_run
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history
 from quorumquake.harness.history.run_folder import HISTORY, RunFolder
@@ -33,7 +34,7 @@ from quorumquake.harness.plan import make_spec, plan_run
 from quorumquake.harness.stored_run import write_spec
 
 STEP_NS = 50_000  # between two entries
-BALANCE = FIRST * bench_check.LARGEST_AMOUNT
+BALANCE = LONG_RUN * bench_check.LARGEST_AMOUNT
 LINE_EVERY_S = 120
 LAST_PROCESS = 10**9
 MODES = ({}, {"commit": "mixed", "read_from": "mixed", "locks": "mixed", "staleness": 0.2})
@@ -93,7 +94,7 @@ def _lines(entries: list[bytes], epoch: int, first: int) -> bytes:
 
 
 def generate(folder: RunFolder, operations: int) -> None:
-    first, later = min(FIRST, operations // 2), min(MOST, operations // 4)
+    first, later = min(LONG_RUN, operations // 2), min(MOST, operations // 4)
     options = {"accounts": bench_check.ACCOUNTS, "total": bench_check.ACCOUNTS * BALANCE}
     plan = plan_run(make_spec("bank", options, nemesis="none", rate=0, concurrency=bench_check.CLIENTS))
     folder.epochs.mkdir()
@@ -144,5 +145,5 @@ if __name__ == "__main__":
         seeds(int(sys.argv[2]))
     else:
         with tempfile.TemporaryDirectory() as temporary:
-            generate(RunFolder(Path(temporary)), int(sys.argv[1]) if sys.argv[1:] else 2 * FIRST)
+            generate(RunFolder(Path(temporary)), int(sys.argv[1]) if sys.argv[1:] else 2 * LONG_RUN)
             watch("check", temporary)

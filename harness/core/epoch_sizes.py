@@ -6,9 +6,9 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.options import RunSpec
+from quorumquake.harness.core.planned import LONG_RUN
 
 WORKLOADS: Final = ("bank", "append", "rw-register", "register")
-FIRST: Final = 1_000_000  # operations; a shorter run has one history
 MOST: Final = 50_000  # operations of a later epoch
 LEAST: Final = 2_000
 USUAL_S: Final = 60  # the length of a later epoch if the cluster keeps up with the rate
@@ -42,7 +42,7 @@ def sizes_of(spec: RunSpec, weight: int) -> Sizes:
     if spec.epoch_size:
         return Sizes(spec.epoch_size, spec.epoch_size)
     seconds = max(USUAL_S, 4 * spec.staleness_s)  # a stale read must not reach back before its epoch
-    return Sizes(FIRST, max(min(round(spec.rate * seconds) or MOST, MOST // weight), LEAST))
+    return Sizes(LONG_RUN, max(min(round(spec.rate * seconds) or MOST, MOST // weight), LEAST))
 
 
 def is_planned_long(spec: RunSpec) -> bool:

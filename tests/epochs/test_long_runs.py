@@ -109,7 +109,7 @@ def test_a_damaged_folder_is_not_valid(copy, damage, why):
 
 def test_a_run_below_the_first_border_has_the_same_history_and_folder(tmp_path, monkeypatch):
     short = Run(tmp_path, epoch_size=None, time_limit=2)
-    monkeypatch.setattr(epoch_sizes, "FIRST", 100)
+    monkeypatch.setattr(epoch_sizes, "LONG_RUN", 100)
     long = Run(tmp_path, epoch_size=None, time_limit=2)
     assert not short.folder.is_long
     assert json.loads(short.folder.spec.read_text())["schema_version"] == 1
