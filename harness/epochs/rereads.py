@@ -65,7 +65,7 @@ class Rereads:
         draw = ctx.streams("rereads", ctx.time)
         others = [number for number in self._closed if number]
         chosen = [0, *draw.sample(others, min(OTHERS, len(others)))]
-        return UntilOk(self._reads(((number, READS) for number in chosen), draw, {}), attempts=1)
+        return UntilOk(self._reads(((number, READS) for number in chosen), draw, {FINAL: False}), attempts=1)
 
     def at_end(self, ctx: Context) -> Generator:
         """Return the last round, with epochs from all times of the run. Each read is repeated until it succeeds."""

@@ -23,6 +23,7 @@ class Listener(Saboteur):
         self.said.append(sentence)
 
     def observe(self, op):
+        self.is_active = True
         if op.f != "set-up":
             self.epoch = max(self.epoch, op.epoch)
 

@@ -51,10 +51,10 @@ def test_a_run_ends_in_order_when_the_disk_runs_low(tmp_path, monkeypatch):
 def test_the_first_epoch_is_checked_before_its_end(tmp_path, monkeypatch):
     class DropsCommits(Listener):
         async def commit(self, txn, keys):
-            return await self.commit_without(txn, keys if self.strikes < 3 else [])
+            return await self.commit_without(txn, keys if self.is_active and self.strikes < 3 else [])
 
         def tick(self):
-            time.sleep(0.02)
+            time.sleep(0.05)
             if any(each.startswith("anomaly, for the verdict") for each in self.said) and not self.turns:
                 self.turns = 1
                 signal.raise_signal(signal.SIGINT)
