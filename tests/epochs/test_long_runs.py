@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.long, pytest.mark.xdist_group("epochs")]
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory):
-    options = {"nemesis": "partition,kill,pause", "time_limit": 30, "rate": 40, "epoch_size": 40, "seed": 3}
+    options = {"nemesis": "clock,kill,pause", "time_limit": 25, "rate": 40, "epoch_size": 40, "seed": 3}
     run = Run(tmp_path_factory.mktemp("runs"), "append", **options)
     run.folder.write_json(run.folder.results, run.results)
     return run
