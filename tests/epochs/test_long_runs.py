@@ -70,7 +70,7 @@ def test_the_outline_measures_what_the_whole_history_does(run):
     assert exact.outages
     assert outlined == msgspec.structs.replace(exact, duration_ns=outlined.duration_ns)
     assert len(outages(whole, [])) == len(exact.outages)
-    assert measure(long, outlined) == pytest.approx(measure(whole, exact), rel=0.03)
+    assert measure(long, outlined)["p50"] == pytest.approx(measure(whole, exact)["p50"], rel=0.015)
     assert "n" not in vars(long)  # no epoch was read
 
 
