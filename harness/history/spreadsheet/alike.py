@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from quorumquake.harness.core.arrays import Longs
 
-AT_ONCE: Final = 1 << 12  # rows; what is made for them on the way takes little memory
+AT_ONCE: Final = 1 << 10  # rows; what is made for them on the way fits into the cache of the processor
 _ONES: Final = str.maketrans("0123456789", "1" * 10)
 _ZERO_FIRST: Final = ("0", "+0", "-0")
 
@@ -27,6 +27,12 @@ def objects(values: Sequence[Any]) -> Objects:
 def pick(values: Sequence[_T], places: Iterable[int]) -> list[_T]:
     """Return the values at these positions."""
     return [values[at] for at in places]
+
+
+def part(values: Sequence[_T], places: Longs) -> Sequence[_T]:
+    """Return the values at some positions that increase."""
+    first, last = int(places[0]), int(places[-1])
+    return values[first : last + 1] if last - first + 1 == len(places) else pick(values, places.tolist())
 
 
 def first_alike(keys: Iterable[Hashable]) -> Longs:
@@ -52,17 +58,23 @@ def first_of_shape(texts: Sequence[str]) -> Longs:
 
     Such texts are numbers or times of the same form, or all are none.
     """
-    parts = (_shapes(texts[at : at + AT_ONCE]) for at in range(0, len(texts), AT_ONCE))
-    return first_alike(itertools.chain.from_iterable(parts))
+    first, seen = np.empty(len(texts), np.int64), dict[str, int]()
+    for start in range(0, len(texts), AT_ONCE):
+        shapes = _shapes(texts[start : start + AT_ONCE])
+        first[start : start + AT_ONCE] = list(map(seen.setdefault, shapes, itertools.count(start)))
+    return first
 
 
 def _shapes(texts: Sequence[str]) -> list[str]:
-    joined = "\n".join(["", *texts])
-    shapes = joined.translate(_ONES).split("\n")[1:]
+    """Return the shape of each text, or just one if all have it."""
+    joined = "\n" + "\n".join(texts)
+    ones, shape = joined.translate(_ONES), texts[0].translate(_ONES)
+    is_uniform = "\n" not in shape and ones == f"\n{shape}" * len(texts)
+    if is_uniform and shape.startswith("1") and "0" not in joined[1 :: len(shape) + 1]:
+        return [shape]
+    shapes = ones.split("\n")[1:]
     if len(shapes) != len(texts):
         shapes = [text.translate(_ONES) for text in texts]
     if any(f"\n{start}" in joined for start in _ZERO_FIRST):
-        return [
-            "0" + shape if text.startswith(_ZERO_FIRST) else shape for text, shape in zip(texts, shapes, strict=True)
-        ]
+        return ["0" * text.startswith(_ZERO_FIRST) + shape for text, shape in zip(texts, shapes, strict=True)]
     return shapes

@@ -124,7 +124,7 @@ def assign(
         is_plain = name.isprintable() and "=" not in name and folded.count(folded[at]) == 1
         numbered[number] = Column(name, name if is_plain else number, cells(at), _unit(name))
     columns = list(numbered.values())
-    if both := [each for each in columns if INVOKE in each.cells and {"operation", "outcome"} & {*meanings(each.name)}]:
+    if both := [each for each in columns if {"operation", "outcome"} & {*meanings(each.name)} and INVOKE in each.cells]:
         needs = "a spreadsheet needs one row for each operation, with its start and end: save it as JSON lines"
         raise TableError(f"the column {both[0].name!r} has invocations and completions, and {needs}")
     chosen = _chosen(numbered, given)

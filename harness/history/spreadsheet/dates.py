@@ -11,10 +11,10 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.history.spreadsheet.alike import first_alike, first_of_shape, firsts, groups, objects, pick
+from quorumquake.harness.history.spreadsheet.alike import first_alike, first_of_shape, firsts, groups, objects, part
 from quorumquake.harness.history.spreadsheet.columns import Cell, CellError, Column
+from quorumquake.harness.history.spreadsheet.moments import SECOND, Moments, with_resolution
 
-SECOND: Final = 10**12  # times are integers of picoseconds
 _HOUR: Final = 3600 * SECOND
 _DAY: Final = 24 * _HOUR
 _MONTHS: Final = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"]
@@ -49,20 +49,6 @@ class Shaped:
         places = [at for at in firsts(self.first) if column.cells[at]]
         self.samples: list[Cell] = [(column, at, column.cells[at]) for at in places]
         self.counts: list[int] = np.bincount(self.first)[places].tolist()
-
-
-class Moments(NamedTuple):
-    """The times in a column."""
-
-    at: list[int | None]  # picoseconds since some moment; None: the cell is empty
-    step: int  # the resolution: the true time lies between ``at`` and ``at + step``
-
-
-def with_resolution(times: Moments) -> Moments:
-    """Return the times with a resolution of one second if so many are whole seconds that it is no coincidence."""
-    is_whole = times.step < SECOND and not any(time % SECOND for time in filter(None, times.at))
-    is_whole = is_whole and len(times.at) - times.at.count(None) >= 8
-    return times._replace(step=SECOND) if is_whole else times
 
 
 class _Parsed(NamedTuple):
@@ -104,7 +90,7 @@ def _parse(text: str) -> _Parsed | None:
     clock = _CLOCK.fullmatch(text)
     if clock is None:
         return None
-    hours, minutes, seconds = (int(clock[part] or 0) for part in "hms")
+    hours, minutes, seconds = (int(clock[name] or 0) for name in "hms")
     if hours not in (range(1, 13) if clock["half"] else range(24)) or minutes > 59 or seconds > 60:
         return None
     if clock["half"]:
@@ -125,9 +111,11 @@ def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[Moments]:
     order, found = _date_order(times), []
     for column, parsed, places, minute, clock in minutes:
         days = [(_day(t.date, order) * _DAY if t.date else 0) - (_offset(t.zone) or 0) for _, t in parsed]
-        at = np.empty(len(column.cells), object)
-        at[places] = objects(days)[minute] + clock
-        found.append(with_resolution(Moments(at.tolist(), min((time.step for _, time in parsed), default=SECOND))))
+        step = min((time.step for _, time in parsed), default=SECOND)
+        midnights = Moments.of([(np.arange(len(days)), objects(days), 1)] if days else [], len(days), step)
+        at, known = np.zeros(len(column.cells), midnights.at.dtype), np.zeros(len(column.cells), bool)
+        at[places], known[places] = midnights.at[minute] + clock, True
+        found.append(with_resolution(Moments(midnights.origin, at, known, step)))
     if times and not trusted:
         _check_turns(minutes)
     return found
@@ -158,7 +146,7 @@ def _split_seconds(shaped: Shaped) -> tuple[Longs, Longs]:
     cells = shaped.column.cells
     first, seconds = np.arange(len(cells)), np.zeros(len(cells), np.int64)
     for places in groups(shaped.first):
-        texts = pick(cells, places.tolist())
+        texts = part(cells, places)
         if not texts[0]:
             first[places] = -1
         elif texts[1:] and texts[0].isascii() and (sample := _parse(texts[0])):
@@ -194,11 +182,11 @@ def _offset(zone: str) -> int | None:
 @functools.lru_cache
 def _day(date: _Date, order: tuple[int, int, int]) -> int:
     """Return the number of the day; 0 if the numbers are no date in this order."""
-    lengths = [len(part) for part in date[:3]]
+    lengths = [len(number) for number in date[:3]]
     day_first = date[3] == "." and lengths[0] != 4
     if lengths[order[0]] != (4 if 4 in lengths else 2) or (day_first and order != (2, 1, 0)):
         return 0
-    year, month, day = (int(date[part]) for part in order)
+    year, month, day = (int(date[at]) for at in order)
     try:
         return dt.date(year + (2000 if year < 100 else 0), month, day).toordinal()
     except ValueError:

@@ -9,10 +9,12 @@ from typing import Any, BinaryIO, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.core.arrays import Codes, Longs
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.columns import INVOKE_CODE, TYPE_CODES, TYPES
 from quorumquake.harness.history.spreadsheet.alike import AT_ONCE, Objects
 from quorumquake.harness.history.spreadsheet.columns import TableError
+from quorumquake.harness.history.spreadsheet.moments import Times
 from quorumquake.harness.history.spreadsheet.order import Spans
 
 _NO_JSON: Final = (TypeError, ValueError, OverflowError, RecursionError)
@@ -36,7 +38,16 @@ class Entries(NamedTuple):
         return Entries(rows, *(np.empty(len(rows), object) for _ in Entries._fields[1:]))
 
 
-class _Ext(msgspec.Struct):
+class Lines(NamedTuple):
+    """What is known about each line without reading it."""
+
+    row: Longs
+    time: Times  # nanoseconds
+    process: Longs
+    type: Codes
+
+
+class _Ext(msgspec.Struct, gc=False):
     row: int
 
 
@@ -48,34 +59,40 @@ def packed(values: list[Any]) -> list[Any]:
         return values  # ``write_events`` reports it
 
 
-def write_events(file: BinaryIO, entries: Entries, spans: Spans, events: Longs) -> Longs:
-    """Write a line for each event, see ``Order``. Return the row of each line."""
+def write_events(file: BinaryIO, entries: Entries, spans: Spans, events: Longs) -> Lines:
+    """Write a line for each event, see ``Order``."""
     ends, places = events < 0, np.maximum(events, ~events)
     times = np.where(ends, spans.end[places], spans.start[places]) - spans.start.min()
     times = np.maximum.accumulate(np.maximum(times, 0)) // _NANOSECOND
-    rows = entries.row[places]
+    outcomes = np.frombuffer(bytes(map(TYPE_CODES.__getitem__, entries.type)), np.int8)
+    types = np.where(ends, outcomes[places], np.int8(INVOKE_CODE))
+    lines = Lines(entries.row[places], times, spans.process[places], types)
+    # In these, the position of an event is that of its value.
+    values = np.concatenate([entries.asked, entries.answered[::-1]])
+    errors = np.concatenate([np.empty(len(outcomes), object), entries.error[::-1]])
+    names = np.array(TYPES, object)
     for first in range(0, len(events), AT_ONCE):
         part = slice(first, first + AT_ONCE)
-        at, is_end = places[part], ends[part]
+        rows, own = lines.row[part].tolist(), events[part]
         columns = (
             times[part],
-            spans.process[at],
-            np.where(is_end, entries.type[at], np.array(INVOKE, object)),
-            entries.f[at],
-            np.where(is_end, entries.answered[at], entries.asked[at]),
-            np.where(is_end, entries.error[at], np.array(None)),
+            lines.process[part],
+            names[types[part]],
+            entries.f[places[part]],
+            values[own],
+            errors[own],
         )
-        own = rows[part].tolist()
         fields: list[Any] = [column.tolist() for column in columns]
-        ops = list(map(Op, itertools.count(first), *fields, itertools.repeat(None), map(_Ext, own)))
-        file.write(_lines(ops, own))
-    return rows
+        file.write(
+            _encode(list(map(Op, itertools.count(first), *fields, itertools.repeat(None), map(_Ext, rows))), rows)
+        )
+    return lines
 
 
-def _lines(ops: Sequence[Op], rows: Sequence[int]) -> bytes:
+def _encode(ops: Sequence[Op], rows: Sequence[int]) -> bytes:
     try:
         return _ENCODER.encode_lines(ops)
     except _NO_JSON as error:
         if len(ops) == 1:
             raise TableError(f"row {rows[0]}: a value has no JSON: {error}") from None
-    return b"".join(_lines([op], [row]) for op, row in zip(ops, rows, strict=True))
+    return b"".join(_encode([op], [row]) for op, row in zip(ops, rows, strict=True))

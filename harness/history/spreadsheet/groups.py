@@ -14,7 +14,8 @@ from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
 from quorumquake.harness.history.spreadsheet.alike import AT_ONCE, Objects, first_alike, firsts, objects
 from quorumquake.harness.history.spreadsheet.columns import CellError
 from quorumquake.harness.history.spreadsheet.events import Entries, packed
-from quorumquake.harness.history.spreadsheet.order import Spans, Times
+from quorumquake.harness.history.spreadsheet.moments import Times
+from quorumquake.harness.history.spreadsheet.order import Spans
 from quorumquake.harness.history.spreadsheet.sheet import Doubt, Sheet
 from quorumquake.harness.history.spreadsheet.words import BOUNDS
 

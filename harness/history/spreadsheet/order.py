@@ -10,15 +10,13 @@ from __future__ import annotations
 import bisect
 import itertools
 from collections.abc import MutableSequence
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, NamedTuple, cast
 
 import numpy as np
 from numpy.typing import NDArray
 
 from quorumquake.harness.core.arrays import Longs, Mask
-
-Times = NDArray[Any]  # picoseconds: int64, or Python's integers for a history of many weeks
-_MOST: Final = 1 << 61  # so that the sum of a few times fits into 64 bits
+from quorumquake.harness.history.spreadsheet.moments import Moments, Times, type_for
 
 
 class Spans(NamedTuple):
@@ -32,14 +30,20 @@ class Spans(NamedTuple):
     unknown: Mask  # its outcome is unknown, so its end means nothing
 
     @staticmethod
-    def of(process: Longs, start: Times, end: Times, is_open: Mask, steps: tuple[int, int]) -> Spans:
-        """Create spans from Python's integers. ``steps`` are the resolutions of starts and ends."""
-        least, most = min(start.min(), end.min()), max(start.max(), end.max()) + 2 * sum(steps)
-        origin = max(least - 1, 0)  # no time changes its sign
-        kind = np.int64 if max(most - origin, -least, *steps) < _MOST else object
-        start, end = (start - origin).astype(kind), (end - origin).astype(kind)
-        after = end + steps[1]
-        after[is_open] = most - origin
+    def of(process: Longs, starts: Moments, ends: Moments) -> Spans:
+        """Create spans. An operation without an end is open."""
+        is_open = ~ends.known
+        ends = starts._replace(step=ends.step) if is_open.all() else ends
+        bounds = [*starts.bounds(), *ends.bounds()]
+        origin = max(min(bounds) - 1, 0)  # no time changes its sign
+        never = max(bounds) + 2 * (starts.step + ends.step) - origin
+        kind = type_for(
+            never, min(bounds) - origin, starts.origin - origin, ends.origin - origin, starts.step + ends.step
+        )
+        start = starts.since(origin, kind)
+        end = np.where(is_open, start, ends.since(origin, kind))
+        after = end + ends.step
+        after[is_open] = never
         return Spans(process, start, end, after, is_open, np.zeros(len(start), bool))
 
 
@@ -50,9 +54,13 @@ def _numbers(array: NDArray[Any]) -> MutableSequence[int]:
 
 def _sort(*keys: NDArray[Any]) -> Longs:
     """Return the positions in the order of the first key, then of the second one, and so on."""
-    order = np.arange(len(keys[0]))
+    order = np.argsort(keys[0], kind="stable")
+    is_same = np.diff(keys[0][order]) == 0
+    places = np.flatnonzero(np.append(is_same, False) | np.append(False, is_same))
+    tied = order[places]
     for key in reversed(keys):
-        order = order[np.argsort(key[order], kind="stable")]
+        tied = tied[np.argsort(key[tied], kind="stable")]
+    order[places] = tied
     return order
 
 
@@ -76,7 +84,8 @@ class Order:
         # These three arrays have the keys of the events, so those of the ends are at the back, in reverse.
         time = np.concatenate([spans.start, spans.after[::-1]])
         turn = np.concatenate([np.ones(count, np.int8), -spans.is_open[::-1].astype(np.int8)])  # -1: no event
-        serial = np.concatenate([2 * np.argsort(by_time), np.arange(count)[::-1]])
+        serial = np.tile(np.arange(count)[::-1], 2)
+        serial[by_time] = np.arange(0, 2 * count, 2)
         self._time, self._turn, self._serial = map(_numbers, (time, turn, serial))
         self._separated: dict[int, int] = {}  # the process that is separated at a time
         self._serials = itertools.count()

@@ -8,7 +8,7 @@ from typing import Final
 
 import numpy as np
 
-from quorumquake.harness.core.arrays import Mask
+from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
 from quorumquake.harness.history.spreadsheet import words
 from quorumquake.harness.history.spreadsheet.alike import Objects, first_alike, firsts
@@ -35,6 +35,7 @@ class Outcomes:
         self._has_statuses = "outcome" not in sheet and bool(answers & {"200", "201", "204"})
         self._unclear: dict[int, Column] = {}
         self._absent: list[int] = []
+        self.first: Longs = np.arange(0)  # for each row, the first with the same operation and the same outcome
         self.absent: Mask = np.zeros(len(sheet.names), bool)  # the reads that found no key
 
     def _of_changes(self, column: Column) -> set[str]:
@@ -54,8 +55,8 @@ class Outcomes:
     def read(self, is_open: Mask) -> Objects:
         """Return the outcomes. ``is_open`` says which operations have no end."""
         sheet = self._sheet
-        cells = (sheet[role].cells for role in ("outcome", "error"))
-        first = first_alike(zip(is_open.tolist(), sheet.names, *cells, self._telling(), strict=True))
+        cells = (sheet[role].cells for role in ("operation", "outcome", "error") if role in sheet)
+        first = self.first = first_alike(zip(is_open.tolist(), *cells, self._telling(), strict=True))
         found, decided = np.empty(len(first), object), firsts(first)
         found[decided] = [INFO if is_open[at] else self._outcome(at) for at in decided]
         self.absent = np.isin(first, self._absent)

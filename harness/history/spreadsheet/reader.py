@@ -6,24 +6,25 @@ import os
 import re
 import tempfile
 from array import array
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import BinaryIO, Final
 
+import msgspec
 import numpy as np
 
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import NAME
-from quorumquake.harness.core.op import INFO
+from quorumquake.harness.core.op import INFO, Op
 from quorumquake.harness.core.verdict import Validity
-from quorumquake.harness.history.format import JsonLines
+from quorumquake.harness.history.format import Block, JsonLines, decode_lines
 from quorumquake.harness.history.garbage import no_garbage_collection
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.alike import objects, pick
+from quorumquake.harness.history.spreadsheet.alike import pick
 from quorumquake.harness.history.spreadsheet.columns import SETTINGS, CellError, TableError, as_option, assign
-from quorumquake.harness.history.spreadsheet.dates import SECOND
-from quorumquake.harness.history.spreadsheet.events import Entries, write_events
+from quorumquake.harness.history.spreadsheet.events import Entries, Lines, write_events
 from quorumquake.harness.history.spreadsheet.groups import doubt_sums, join_transactions
+from quorumquake.harness.history.spreadsheet.moments import SECOND
 from quorumquake.harness.history.spreadsheet.order import Order, Spans, renumber
 from quorumquake.harness.history.spreadsheet.rows import Table, decode, find_table, read_rows
 from quorumquake.harness.history.spreadsheet.sheet import Doubt, Sheet
@@ -38,6 +39,7 @@ _LONGEST: Final = 100 * 366 * 86_400 * SECOND
 _SUMS: Final = frozenset(("total", "totals", "sum", "sums", "subtotal", "average", "mean"))
 _NUMBERED: Final = re.compile(r"(\D*?)[\s_#-]*(\d{1,18})")
 _SHORT: Final = ("process", "operation", "start", "end", "duration", "date")  # the columns without values
+_DECODER: Final = msgspec.json.Decoder(Op)
 _MOST_BY_ROWS: Final = 8  # processes that are also judged in the order of their rows; each takes a check of its own
 
 
@@ -46,11 +48,11 @@ class Spreadsheet(Source):
 
     def __init__(self, original: Source, table: Table, given: Mapping[str, str]) -> None:
         try:
-            with no_garbage_collection(), tempfile.TemporaryFile() as lines:
+            with no_garbage_collection(), tempfile.TemporaryFile() as file:
                 sheet = _read_sheet(original, table, given)
-                self._rows = array("q", _convert(sheet, lines).tobytes())
-                lines.flush()
-                super().__init__(os.dup(lines.fileno()), original.name, original.warnings)
+                self.lines = _convert(sheet, file)
+                file.flush()
+                super().__init__(os.dup(file.fileno()), original.name, original.warnings)
         except TableError as error:
             raise UsageError(f"{original.name} is not a history: {error}") from None
         self.assumed, self.needed = original.assumed, original.needed
@@ -75,15 +77,17 @@ class Spreadsheet(Source):
 
     def line_of(self, at: int) -> int:
         """See ``Source``."""
-        return self._rows[min(super().line_of(at), len(self._rows)) - 1]
+        return self.row(min(super().line_of(at), len(self.lines.row)) - 1)
 
     def row(self, position: int) -> int:
         """Return the row of the entry at this position in the history."""
-        return self._rows[position]
+        return int(self.lines.row[position])
 
     def position(self, row: int) -> int | None:
         """Return the position of the invocation in this row; None if there is none."""
-        self._positions = self._positions or {row: at for at, row in reversed(list(enumerate(self._rows)))}
+        if not self._positions:
+            rows, firsts = np.unique(self.lines.row, return_index=True)
+            self._positions = dict(zip(rows.tolist(), firsts.tolist(), strict=True))
         return self._positions.get(row)
 
     def sha256(self) -> str:
@@ -95,6 +99,19 @@ class SpreadsheetRows(JsonLines):
     """The format of a ``Spreadsheet``."""
 
     title = "spreadsheet (an index is the number of a row)"
+
+    def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
+        """See ``Format``. The spreadsheet has put its lines in order, and knows their times, processes and types."""
+        if isinstance(source, Spreadsheet) and (lines := source.lines).time.dtype == np.int64:
+            for text in source.line_blocks(start):
+                if (decoded := decode_lines(text, _DECODER)) is None:
+                    break  # a value is beyond a limit, which ``JsonLines`` reports
+                ops, ends = decoded
+                part = slice(first, first + len(ops))
+                types = lines.type[part].astype(np.int64)
+                yield Block(ops, lines.time[part], lines.process[part], types, start, np.diff(ends, prepend=0))
+                start, first = start + len(text), part.stop
+        yield from super().blocks(source, start, first, time)
 
 
 def as_json_lines(source: Source, columns: Mapping[str, str] | None = None) -> Source:
@@ -113,8 +130,8 @@ def as_json_lines(source: Source, columns: Mapping[str, str] | None = None) -> S
     return source if table is None else Spreadsheet(source, table, given)
 
 
-def _convert(sheet: Sheet, file: BinaryIO) -> Longs:
-    """Write the history as JSON lines. Return the row of each line."""
+def _convert(sheet: Sheet, file: BinaryIO) -> Lines:
+    """Write the history as JSON lines."""
     try:
         spans, step = _read_spans(sheet)
         entries = Values(sheet, spans.is_open).entries()
@@ -166,23 +183,18 @@ def _read_spans(sheet: Sheet) -> tuple[Spans, int]:
     """Return when the operations took place, and the resolution of their start."""
     processes = _processes(sheet)
     starts, ends = read_clock(sheet, processes)
-    where, count = sheet.get("start") or sheet["end"], starts.at.index(None) if None in starts.at else len(processes)
-    if not count:
-        raise CellError(where, 0, "the time is missing")
-    start, end = objects(starts.at)[:count], objects(ends.at)[:count]
-    is_open = np.array([time is None for time in end], bool)
-    end[is_open] = start[is_open]
-    spans = Spans.of(np.array(processes, np.int64), start, end, is_open, (starts.step, ends.step))
+    spans, where = Spans.of(np.array(processes, np.int64), starts, ends), sheet.get("start") or sheet["end"]
     is_reversed = spans.after <= spans.start
-    is_far = np.zeros(count, bool)
+    is_far = np.zeros(len(processes), bool)
     if spans.start.dtype == object:  # 64 bits have no room for centuries
-        is_far = (abs(start - start[0]) > _LONGEST) | (np.where(is_open, 0, end) - start > _LONGEST)
-    for at in np.flatnonzero(is_reversed | is_far)[:1].tolist():
+        is_far = abs(spans.start - spans.start[0]) > _LONGEST
+        is_far |= np.where(spans.is_open, 0, spans.end) - spans.start > _LONGEST
+    for at in np.flatnonzero(~starts.known | is_reversed | is_far)[:1].tolist():
+        if not starts.known[at]:
+            raise CellError(where, at, "the time is missing")
         if is_reversed[at]:
             raise CellError(sheet.get("end") or where, at, "the operation ended before it began")
         raise CellError(where, at, "the time is centuries away from the others")
-    if count < len(processes):
-        raise CellError(where, count, "the time is missing")
     if (step := max(starts.step, ends.step)) >= SECOND and sheet.given.get("order") != "rows":
         tick = "day" if step > 3600 * SECOND else "minute" if step >= 60 * SECOND else "second"
         sheet.assume(f"operations within one {tick} are concurrent", needed=True)
@@ -195,14 +207,14 @@ def _processes(sheet: Sheet) -> list[int]:
     if column is None:
         sheet.assume("a process for each operation", needed=True)
         return list(range(len(sheet["operation"].cells)))
-    if "" in column.cells:
-        raise CellError(column, column.cells.index(""), "the process is missing")
     names = set(column.cells)
+    if "" in names:
+        raise CellError(column, column.cells.index(""), "the process is missing")
     parts = {name: _NUMBERED.fullmatch(name.removesuffix(".0")) for name in names}
     numbers = {name: int(part[2]) for name, part in parts.items() if part}
     if len(set(numbers.values())) < len(names) or len({part[1] for part in parts.values() if part}) > 1:
         numbers = {name: number for number, name in enumerate(sorted(names))}
-    return [numbers[name] for name in column.cells]
+    return list(map(numbers.__getitem__, column.cells))
 
 
 def _order(sheet: Sheet, entries: Entries, spans: Spans, step: int) -> tuple[Longs, Longs]:

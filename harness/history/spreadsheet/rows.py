@@ -13,6 +13,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 from unicodedata import normalize
 
+import numpy as np
+
 from quorumquake.harness.core.input_limits import LINE, NAME, SHEET_COLUMNS, SHEET_LINES
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.spreadsheet.alike import AT_ONCE
@@ -21,7 +23,7 @@ from quorumquake.harness.history.spreadsheet.words import is_operation
 
 _SEPARATORS: Final = ",;\t|"
 _TOP: Final = 50  # rows among which the header must be
-_SAMPLE: Final = 512  # cells that show whether a column repeats its texts
+_SAMPLE: Final = 128  # cells that show whether a column repeats its texts
 _RULE: Final = re.compile(r"[-+:=_ ]*")  # a line below the header, as in Markdown
 _FULL_WIDTH: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}  # to plain letters and digits
 _LINE_END: Final = re.compile(r"\r\n?|\n")
@@ -39,6 +41,14 @@ class Rows:
         self._taken: list[list[str]] = []
         self._at_end: int | None = None  # the number of rows when the text had ended
         self.count = 0  # of the rows so far
+        blanks = [blank for blank in "\t\v\f\x1c\x1d\x1e\x1f" if blank != separator or '"' in text]
+        blanks += [f" {separator}", ' "', '" ', " \r", " \n"] if " " in text else []
+        self._is_clean = text.isascii() and not text.endswith(" ") and not any(map(text.__contains__, blanks))
+
+    @property
+    def is_clean(self) -> bool:
+        """Whether ``_cleaned`` would change no cell so far. If the count of lines differs, a cell has a line break."""
+        return self._is_clean and self._reader.line_num == self.count and not self.is_in_quotes
 
     @property
     def is_in_quotes(self) -> bool:
@@ -85,25 +95,28 @@ class Body:
 
     def __init__(self, header: list[str]) -> None:
         self._header = header
-        self._parts: list[tuple[bool, list[list[str]]]] = []  # whether it has columns, and the part
+        self._parts: list[tuple[bool, list[Sequence[str]]]] = []  # whether it has columns, and the part
         self._starts: list[int] = []  # the position of the first row of each part
         self.numbers = array("q")  # of the rows
         self.filled: set[int] = set()  # the columns without a name that have data
         self.too_long: tuple[int, int] | None = None  # the first row with too many cells: its number and its length
 
-    def add(self, rows: list[list[str]], first: int) -> None:
+    def add(self, rows: list[list[str]], first: int, *, is_clean: bool) -> None:
         """Add rows from the number ``first`` on. Empty rows, rules and repetitions of the header have no data."""
         header = self._header
-        numbers = list(itertools.compress(itertools.count(first), rows))
-        rows = list(filter(None, rows))
+        numbers: Iterable[int] = range(first, first + len(rows))
+        if not all(rows):
+            numbers, rows = list(itertools.compress(numbers, rows)), list(filter(None, rows))
         is_regular = set(map(len, rows)) == {len(header)}
-        part = list(map(_cleaned, zip(*rows, strict=True))) if is_regular else []
+        part: list[Sequence[str]] = (
+            list(map(tuple if is_clean else _cleaned, zip(*rows, strict=True))) if is_regular else []
+        )
         if not any(map(_has_only_data, header, part)):
             rows = list(map(_cleaned, rows))
             has_data = [row != header and not _RULE.fullmatch("".join(row)) for row in rows]
             numbers, rows = list(itertools.compress(numbers, has_data)), list(itertools.compress(rows, has_data))
             is_regular = set(map(len, rows)) == {len(header)}
-            part = list(map(list, zip(*rows, strict=True))) if is_regular else rows
+            part = list(zip(*rows, strict=True) if is_regular else rows)
         if is_regular:
             self.filled.update(at for at, cells in enumerate(part) if not header[at] and any(cells))
         else:
@@ -128,14 +141,14 @@ class Body:
         return next(filter(None, (cells[place] for cells in part) if has_columns else part[place]))
 
 
-def _has_only_data(name: str, cells: list[str]) -> bool:
+def _has_only_data(name: str, cells: Sequence[str]) -> bool:
     """Whether a column shows that none of its rows is a rule or the header."""
     return name not in cells and not any(map(_RULE.fullmatch, set(cells)))
 
 
-def _shared(cells: list[str]) -> list[str]:
+def _shared(cells: Sequence[str]) -> Sequence[str]:
     """Return the cells with one object for equal texts, unless most of the first ones differ."""
-    if 2 * len(set(cells[:_SAMPLE])) > _SAMPLE:
+    if 4 * len(set(cells[:_SAMPLE])) > 3 * _SAMPLE:
         return cells
     return list(map(dict[str, str]().setdefault, cells, cells))
 
@@ -190,7 +203,11 @@ def _check_lines(source: Source) -> None:
         if run + first > LINE.most:
             raise TableError(f"line {max(feeds, returns) + 1}: it is longer than {LINE}")
         run = run + first if first == len(block) else len(block) - max(block.rfind(b"\n"), block.rfind(b"\r")) - 1
-        feeds, returns = feeds + block.count(b"\n"), returns + block.count(b"\r")
+        letters = np.frombuffer(block, np.uint8)
+        feeds, returns = (
+            feeds + np.count_nonzero(letters == ord("\n")),
+            returns + np.count_nonzero(letters == ord("\r")),
+        )
         if max(feeds, returns) > SHEET_LINES.most:
             raise TableError(f"it has more than {SHEET_LINES}")
 
@@ -207,7 +224,7 @@ def read_rows(source: Source, table: Table) -> tuple[list[str], Body]:
     body, before, first = Body(header), header, reader.count + 1
     rows = reader.take(AT_ONCE)
     while following := reader.take(AT_ONCE):
-        body.add(rows, first)
+        body.add(rows, first, is_clean=reader.is_clean)
         before, first, rows = rows[-1], first + len(rows), following
     before, last = [before, before, *rows[-2:]][-2:]
     if reader.is_in_quotes and re.search(r"[\r\n]", last[-1].strip()):  # the lines in this cell may be operations
@@ -215,7 +232,7 @@ def read_rows(source: Source, table: Table) -> tuple[list[str], Body]:
     if not text.endswith(("\n", "\r")) and reader.count > top + 2 and len(last) < len(header) == len(before):
         source.warn_of_incomplete_line()
         rows.pop()
-    body.add(rows, first)
+    body.add(rows, first, is_clean=reader.is_clean)
     if body.too_long:
         number, count = body.too_long
         quote = f"put cells with {separator!r} into quotes"

@@ -29,7 +29,8 @@ class Sheet(dict[str, Column]):
     ) -> None:
         super().__init__(columns)
         self.rows, self.given, self.assume = rows, given, file.assume
-        self.names = list(map(plain, self["operation"].cells))
+        names = {text: plain(text) for text in set(self["operation"].cells)}
+        self.names, self.known = list(map(names.__getitem__, self["operation"].cells)), set(names.values())
         self.doubts: list[Doubt] = []
         self._empty = Column("value", "value", [""] * len(rows))
 
@@ -63,7 +64,8 @@ class Sheet(dict[str, Column]):
                 question = f"the column {column.name!r} may be the {role}: {say}"
                 self.doubts.append(Doubt(question, {role: column.label}, (False, has_outcomes)))
         value = self["value"]
-        amounts = [text for text, name in zip(value.cells, self.names, strict=True) if name in INCREMENTS and text]
+        pairs = zip(value.cells, self.names, strict=True) if self.known & INCREMENTS else ()
+        amounts = [text for text, name in pairs if name in INCREMENTS and text]
         if len(set(amounts)) == len(amounts) > 1 and not {"amount", "output"} & settled:
             say = f"say --columns output= for amounts, or value=,output={value.label} for results"
             question = f"the column {value.name!r} may have the amounts or the results of increments: {say}"

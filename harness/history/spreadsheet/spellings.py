@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections import defaultdict
 from collections.abc import Collection, Sequence
@@ -39,7 +40,7 @@ class Spellings:
         """Return the ``value`` of each of these cells."""
         texts = pick(column.cells, rows) if texts is None else texts
         joined, value = "".join(texts), self.value
-        is_json = "." not in joined and all(text.startswith(OPENING) for text in texts)
+        is_json = "." not in joined and all(map(str.startswith, texts, itertools.repeat(OPENING)))
         if is_json and (found := all_json(texts)) is not None:
             return found
         pairs = zip(rows, texts, strict=True)

@@ -7,20 +7,23 @@ import operator
 import re
 import statistics
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
-from quorumquake.harness.history.spreadsheet.alike import groups, pick
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.history.spreadsheet.alike import groups, objects, part
 from quorumquake.harness.history.spreadsheet.columns import UNIT_OF, Cell, CellError, Column
-from quorumquake.harness.history.spreadsheet.dates import SECOND, Moments, Shaped, read_dates, with_resolution
+from quorumquake.harness.history.spreadsheet.dates import Shaped, read_dates
 from quorumquake.harness.history.spreadsheet.literals import decimal_sign, read_number
+from quorumquake.harness.history.spreadsheet.moments import SECOND, Moments, with_resolution
 from quorumquake.harness.history.spreadsheet.sheet import Doubt, Sheet
 
 SIZES: Final = {"s": SECOND, "ms": 10**9, "us": 10**6, "ns": 10**3}
 _SINCE_1970: Final = range(1_262_304_000 * SECOND, 2_208_988_800 * SECOND)  # the years 2010 to 2039
 _MOST_DIGITS: Final = 20
-_PLAIN: Final = {sign: re.compile(rf"\d{{1,19}}[{sign}](\d{{1,9}})") for sign in ".,"}  # ``Decimal`` has 28 digits
+_PLAIN: Final = {sign: re.compile(rf"[0-9]+(?:[{sign}]([0-9]+))?") for sign in ".,"}
 _NO_TIME: Final = frozenset(("null", "nil", "none", "nan", "nat", "n/a", "na", "-"))
 _LEAST_ROOM: Final = 0.5  # 1 if a process calls without a pause; less is allowed for rounding
 _CLOSE: Final = 20  # with more room, the pauses say nothing about the unit
@@ -35,7 +38,7 @@ def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[Moments, Moments
     forms = [(text, count) for each in clock for (_, _, text), count in zip(each.samples, each.counts, strict=True)]
     numbers = sum(count for text, count in forms if text.isdecimal() or read_number(text, sign) is not None)
     numeric = 2 * numbers >= sum(count for _, count in forms)
-    epochs = [_unit_since_1970(each.column, sign) if numeric else "" for each in clock]
+    epochs = [_unit_since_1970(each, sign) if numeric else "" for each in clock]
     units = [each.column.unit or epoch for each, epoch in zip(clock, epochs, strict=True)]
     whole = all(text.isdecimal() for text, _ in forms)
     unit = next(filter(None, units), "ns" if whole else "s")  # without durations, the order does not depend on it
@@ -60,17 +63,17 @@ def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[Moments, Moments
         known = _scaled(shaped, sign, unit)
         sheet.assume(f"the column {column.name!r} in {unit}", needed=True)
         # Many calls that follow each other closely, on a clock that is finer than they are, confirm the unit.
-        is_fine = statistics.median(each or 0 for each in took.at) >= 5 * known.step and len(processes) >= 10
+        is_fine = statistics.median(each or 0 for each in took.as_list()) >= 5 * known.step and len(processes) >= 10
         if not (own and is_fine and 1 <= room * SIZES[unit] <= _CLOSE):
             question = f"the unit of {column.name!r} is open: say it as in --columns {role}_ms={column.label}"
             fit = [each for each, size in SIZES.items() if each != unit and not 0 < room * size < _LEAST_ROOM]
             sheet.doubts += [Doubt(question, {f"{role}_{each}": column.label}) for each in fit]
-    pairs = zip(known.at, took.at, strict=True)
     if role == "start":
-        return known, Moments([None if d is None or t is None else t + d for t, d in pairs], known.step + took.step)
-    if None in took.at:
-        raise CellError(lengths, took.at.index(None), "the duration is missing")
-    return Moments([None if t is None else t - (d or 0) - took.step for t, d in pairs], known.step + took.step), known
+        return known, known.plus(took, 1)
+    if not took.known.all():
+        raise CellError(lengths, int(took.known.argmin()), "the duration is missing")
+    starts = known.plus(took, -1)
+    return starts._replace(origin=starts.origin - took.step), known
 
 
 def _shaped(sheet: Sheet, role: str) -> Shaped:
@@ -87,7 +90,8 @@ def _shaped(sheet: Sheet, role: str) -> Shaped:
 
 def _room(times: Moments, took: Moments, processes: Sequence[int], *, span: bool = False) -> float:
     """Return how many calls usually fit between two calls of a process, or its first and last; 0 if none has two."""
-    calls = sorted((p, t, d) for p, t, d in zip(processes, times.at, took.at, strict=True) if t is not None and d)
+    each = zip(processes, times.as_list(), took.as_list(), strict=True)
+    calls = sorted((p, t, d) for p, t, d in each if t is not None and d)
     pairs = itertools.pairwise([*calls[:1], *calls[1:][-1:]] if span else calls)
     rooms = [(b[1] - a[1] + times.step) / min(a[2], b[2]) for a, b in pairs if a[0] == b[0]]
     return statistics.median(rooms or [0])
@@ -105,13 +109,15 @@ def _doubt_shared_unit(role: str, clock: Column, duration: Column, room: float, 
             sheet.doubts.append(Doubt(question, units))
 
 
-def _unit_since_1970(column: Column, sign: str) -> str:
+def _unit_since_1970(shaped: Shaped, sign: str) -> str:
     """Return the unit in which all numbers are times since 1970; empty if there is none."""
     units: dict[str, Cell] = {}
-    cells = column.cells
+    column, cells = shaped.column, shaped.column.cells
     last = next(filter(None, reversed(cells)), "")
     if not _epoch_unit(last, sign):
         return ""  # the usual case, which needs no look at the other cells
+    if len(shaped.samples) == 1 and min(filter(None, cells))[:4] == max(cells)[:4]:
+        return _epoch_unit(last, sign)
     magnitudes = zip(map(len, cells), map(operator.itemgetter(slice(4)), cells), strict=True)
     for at in dict(zip(magnitudes, itertools.count())).values():  # the last cell of each
         if cells[at]:
@@ -131,28 +137,30 @@ def _epoch_unit(text: str, sign: str) -> str:
 def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> Moments:
     """Read numbers in this unit. Those with only digits and a decimal sign are read together."""
     cells = shaped.column.cells
-    at = np.empty(len(cells), object)
-    steps: set[int] = set()
+    parts: list[tuple[Longs, NDArray[Any], int]] = []
     others: list[int] = []
     for places in groups(shaped.first):
-        texts = pick(cells, places.tolist())
-        fraction = _PLAIN[sign].fullmatch(texts[0])
-        step, rest = divmod(SIZES.get(unit, 0), 10 ** len(fraction[1]) if fraction else 1)
-        if step and not rest and (fraction or (texts[0].isdecimal() and len(texts[0]) <= _MOST_DIGITS)):
-            digits = " ".join(texts).replace(sign, "").split() if fraction else texts
-            at[places] = np.fromiter(map(int, digits), object, len(texts)) * step
-            steps.add(step)
+        texts = part(cells, places)
+        plain = _PLAIN[sign].fullmatch(texts[0])
+        step, rest = divmod(SIZES.get(unit, 0), 10 ** len(plain[1] or "")) if plain else (0, 0)
+        if step and not rest and len(texts[0].replace(sign, "")) < _MOST_DIGITS:
+            parts.append((places, np.fromstring(" ".join(texts).replace(sign, ""), np.uint64, sep=" "), step))
         elif texts[0]:
             others += places.tolist()
-    for place in sorted(others):
-        at[place], step = _number(shaped.column, place, sign, unit, what)
-        steps.add(step)
-    return Moments(at.tolist(), max(min(steps, default=1), 1))
+    steps = [step for _, _, step in parts]
+    if others:
+        others.sort()
+        times, own = zip(*(_number(shaped.column, at, sign, unit, what) for at in others), strict=True)
+        parts.append((np.array(others), objects(times), 1))
+        steps += own
+    return Moments.of(parts, len(cells), max(min(steps, default=1), 1))
 
 
 def _number(column: Column, place: int, sign: str, unit: str, what: str) -> tuple[int, int]:
     """Return the time in a cell and its resolution. A cell such as ``12.5 ms`` has a unit of its own."""
     text = column.cells[place]
+    if unit and text.isdecimal() and len(text) <= _MOST_DIGITS:
+        return int(text) * SIZES[unit], SIZES[unit]
     digits = text.rstrip("abcdefghijklmnopqrstuvwxyzµμ")
     own = UNIT_OF.get(text[len(digits) :], "")
     number = read_number(digits.rstrip() if own else text, sign)

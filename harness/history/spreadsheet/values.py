@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Any, Final
 
 import numpy as np
@@ -12,7 +12,7 @@ import numpy as np
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, OK, OpType
 from quorumquake.harness.history.spreadsheet import words
-from quorumquake.harness.history.spreadsheet.alike import first_alike, groups, objects, pick
+from quorumquake.harness.history.spreadsheet.alike import first_alike, firsts, groups, objects, pick
 from quorumquake.harness.history.spreadsheet.columns import CellError, cells_of, has_results
 from quorumquake.harness.history.spreadsheet.events import Entries, packed
 from quorumquake.harness.history.spreadsheet.literals import decimal_sign, samples
@@ -34,12 +34,14 @@ class Values:
     """The values of all rows. What the operations are together decides what a cell means."""
 
     def __init__(self, sheet: Sheet, is_open: Mask) -> None:
-        self._sheet, self._names, self._known, self._output = sheet, sheet.names, set(sheet.names), sheet["output"]
+        self._sheet, self._names, self._known, self._output = sheet, sheet.names, sheet.known, sheet["output"]
         self._given = sheet["value" if "value" in sheet else "amount"]
         self._results = self._output if has_results(self._output, sheet) else self._given
         outcomes = Outcomes(sheet, self._results)
         self._outcomes, self._absent = outcomes.read(is_open), outcomes.absent
-        is_ok = self._outcomes == OK
+        self._rows = firsts(outcomes.first)  # each stands for others with the same operation and outcome
+        self._row_of = np.searchsorted(self._rows, outcomes.first)
+        is_ok = (self._outcomes[self._rows] == OK)[self._row_of]
         reads: list[int] = np.flatnonzero(self._named(READS) & is_ok & ~self._absent).tolist()
         returned = pick(self._results.cells, reads)
         self._of_lists = self._has_list(returned)
@@ -57,8 +59,9 @@ class Values:
         if tests and sheet.choose("writes", f"the write in row {sheet.rows[tests[0]]} has an expected value") == "cas":
             for at in tests:
                 names[at] = "cas"
-        columns = (sheet["operation"].cells, names, self._outcomes.tolist(), self._absent.tolist())
-        alike = list(groups(first_alike(zip(*columns, strict=True))))
+            self._rows, self._row_of = list(range(len(names))), np.arange(len(names))
+        keys = ((sheet["operation"].cells[at], names[at], self._outcomes[at], self._absent[at]) for at in self._rows)
+        alike = list(groups(first_alike(keys)[self._row_of]))
         found = self._read_all(alike)
         if self._counts or "transfer" in self._known:
             return found  # these compute with numbers, however they are spelled
@@ -72,13 +75,13 @@ class Values:
         self._spellings = Spellings(self._sign, as_text=self._spellings.that_differ(sheet))
         return self._read_all(alike)
 
-    def _named(self, names: Iterable[str]) -> Mask:
+    def _named(self, names: Container[str]) -> Mask:
         """Return which rows have one of these operations."""
-        return np.fromiter(map(frozenset(names).__contains__, self._names), bool, len(self._names))
+        return np.array([self._names[at] in names for at in self._rows])[self._row_of]
 
     def _has_list(self, texts: Sequence[str]) -> bool:
         """Whether a read returned a list. It may lack brackets if elements are added."""
-        if {text[:1] for text in texts} & {*"[{(#"} and any(text.startswith(OPENING[:-1]) for text in texts):
+        if re.search(r"[\[{(]", "".join(texts)) and any(text.startswith(OPENING[:-1]) for text in texts):
             return True
         adds = bool({"add", "insert"} & self._known)
         return adds and any(_BETWEEN.search(text) and not _GROUPED.fullmatch(text) for text in texts)

@@ -9,8 +9,9 @@ import random
 from collections.abc import Callable
 
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.reader import Spreadsheet
+from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, SpreadsheetRows
 from quorumquake.harness.history.spreadsheet.rows import decode, find_table
 
 OPERATIONS = [
@@ -21,7 +22,8 @@ OPERATIONS = [
 VALUES = ["5.0", "05", "0", "-5", "+5", "5e0", "1.1", "1.10", "1,000", "1.000", "0.500", "1,5",
           "\u0665", "\uff15", "9" * 19, "", "null", "nil", "None", "a", "é", "404", "500", "200", "ok", "error",
           "not found", "1 2", "1->2", "[1, 2]", "[1.10, 2]", "[1 2]", "(1, 2)", "{'a': 1}", '"5"', "[", "a\nb",
-          r"['\ud800']", "[[1, 2, 3]]", "[" * 600, "false", "1.0000000000000000001"]  # fmt: skip
+          r"['\ud800']", "[[1, 2, 3]]", "[" * 600, "[" * 500 + "]" * 500,
+          "false", "1.0000000000000000001"]  # fmt: skip
 OUTCOMES = ["fail", "info", "timeout", "", "200", "200.0", "202", "404", "0", "1", "what", "not found", "FAILED"]
 ODD_TIMES = ["", "null", "NaN", "0", "-3", "1e3", "1.5e-3", "5 ms", "1,000", "0,500", "1.000", "x", "9" * 20, "10:00",
              "2026-01-01", "2026-13-01 10:00:00", "2026-03-01T01:59:60", "03:00:61", "1772355600", "1\n2"]  # fmt: skip
@@ -39,6 +41,8 @@ NUMBERS: list[Callable[[int], str]] = [
     lambda us: str(1_772_355_600 + us / 10**6),
     lambda us: str(1_772_355_600_000 + us // 1000),
     lambda us: str(1_772_355_600 + us // 10**6),
+    lambda us: str(1_772_355_600 * 10**9 + us * 1000 + 1),
+    lambda us: str(2**63 + us),
 ]
 ANSWERS = ["order=rows", "order=times", "missing=fail", "unclear=ok", "values=text", "values=numbers", "writes=cas",
            "commit=last-row", "sums=ignored", "key="]  # fmt: skip
@@ -61,8 +65,11 @@ def draw_table(draw: random.Random) -> tuple[bytes, dict[str, str]]:
     for _ in range(draw.choice([0, 0, 0, 1, 2])):
         odd = [[], [""] * len(names), ["--"] * len(names), names, ["Total"], rows[0][:-1], [*rows[0], ""], rows[0] * 2]
         rows.insert(draw.randint(0, len(rows)), draw.choice([*odd, ["sum" * (name == "operation") for name in names]]))
+    if draw.random() < 0.2 and (row := draw.choice(rows)) and row is not names:
+        at, blank = draw.randrange(len(row)), draw.choice(" \t\n\x1c\xa0")
+        row[at] = draw.choice([blank + row[at], row[at] + blank])
     text, ending = io.StringIO(), draw.choice(["\n", "\r\n", "\r"])
-    writer = csv.writer(text, delimiter=draw.choice(",,;\t"), lineterminator=ending)
+    writer = csv.writer(text, delimiter=draw.choice(",,;\t"), lineterminator=ending, quoting=draw.choice([0, 0, 1]))
     writer.writerows([["A title"]] * (draw.random() < 0.1) + [names, *rows])
     content = text.getvalue()[: draw.choice([None] * 9 + [-draw.randint(1, 20)])] + draw.choice([""] * 30 + ['"a\nb'])
     given = dict(answer.split("=") for answer in draw.sample(ANSWERS, draw.choice([0, 0, 0, 1, 2])))
@@ -126,5 +133,11 @@ def readings(content: bytes, given: dict[str, str], *, others: bool = True) -> l
     lines = sheet.read(0, sheet.size)
     rows = [sheet.row(at) for at in range(lines.count(b"\n"))]
     found: list[object] = [lines, rows, sheet.assumed, sheet.needed, sheet.warnings, sheet.columns, sheet.doubts]
+    try:
+        for block in SpreadsheetRows().blocks(sheet):
+            found += [block.ops, block.start, *(each.tolist() for each in (*block[1:4], block.lengths))]
+    except Malformed as error:
+        found.append((sheet.line_of(error.at), str(error)))
+    found.append([sheet.position(row) for row in range(5)])
     columns = [doubt.columns for doubt in sheet.doubts if doubt.columns and others]
     return found + [readings(content, {**given, **other}, others=False) for other in columns]

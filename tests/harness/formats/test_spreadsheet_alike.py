@@ -13,7 +13,7 @@ from quorumquake.harness.history.spreadsheet import (
     events,
     groups,
     literals,
-    order,
+    moments,
     outcomes,
     rows,
     values,
@@ -38,7 +38,8 @@ def test_rows_together_give_the_same_as_one_by_one(seeds, monkeypatch):
         monkeypatch.setattr(module, "first_alike", each_alone)
     monkeypatch.setattr(values, "packed", list)
     monkeypatch.setattr(rows, "_PIECE", 10)
-    monkeypatch.setattr(order, "_MOST", 0)
+    monkeypatch.setattr(rows.Rows, "is_clean", False)
+    monkeypatch.setattr(moments, "_MOST", 0)
     assert together == [readings(*table, others=False) for table in tables]
 
 
