@@ -1,12 +1,12 @@
 """CPU seconds and memory of reading a history into columns, as JSON lines and as Jepsen's EDN, in a fresh process.
 
-The Go program reads long files of JSON lines, if there is a Go to build it; then Python does it alone.
+The Go program reads long files, if there is a Go to build it; then Python does it alone.
 
     python benchmarks/bench_reading.py [OPERATIONS ...]        (default: 100000 1000000)
 
 Goals for 1,000,000 operations (2,000,000 entries): registers as JSON lines at most 4 s, list-append at most 12 s, EDN
-at most 2.5 times as much, all below 1 GB. Of the registers, 100 of them, 32 clients read, write and compare-and-set;
-a transaction of list-append has 1 to 5 micro-operations, and its reads see up to 32 elements.
+at most twice as much, all below 1 GB. Of the registers, 100 of them, 32 clients read, write and compare-and-set;
+a transaction has 1 to 5 micro-operations, and each key gets 32 writes.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ import msgspec
 from verdicts import confirm
 
 from quorumquake.checkers.register.columns import RegisterEncoder
-from quorumquake.checkers.txn.columns import ListAppendEncoder
-from quorumquake.cluster.tikv.clients.client_go.build import build_program, is_available
+from quorumquake.checkers.txn.columns import ListAppendEncoder, RwRegisterEncoder
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history import reader
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.native_build import reader_program
 
 CLIENTS = 32
 PYTHON = "python"
-WAYS = (("jsonl", "go"), ("jsonl", PYTHON), ("edn", PYTHON))
+WAYS = (("jsonl", "go"), ("edn", "go"), ("jsonl", PYTHON), ("edn", PYTHON))
 
 
 def registers(rng: random.Random, count: int) -> Iterator[tuple[str, list, list]]:
@@ -69,18 +69,29 @@ def lists(rng: random.Random, count: int) -> Iterator[tuple[str, list, list]]:
         yield "txn", asked, done
 
 
-KINDS = {"register": (registers, RegisterEncoder), "list-append": (lists, ListAppendEncoder)}
+def blind_writes(rng: random.Random, count: int) -> Iterator[tuple[str, list, list]]:
+    def of_register(f: str, key: int, value: list | int | None) -> list:
+        return ["w", key, value] if f == "append" else ["r", key, value[-1] if value else None]
+
+    for f, asked, done in lists(rng, count):
+        yield f, [of_register(*each) for each in asked], [of_register(*each) for each in done]
+
+
+KINDS = {
+    "register": (registers, RegisterEncoder),
+    "list-append": (lists, ListAppendEncoder),
+    "rw-register": (blind_writes, RwRegisterEncoder),
+}
 
 
 def main(sizes: list[int]) -> None:
-    if is_available():
-        build_program(print)
+    ways = [(suffix, way) for suffix, way in WAYS if way == PYTHON or reader_program()]
     print(f"{'history':<12} {'operations':>10} {'format':>6} {'by':>6} {'file MB':>8} {'CPU s':>8} {'peak MB':>8}")
     for kind in KINDS:
         for size in sizes:
             with tempfile.TemporaryDirectory() as name:
                 generate(Path(name), kind, size)
-                for suffix, way in WAYS if is_available() else WAYS[1:]:
+                for suffix, way in ways:
                     path = Path(name) / f"history.{suffix}"
                     done = subprocess.run(
                         [sys.executable, __file__, "--measure", kind, str(path), way],

@@ -72,8 +72,26 @@ func (s *scanner) skipEDN(depth int) {
 
 func (s *scanner) skipElements(end byte, depth int) {
 	for s.space(); !s.accept(end); s.space() {
-		s.skipEDN(depth + 1)
+		if !s.skipShortIntegers() {
+			s.skipEDN(depth + 1)
+		}
 	}
+}
+
+// skipShortIntegers skips those that come next, and reports whether there were any. Most elements are such.
+func (s *scanner) skipShortIntegers() bool {
+	text, start := s.text, s.at
+	for at := start; text[at]-'1' < 9; at++ {
+		for at++; text[at]-'0' < 10; at++ {
+		}
+		if at-s.at > 18 || !endsWord[text[at]] {
+			break
+		}
+		if s.at = at; text[at] != ' ' {
+			break
+		}
+	}
+	return s.at > start
 }
 
 func (s *scanner) skipPairs(depth int) {
