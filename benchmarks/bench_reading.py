@@ -37,7 +37,7 @@ WAYS = (("jsonl", "go"), ("edn", "go"), ("jsonl", PYTHON), ("edn", PYTHON))
 
 
 def registers(rng: random.Random, count: int) -> Iterator[tuple[str, list, list]]:
-    state = [0] * 100
+    state: list[int | None] = [None] * 100
     for number in range(count):
         key = rng.randrange(100)
         f = rng.choice(("read", "write", "cas"))
