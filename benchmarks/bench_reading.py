@@ -113,12 +113,12 @@ def generate(folder: Path, kind: str, size: int) -> None:
             edn.write(edn_line(op))
 
 
-def entries(rng: random.Random, operations: Iterator[tuple[str, list, list]]) -> Iterator[Op]:
+def entries(rng: random.Random, operations: Iterator[tuple[str, list, list]], clients: int = CLIENTS) -> Iterator[Op]:
     times = accumulate(iter(lambda: rng.randrange(100_000), -1))
     running: dict[int, tuple[str, list]] = {}
     index = 0
     for f, asked, done in operations:
-        process = rng.randrange(CLIENTS)
+        process = rng.randrange(clients)
         if process in running:
             before, value = running.pop(process)
             yield Op(index, next(times), process, OK, before, value)

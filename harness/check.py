@@ -16,16 +16,19 @@ from msgspec import UNSET
 
 from quorumquake.checkers.stats import outcomes
 from quorumquake.harness.core.allocator import keep_freed_memory
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, describe, worst_code
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, describe, harmless, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.memory import Memory
 from quorumquake.harness.core.options import CheckOptions, HistoryOptions
 from quorumquake.harness.core.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
 from quorumquake.harness.core.verdict import Results, exit_code
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, long_run_at
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
+from quorumquake.harness.history.source import Source
 from quorumquake.harness.judge import Report, judge_file
 from quorumquake.harness.known_file import read_known
+from quorumquake.harness.memory_estimate import REPORT, need_of_file, need_of_run, notice
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import file_text, results_json, run_text
@@ -100,11 +103,17 @@ def _why_unfinished(ended: Ended, limits: Limits, seconds: float) -> str:
         "cpu time": f"stopped after {limits.seconds:g} s of CPU time, the limit of --check-timeout",
         "wall time": f"stopped after {seconds:.3g} s, {PATIENCE} times the CPU time that --check-timeout allows",
         "memory": f"stopped at {(limits.memory or 0) / 2**20:,.0f} MiB, the limit of --check-memory",
+        "no memory left": f"stopped after {seconds:.0f} s, because almost no memory was left{_where_short()}",
         "interrupted": f"interrupted after {seconds:.0f} s",
         "done": f"stopped after {seconds:.0f} s, because the memory was exhausted",
         "crash": f"killed from outside after {seconds:.0f} s, perhaps because the memory was exhausted",
     }
     return f"The check was {reasons[ended]}. The verdict is about what was known by then."
+
+
+def _where_short() -> str:
+    room = Memory().shared()
+    return "" if room is None else f" {room.where}"
 
 
 def _judge(target: str, options: CheckOptions, send: Callable[[_Message], None]) -> None:
@@ -153,6 +162,7 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
         results, history = judge_epoch(epoch, options, _read_known(options) if options.known is not None else None)
         return _outcome_of_file(target, options, results, history)
     folder = RunFolder.open(Path(target))
+    announce_run(folder, options)
     before, deadline = read_results(folder), _search_deadline(options)
     results, history = judge_again(
         folder,
@@ -198,7 +208,7 @@ def judge_history(
     *,
     sha256: bool = True,
 ) -> tuple[Results, History]:
-    """Judge a history without a run folder."""
+    """Judge a history without a run folder: for ``check`` with its options, otherwise for a report."""
     return judge_file(
         path,
         options.kind,
@@ -213,7 +223,25 @@ def judge_history(
         report=report,
         known=known,
         sha256=sha256,
+        opened=lambda source: _announce(path, need_of_file(source, options.kind, options.columns), options),
     )
+
+
+def announce_run(folder: RunFolder, options: CheckOptions | None = None) -> None:
+    """Say how much memory the check of a run needs, if that is notable; without options, its report."""
+    from quorumquake.harness.stored_run import read_spec  # noqa: PLC0415 (as in _outcome_of_run)
+
+    if folder.history.is_file():
+        _announce(folder.path, need_of_run(Source.open(folder.history), read_spec(folder).workload), options)
+
+
+def _announce(path: Path, need: float, options: HistoryOptions | None) -> None:
+    if isinstance(options, CheckOptions):
+        sentence = notice(f"the check of {path}", need, options.check_memory)
+    else:
+        sentence = notice(f"the report on {path}", need and need + REPORT)
+    if sentence:
+        say(harmless(sentence))
 
 
 def _search_deadline(options: HistoryOptions) -> float:

@@ -46,6 +46,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
 from quorumquake.harness.history.run_folder import Journal, RunFolder
 from quorumquake.harness.judge_run import judge_main_phase, judge_run
+from quorumquake.harness.memory_watch import MemoryWatch
 from quorumquake.harness.phases import final_phases, main_phase
 from quorumquake.harness.plan import Plan
 from quorumquake.harness.pruning import Pruning
@@ -155,9 +156,11 @@ class LiveRun:
         self.journal = None if folder is None else Journal(folder.journal)
         self._safe_point = follow_safe_point(plan.spec, plan.workload)
         self._pruning = Pruning(plan.spec, plan.cluster)
-        self.epochs = self._disk = None
+        self.epochs = self._disk = self._memory = None
         if folder is not None and not why_no_epochs(plan.spec):
             self.epochs = LiveEpochs(plan, folder, watcher, self._observe_recorded, self.fail_fast)
+        elif folder is not None:
+            self._memory = MemoryWatch(plan.spec, folder.history, watcher.say, self.end_early)
         self.recorder = self.epochs.recorder if self.epochs else self._one_recorder()
         if folder is not None and is_planned_long(plan.spec):
             plain_ops = self.epochs.sizes.first if self.epochs else math.inf
@@ -257,6 +260,8 @@ class LiveRun:
         self._pruning.observe(op)
         if self._disk is not None:
             self._disk.observe(op)
+        if self._memory is not None:
+            self._memory.observe(op)
         if self.mistake is None and op.error_word == WORKLOAD_ERROR and isinstance(op.error, list):
             self.mistake = UsageError(op.error[1])
             if self.pool is not None:  # a simulated run ends soon

@@ -71,6 +71,7 @@ def judge_file(
     report: Report = ignore,
     known: Sequence[KnownAnomaly] = (),
     sha256: bool = True,
+    opened: Callable[[Source], None] = lambda _: None,
 ) -> tuple[Results, History]:
     """Judge a history that has no run folder.
 
@@ -88,11 +89,12 @@ def judge_file(
         report: receives intermediate results, which count if the check does not finish.
         known: the anomalies that are accepted.
         sha256: whether to compute ``history_sha256``, which takes a tenth of the time of a quick check.
+        opened: receives the open file before it is read; a pipe can be opened only once.
 
     Raises:
         UsageError: the file is not a history, or the options do not fit its kind.
     """
-    source = open_source(path, columns)
+    source = open_source(path, columns, opened)
     if isinstance(source, Spreadsheet) and any(False in doubt.against for doubt in source.doubts):
         report = ignore  # an anomaly counts only when the other readings have one, too
     source.ignored_fields = ignore_fields
@@ -138,9 +140,13 @@ def judge_file(
     return with_incidents(results, history, chosen.name), history
 
 
-def open_source(path: str | Path | Source, columns: Mapping[str, str] | None) -> Source:
+def open_source(
+    path: str | Path | Source, columns: Mapping[str, str] | None, opened: Callable[[Source], None] = lambda _: None
+) -> Source:
     """Open a history in any format, or that of a folder."""
-    return as_json_lines(path if isinstance(path, Source) else open_history(path), columns)
+    source = path if isinstance(path, Source) else open_history(path)
+    opened(source)
+    return as_json_lines(source, columns)
 
 
 def kind_in(source: Source, name: str | None) -> Kind:

@@ -18,6 +18,7 @@ SMALL = {
     "bench_long_run": ["400"],
     "bench_many_runs": ["1", "21", "1"],
     "bench_peers": ["--alone", "--tries", "1", "200"],
+    "bench_memory": ["200", "queue"],
     "bench_reading": ["200"],
     "bench_recorder": ["200"],
     "bench_registers": ["200:5:4"],

@@ -13,7 +13,14 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.seeds import run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
-from quorumquake.harness.check import in_run_folder, is_bare_history, judge_epoch, judge_history, run_output
+from quorumquake.harness.check import (
+    announce_run,
+    in_run_folder,
+    is_bare_history,
+    judge_epoch,
+    judge_history,
+    run_output,
+)
 from quorumquake.harness.cli.history_commands import history_options
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.given_options import read_file
@@ -27,6 +34,7 @@ from quorumquake.harness.history.run_folder import SPEC, RunFolder
 from quorumquake.harness.judge_run import history_of, judge_again
 from quorumquake.harness.judge_workload import diagnose_run
 from quorumquake.harness.known_file import draft_entries, read_known, renewed
+from quorumquake.harness.memory_watch import forecast
 from quorumquake.harness.plan import Plan, plan_run, spec_of, used_client
 from quorumquake.harness.registry import WORKLOADS, judges_only_timestamps, mistakes, summary
 from quorumquake.harness.run import Finished
@@ -66,12 +74,14 @@ def run(
     spec = before.spec
     if seeds or repeat:
         _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
+        _forecast_memory(spec)
         return run_many(spec, seeds, repeat or 1, form, junit)
     if junit:
         raise UsageError("--junit needs --seeds or --repeat")
     plan = plan_run(spec)
     if dry_run:
         _name_skipped(plan)
+        _forecast_memory(plan.spec)
         if save_scenario:
             write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
         command = spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"
@@ -105,6 +115,11 @@ def _name_skipped(plan: Plan) -> None:
         say(f"faults that are not available here: {skipped}")
 
 
+def _forecast_memory(spec: RunSpec) -> None:
+    if sentence := forecast(spec):
+        say(sentence)
+
+
 def _refuse_together(typed: Mapping[str, Any], **given: Any) -> None:
     """Raise a UsageError if options of many runs do not go together with others."""
     names = [f"--{name.replace('_', '-')}" for name, value in given.items() if value]
@@ -134,6 +149,7 @@ def _carry_out(plan: Plan, form: str | None) -> Finished:
         say(plan.cluster.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
     _name_skipped(plan)
+    _forecast_memory(spec)
     if judges_only_timestamps(plan.workload):
         name = type(plan.workload).__name__
         say(f"{name} has neither `kind` nor `checkers`: only the timestamps of its transactions are checked")
@@ -167,6 +183,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
         return ExitCode.VALID
     folder = RunFolder.open(path)
     before = read_results(folder)
+    announce_run(folder)
     if before.stage == "judged":
         spec = read_spec(folder)
         history = history_of(folder, spec)

@@ -9,12 +9,13 @@ from typing import Any, TypeVar
 from quorumquake.checkers.kinds import kind_of
 from quorumquake.checkers.models import require_known
 from quorumquake.harness import check as checking
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import ExitCode, harmless
 from quorumquake.harness.core.given_options import fields_of
 from quorumquake.harness.core.options import CheckOptions, HistoryOptions, options_of
 from quorumquake.harness.history.convert import convert as convert_history
 from quorumquake.harness.history.convert import convert_run
 from quorumquake.harness.history.epoch_folder import long_run_at, open_history
+from quorumquake.harness.memory_estimate import need_of_conversion, notice
 from quorumquake.reports.text import say
 
 Options = TypeVar("Options", bound=HistoryOptions)
@@ -40,6 +41,8 @@ def convert(source: str, target: str, typed: dict[str, Any]) -> ExitCode:
         convert_run(run, target)
         return ExitCode.VALID
     history = open_history(source)
+    if sentence := notice(f"the conversion of {source}", need_of_conversion(history, typed.get("columns"))):
+        say(harmless(sentence))
     convert_history(history, target, typed.get("columns"))
     for warning in history.warnings:
         say(warning)

@@ -1,7 +1,8 @@
 """Runs a function in a child process with limits on its time and memory.
 
 A process cannot enforce its own deadline, because one call into a library may take minutes. The reports that the child
-sent before it was killed are kept.
+sent before it was killed are kept. The child also ends shortly before the memory of the machine or the cgroup runs
+out: then Linux would kill a process, in Kubernetes all of the container.
 """
 
 from __future__ import annotations
@@ -21,12 +22,15 @@ import msgspec
 
 from quorumquake.harness.core.children import Child
 from quorumquake.harness.core.frames import frame
+from quorumquake.harness.core.memory import Memory, resident
 
 PATIENCE: Final = 5  # a child may take this many times its CPU time, because the machine may be busy
 
 _TICK_S: Final = 0.02  # between two looks at the limits
+_SHORT_TICK_S: Final = 0.002  # when the free memory is less than ``_NEAR`` times the reserve
+_NEAR: Final = 4
 
-Ended = Literal["done", "cpu time", "wall time", "memory", "crash", "interrupted"]
+Ended = Literal["done", "cpu time", "wall time", "memory", "no memory left", "crash", "interrupted"]
 
 
 class Limits(msgspec.Struct, frozen=True):
@@ -56,6 +60,8 @@ def run_limited(limits: Limits, work: Callable[[Callable[[bytes], None]], None])
     """
 
     def main(connection: socket.socket) -> None:
+        with contextlib.suppress(OSError):  # if the memory runs out all the same, Linux kills this process first
+            Path("/proc/self/oom_score_adj").write_text("1000")
         signal.signal(signal.SIGPROF, signal.SIG_DFL)
         signal.setitimer(signal.ITIMER_PROF, limits.seconds or 0)  # the signal kills this process
         work(lambda report: connection.sendall(frame(report)))
@@ -85,22 +91,19 @@ def interrupt_on(number: signal.Signals) -> Iterator[None]:
 
 def _watch(child: Child, limits: Limits, reports: list[bytearray]) -> Ended:
     end = math.inf if limits.seconds is None else time.monotonic() + limits.seconds * PATIENCE
+    memory, inherited, tick_s = Memory(), resident(os.getpid()), _TICK_S
     try:
         while True:
-            reports += child.receive(_TICK_S)
-            if limits.memory is not None and _resident(child.pid) > limits.memory:
+            reports += child.receive(tick_s)
+            used, room = resident(child.pid), memory.shared()
+            if limits.memory is not None and used > limits.memory:
                 return "memory"
+            if room is not None:
+                if not room.usable and used - inherited > room.reserve:  # to end a small child would not help
+                    return "no memory left"
+                tick_s = _SHORT_TICK_S if room.free < _NEAR * room.reserve else _TICK_S
             if time.monotonic() >= end:
                 return "wall time"
     except EOFError:
         code = child.wait()
     return "cpu time" if code == -signal.SIGPROF else "crash" if code else "done"
-
-
-def _resident(process: int) -> int:
-    """Return the resident memory of a process in bytes; 0 if the system does not report it."""
-    try:
-        pages = Path(f"/proc/{process}/statm").read_bytes().split()[1]
-    except (OSError, IndexError):
-        return 0
-    return int(pages) * os.sysconf("SC_PAGE_SIZE")
