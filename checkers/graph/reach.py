@@ -14,19 +14,24 @@ from quorumquake.harness.core.arrays import Integers, Longs
 
 _WORTH: Final = 2  # lines that a search must join; a vector clock has an entry for each chain
 _WIDEST: Final = 32  # edges of a vertex; scipy's search takes time that is quadratic in them
-_ROUNDS: Final = 32  # of passing values along all edges; together they take about as long as a search
+_ROUNDS: Final = 32  # of passing values along the edges; a search is faster for longer paths
 
 
 def greatest_before(values: Longs, edges: Edges) -> Longs:
     """Return for each vertex the greatest value of those that reach it, itself included."""
     source, target = (part.astype(np.int64) for part in edges)
     found = values.copy()
+    start, end = source, target
     for _ in range(_ROUNDS):
-        passed = found[source]
-        rising = np.flatnonzero(passed > found[target])
+        passed = found[start]
+        rising = np.flatnonzero(passed > found[end])
         if not len(rising):
             return found
-        np.maximum.at(found, target[rising], passed[rising])
+        np.maximum.at(found, end[rising], passed[rising])
+        has_risen = np.zeros(len(found), bool)
+        has_risen[end[rising]] = True
+        going = np.flatnonzero(has_risen.take(source))
+        start, end = source[going], target[going]
     order = np.argsort(-values, kind="stable")
     return values[order[Reach(len(values), [edges]).first(order)]]
 

@@ -12,8 +12,6 @@ from quorumquake.checkers.arrays import (
     last_of_chains,
     places_in,
     ranges,
-    sorted_with_order,
-    stable_order,
     starts_of,
 )
 from quorumquake.checkers.graph.digraph import Digraph
@@ -73,17 +71,23 @@ class Scope:
         invoked, completed, length = case.intervals
         self.intervals = Intervals(_with(invoked[self.members], NEVER), _with(completed[self.members], NEVER), length)
         self.process = _with(case.process[self.members], int(case.process.min(initial=0)) - 1)
-        writer = number[np.maximum(case.versions.writer, -1)]
-        self.versions = np.flatnonzero(writer >= 0)
-        self.writer = writer[self.versions]
         key = _lines(case.versions.parent) if case.key is None else case.key
-        self.key = key[self.versions].astype(np.int64)
+        writer = number.take(np.maximum(case.versions.writer, -1))
+        if members is None:
+            self.versions, self.writer = np.arange(len(writer)), writer
+            reader, read = case.read_txn.astype(np.int64), case.read_version.astype(np.int64)
+        else:
+            self.versions = np.flatnonzero(writer >= 0)
+            self.writer, key = writer[self.versions], key[self.versions]
+            version = np.full(len(writer), -1, np.int64)
+            version[self.versions] = np.arange(len(self.versions))
+            reader, read = number[case.read_txn], version[case.read_version]
+            kept = np.flatnonzero((reader >= 0) & (read >= 0))
+            reader, read = reader[kept], read[kept]
+        self.key = key.astype(np.int64)
         self._keys = int(self.key.max(initial=0)) + 1
-        version = np.full(len(writer), -1, np.int64)
-        version[self.versions] = np.arange(len(self.versions))
-        reader, read = number[case.read_txn], version[case.read_version]
-        kept = np.flatnonzero((reader >= 0) & (read >= 0))
-        order = kept[stable_order(reader[kept] * self._keys + self.key[read[kept]])]
+        # Both the reads and the versions are sorted already, or nearly so.
+        order = np.argsort(reader * self._keys + self.key[read], kind="stable")
         self.reader, self.read = reader[order], read[order]
         self.written = split(known[WW], [self.members], count)[0]
         # Positions count from 1, so that 0 is before all of them. The initial versions were there before that.
@@ -92,7 +96,7 @@ class Scope:
         self._begun[-1] = self._ended[-1] = -1
         source = self.writer[self.read]
         proper = (source != self.reader) & (source != n - 1)
-        self.seen = Edges(source[proper].astype(np.int32), self.reader[proper].astype(np.int32))
+        self.seen = Edges(source.astype(np.int32)[proper], self.reader.astype(np.int32)[proper])
         self.shown, self._helpers = self.seen, 0
         if case.prefix:
             self.shown, self._helpers = self._all_shown(case.versions.parent[self.versions] >= 0, proper)
@@ -101,7 +105,9 @@ class Scope:
             # Some reads are excused, and have no rw edge. The others without one returned the last version.
             judged = np.isin(self.members[self.reader], case.graph[RW].source)
             self.reader, self.read = self.reader[judged], self.read[judged]
-        self._write_code, self._by_writer = sorted_with_order(self.writer * self._keys + self.key)
+        code = self.writer * self._keys + self.key
+        self._by_writer = np.argsort(code, kind="stable")
+        self._write_code = code[self._by_writer]
         self._read_code = self.reader * self._keys + self.key[self.read]
 
     def _all_shown(self, is_shown: Mask, proper: Mask) -> tuple[Edges, int]:
@@ -156,12 +162,14 @@ class Scope:
         reads = np.diff(begin)[reader]
         writes = np.diff(wrote)[writer]
         # The shorter list is looked up in the other one.
-        short = reads <= writes
+        short, long = np.flatnonzero(reads <= writes), np.flatnonzero(reads > writes)
         read = ranges(begin[:-1][reader[short]], reads[short])
         source = np.repeat(writer[short], reads[short])
+        elsewhere = np.flatnonzero(self.writer[self.read[read]] != source)
+        source, read = source[elsewhere], read[elsewhere]
         there = places_in(self._write_code, source * self._keys + self.key[self.read[read]]) >= 0
-        version = self._by_writer[ranges(wrote[:-1][writer[~short]], writes[~short])]
-        target = np.repeat(reader[~short], writes[~short])
+        version = self._by_writer[ranges(wrote[:-1][writer[long]], writes[long])]
+        target = np.repeat(reader[long], writes[long])
         at = places_in(self._read_code, target * self._keys + self.key[version])
         source = np.concatenate((source[there], self.writer[version[at >= 0]]))
         found = self.read[np.concatenate((read[there], at[at >= 0]))]

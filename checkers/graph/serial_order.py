@@ -51,8 +51,12 @@ def moments_of(graph: Dependencies, intervals: Intervals) -> Moments:
     most = len(source)
     while 0 < len(back) <= most:
         most = int(len(back) * _PROGRESS)
-        np.maximum.at(moment, target[back], moment[source[back]] + 1)
-        back = np.flatnonzero(moment[source] >= moment[target])
+        later = target[back]
+        np.maximum.at(moment, later, moment[source[back]] + 1)
+        has_moved = np.zeros(len(moment), bool)
+        has_moved[later] = True
+        back = np.flatnonzero(has_moved.take(source))  # all other edges lead on
+        back = back[moment[source[back]] >= moment[target[back]]]
     latest = ended.astype(number) * _BETWEEN + (_BETWEEN - 1)
     if (moment > latest).any():
         np.minimum(moment, latest, out=moment)

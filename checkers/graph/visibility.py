@@ -192,24 +192,28 @@ class Visibility(Scope):
         np.minimum.at(there, self.read, ended[self.reader])
         there[writer == self.n - 1] = -1
         ends, begins = line + ended[writer], line + begun[writer]
-        by_end, by_begin = np.argsort(ends), np.argsort(begins)
-        next_end = np.append(np.minimum.accumulate(ends[by_begin][::-1])[::-1], np.iinfo(np.int64).max)
-        ends, begins = ends[by_end], begins[by_begin]
+        by_end = np.argsort(ends)
+        ends = ends[by_end]
         asked = np.flatnonzero(seen_by >= 0)
-        line, there, seen_by = line[asked], there[asked], seen_by[asked]
-        next_end = next_end[np.searchsorted(begins, line + there, "right")]
-        is_old = next_end < line + seen_by
-        first = np.searchsorted(ends, line + begun[writer[asked]])
-        last = np.searchsorted(ends, line + seen_by)
-        count = np.where(is_old, 0, np.maximum(last - first, 0))
+        line = line[asked]
+        first, last = np.searchsorted(ends, begins[asked]), np.searchsorted(ends, line + seen_by[asked])
+        there = line + there[asked]
+        # Of the writers that a reader had seen, one began when the version was already there.
+        is_old = np.append(-1, np.maximum.accumulate(begins[by_end]))[last] > there
+        count = np.maximum(last - first, 0)
+        count[is_old] = 0
         version = np.repeat(asked, count)
-        overlapping = writer[by_end[ranges(first, count)]]
+        overlapping = by_end[ranges(first, count)]
+        kept = np.flatnonzero(overlapping != version)
+        overlapping, version = writer[overlapping[kept]], version[kept]
         other = overlapping != writer[version]
-        old = asked[is_old]
-        later = writer[by_end[np.searchsorted(ends, next_end[is_old])]]
-        missed = [Missed(overlapping[other], version[other]), Missed(later, old)]
+        missed, old = [Missed(overlapping[other], version[other])], asked[is_old]
         if not len(old):
             return missed, NOTHING, 0
+        by_begin = np.argsort(begins[by_end])
+        next_end = np.minimum.accumulate(ends[by_begin][::-1])[::-1]
+        next_end = next_end[np.searchsorted(begins[by_end[by_begin]], there[is_old], "right")]
+        missed.append(Missed(writer[by_end[np.searchsorted(ends, next_end)]], old))
         # All writers up to some time precede one vertex.
         keys = np.zeros(self._keys, bool)
         keys[key[old]] = True
