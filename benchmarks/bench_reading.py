@@ -1,4 +1,4 @@
-"""CPU seconds and memory of reading a history into columns, as JSON lines and as Jepsen's EDN, in a fresh process.
+"""CPU seconds and memory of reading a history into columns in a fresh process: JSON lines, EDN, history.txt and CSV.
 
 The Go program reads long files, if there is a Go to build it; then Python does it alone.
 
@@ -21,6 +21,7 @@ from itertools import accumulate
 from pathlib import Path
 
 import msgspec
+from foreign_files import write_csv, write_text
 from verdicts import confirm
 
 from quorumquake.checkers.register.columns import RegisterEncoder
@@ -33,7 +34,7 @@ from quorumquake.harness.history.native_build import reader_program
 
 CLIENTS = 32
 PYTHON = "python"
-WAYS = (("jsonl", "go"), ("edn", "go"), ("jsonl", PYTHON), ("edn", PYTHON))
+WAYS = (("jsonl", "go"), ("edn", "go"), ("jsonl", PYTHON), ("edn", PYTHON), ("txt", PYTHON), ("csv", PYTHON))
 
 
 def registers(rng: random.Random, count: int) -> Iterator[tuple[str, list, list]]:
@@ -91,6 +92,8 @@ def main(sizes: list[int]) -> None:
         for size in sizes:
             with tempfile.TemporaryDirectory() as name:
                 generate(Path(name), kind, size)
+                write_text(Path(name) / "history.jsonl", Path(name) / "history.txt")
+                write_csv(Path(name) / "history.jsonl", Path(name) / "history.csv")
                 for suffix, way in ways:
                     path = Path(name) / f"history.{suffix}"
                     done = subprocess.run(
