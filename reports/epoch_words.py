@@ -27,7 +27,9 @@ def epoch_lines(results: Results) -> list[str]:
     states = (("with an anomaly", "invalid"), ("unknown", "unknown"), ("not closed", "not_closed"))
     others = "".join(f"; {words}: {_named(chain[name])}" for words, name in states if chain[name])
     sample = f"{count(old['reads'], 'read')} of {count(old['keys'], 'key')} in {count(old['epochs'], 'old epoch')}"
-    again = f"{sample}, up to {length(old['oldest_ns'])} after its end" if old["reads"] else "no read of an old epoch"
+    again = (
+        f"{sample}, up to {length(old['oldest_ns'])} after their closing" if old["reads"] else "no read of an old epoch"
+    )
     failed = f"; {old['failed']:,} failed, which is no loss" if old["failed"] else ""
     return [f"{count(chain['epochs'], 'epoch')}, each judged whole on keys of its own{others}", f"{again}{failed}"]
 

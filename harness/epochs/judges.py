@@ -19,8 +19,9 @@ from quorumquake.harness.core.frames import Frames, frame
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.epochs.check import SEARCH_S, EpochCheck
 from quorumquake.harness.history.epoch_folder import EpochFolder
-from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.run_folder import REPORT, RunFolder
 from quorumquake.harness.stored_run import read_spec
+from quorumquake.reports.epoch_words import REPORTED
 from quorumquake.reports.html import write_epoch_report
 from quorumquake.reports.wording import first_finding
 
@@ -34,12 +35,10 @@ class Job(msgspec.Struct):
     Attributes:
         epoch: its number.
         is_sealed: its history is complete, so the outcome is saved and the history is compressed.
-        wants_report: write its report if it has an anomaly.
     """
 
     epoch: int
     is_sealed: bool = True
-    wants_report: bool = False
 
 
 class Outcome(msgspec.Struct):
@@ -142,7 +141,7 @@ def _do(folder: RunFolder, job: Job) -> Outcome:
     with contextlib.suppress(EnvironmentFailure):  # a full disk must not hide an anomaly
         epoch.compress()
         judged.save(epoch)
-        if job.wants_report and judged.results.valid is False:
+        if judged.results.valid is False and len(list(folder.epochs.glob(f"*/{REPORT}"))) < REPORTED:
             write_epoch_report(epoch, judged.results, history)
     return _outcome(judged.results, history.n)
 

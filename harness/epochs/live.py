@@ -31,7 +31,6 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.phases import READBACK_LIMIT_NS
 from quorumquake.harness.plan import Plan
 from quorumquake.harness.stored_run import write_spec
-from quorumquake.reports.epoch_words import REPORTED
 from quorumquake.reports.text import printable
 from quorumquake.workloads.parts.epochs import InEpochs
 
@@ -151,7 +150,7 @@ class LiveEpochs:
             if (report := EpochFolder(self._folder, number).report).exists():
                 self._watcher.say(f"the report on epoch {number} is {report}")
 
-        self._judges.submit(Job(number, wants_report=len(self._announced) < REPORTED), on_outcome)
+        self._judges.submit(Job(number), on_outcome)
 
     def gap_ns(self, now: int) -> int:
         """See ``Host``."""

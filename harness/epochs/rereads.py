@@ -12,7 +12,7 @@ import msgspec
 
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.old_data import LastState, OldEpoch
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import sequence
 from quorumquake.harness.core.input_limits import RECORD_SIZE
 from quorumquake.harness.core.interfaces import Context, Generator
@@ -22,7 +22,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.epochs.chores import Chore, UntilOk
 from quorumquake.harness.history.epoch_folder import EpochFolder
-from quorumquake.harness.history.run_folder import RunFolder, open_regular, write_whole
+from quorumquake.harness.history.run_folder import RunFolder, open_regular
 
 ROUNDS: Final = 200  # in a run, if it has as many borders
 EVERY_NS: Final = 300 * SECOND  # at least
@@ -52,9 +52,9 @@ class Rereads:
 
     def keep(self, number: int, state: LastState) -> None:
         """Take a closed epoch. If the disk is full, it is not read again."""
-        with suppress(EnvironmentFailure):
+        with suppress(OSError):
             content = gzip.compress(msgspec.json.encode(state), compresslevel=1, mtime=0)
-            write_whole(EpochFolder(self._folder, number).state, content)
+            EpochFolder(self._folder, number).state.write_bytes(content)  # no sync, for which the load would wait
             self._closed.append(number)
 
     def at_border(self, ctx: Context) -> Generator:

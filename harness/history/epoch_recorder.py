@@ -142,7 +142,7 @@ class EpochRecorder:
     def seal(self, number: int) -> None:
         """Close the history of an epoch, which gets no more entries."""
         recorder = self._open.pop(number)
-        recorder.close()
+        recorder.close(sync=False)  # the load would wait for it; the compressed copy is synced
         self._warning = self._warning or recorder.warning
         del self.written[number]
 

@@ -192,11 +192,11 @@ class Recorder(MemoryRecorder):
             self._columns.remove()
             self._columns = None
 
-    def close(self) -> None:
+    def close(self, *, sync: bool = True) -> None:
         """Write the last columns, sync the history and close the files."""
         try:
             super().close()
-            if self._failure is None:
+            if self._failure is None and sync:
                 self._history.sync()
         finally:
             self._history.close()
