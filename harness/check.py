@@ -16,7 +16,15 @@ from msgspec import UNSET
 
 from quorumquake.checkers.stats import outcomes
 from quorumquake.harness.core.allocator import keep_freed_memory
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, describe, harmless, worst_code
+from quorumquake.harness.core.errors import (
+    ENDED_EARLY,
+    EnvironmentFailure,
+    ExitCode,
+    UsageError,
+    describe,
+    harmless,
+    worst_code,
+)
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.memory import Memory
 from quorumquake.harness.core.options import CheckOptions, HistoryOptions
@@ -173,7 +181,9 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
         known=None if options.known is None else _read_known(options),
     )
     results.failure = before.failure  # the history does not show it
-    error = ""
+    error = results.failure if results.failure.startswith(ENDED_EARLY) else ""
+    if error:  # valid says less than the user has asked
+        results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
     try:
         folder.write_json(folder.results, results)
     except EnvironmentFailure as failure:  # the folder may be read-only; the verdict is still printed

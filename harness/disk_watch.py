@@ -80,6 +80,4 @@ class DiskWatch:
         free = shutil.disk_usage(self._folder.path).free
         first = (self._folder.history, EpochFolder(self._folder, 0).history)
         if free < RESERVE + sum(file.stat().st_size for file in first if file.exists()) // RESERVE_SHARE:
-            self._end(
-                f"only {size(free)} are free on the disk of {self._folder.path}, so the run ended before its time limit"
-            )
+            self._end(f"only {size(free)} are free on the disk of {self._folder.path}")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -26,35 +25,29 @@ from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.batch_scheduling import batch_scheduling
-from quorumquake.harness.core.epoch_sizes import is_planned_long, why_no_epochs
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
 from quorumquake.harness.core.generators import deferred, on_nemesis, phases, unless
-from quorumquake.harness.core.interfaces import Client, Generator, Inspects, StreamsChecks
+from quorumquake.harness.core.interfaces import Client, Generator, Inspects
 from quorumquake.harness.core.interpreter import Outcome, interpret
 from quorumquake.harness.core.lost_errors import warn_of_lost_errors
-from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
+from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.signals import StopRequest
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.core.watcher import Watcher
 from quorumquake.harness.deep import follow_safe_point
-from quorumquake.harness.disk_watch import DiskWatch
-from quorumquake.harness.epochs.live import LiveEpochs
-from quorumquake.harness.fail_fast import FailFast
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
+from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import Journal, RunFolder
 from quorumquake.harness.judge_run import judge_main_phase, judge_run
-from quorumquake.harness.memory_watch import MemoryWatch
 from quorumquake.harness.phases import final_phases, main_phase
 from quorumquake.harness.plan import Plan
-from quorumquake.harness.pruning import Pruning
+from quorumquake.harness.run_recording import RunRecording
 from quorumquake.harness.safe_point import Collector, Followed, WithCollection
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
 from quorumquake.nemesis.client import NemesisClient
-from quorumquake.nemesis.upgrade import UPGRADE, describe_step
 
 DEADLINE_NS: Final = 10 * SECOND  # for each operation on a simulated cluster
 REAL_DEADLINE_NS: Final = 20 * SECOND  # on others, where waiting for a lock takes up to 13 s
@@ -86,9 +79,9 @@ def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | None = None) ->
     try:
         with live.stop.on_signals(), batch_scheduling() if live.pool else contextlib.nullcontext():
             outcome = plan.cluster.run(live.phases())
-            recorded.interrupted = outcome.interrupted and not live.fail_fast.found() and not live.alarm
-            reason = live.alarm or live.ended_early
-            recorded.failure = EnvironmentFailure(reason) if reason else live.mistake
+            recorded.interrupted = outcome.interrupted and not live.recording.fail_fast.found() and not live.alarm
+            reason = live.alarm or live.recording.ended_early
+            recorded.failure = EnvironmentFailure(reason) if reason else live.recording.mistake
     except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
         failure = explain(error, plan.workload)
         if not live.recorder.ops:
@@ -102,7 +95,9 @@ def record_run(plan: Plan, folder: RunFolder, watcher: Watcher | None = None) ->
     if live.stop.requested and not live.recorder.ops:
         _leave(folder, watcher)
         raise KeyboardInterrupt
-    recorded.warnings = [each for each in (live.recorder.warning, live.fail_fast.reason, *live.warnings) if each]
+    recorded.warnings = [
+        each for each in (live.recorder.warning, live.recording.fail_fast.reason, *live.warnings) if each
+    ]
     return recorded
 
 
@@ -147,24 +142,10 @@ class LiveRun:
         self._watcher = watcher
         self.stop = StopRequest(patient=not plan.cluster.deterministic)
         self.warnings: list[str] = []  # about background tasks
-        self.ended_early = ""  # why
-        workload = plan.workload
-        self.fail_fast = FailFast(
-            workload.streaming if plan.spec.fail_fast and isinstance(workload, StreamsChecks) else None
-        )
-        self.mistake: UsageError | None = None  # in the code of an operation
         self.journal = None if folder is None else Journal(folder.journal)
         self._safe_point = follow_safe_point(plan.spec, plan.workload)
-        self._pruning = Pruning(plan.spec, plan.cluster)
-        self.epochs = self._disk = self._memory = None
-        if folder is not None and not why_no_epochs(plan.spec):
-            self.epochs = LiveEpochs(plan, folder, watcher, self._observe_recorded, self.fail_fast)
-        elif folder is not None:
-            self._memory = MemoryWatch(plan.spec, folder.history, watcher.say, self.end_early)
-        self.recorder = self.epochs.recorder if self.epochs else self._one_recorder()
-        if folder is not None and is_planned_long(plan.spec):
-            plain_ops = self.epochs.sizes.first if self.epochs else math.inf
-            self._disk = DiskWatch(folder, plan.spec.time_limit_ns, plain_ops, watcher.say, self.end_early)
+        self.recording = RunRecording(plan, folder, watcher)
+        self.recorder = self.recording.recorder
         self.pool = None
         if plan.cluster.pd_addresses or plan.spec.uses_sql:  # a client can hang or crash its process, or be killed
             assert folder is not None
@@ -191,17 +172,6 @@ class LiveRun:
                 journal,
                 clients=self.pool or getattr(plan.cluster, "service", None),
             )
-
-    def _one_recorder(self) -> MemoryRecorder:
-        folder, encoder, check = self._folder, self._workload.encoder(), self.fail_fast.observer()
-
-        def observe(op: Op) -> None:
-            check(op)
-            self._observe_recorded(op)
-
-        return (
-            Recorder(folder.history, folder.columns, encoder, observe) if folder else MemoryRecorder(encoder, observe)
-        )
 
     async def phases(self) -> Outcome:
         """Run all phases. However they end, heal the faults, save the logs of the nodes and release the cluster.
@@ -252,39 +222,15 @@ class LiveRun:
         async with leaders, watching_exits(cluster, origin_ns, folder.exits, self._watcher.say):
             yield
 
-    def _observe_recorded(self, op: Op) -> None:
-        if self.recorder.ops == 1 and self._folder is not None:
-            self._folder.make_latest()
-        if op.f == UPGRADE and "evidence" in op.value and (sentence := describe_step(op)):
-            self._watcher.say(sentence)
-        self._pruning.observe(op)
-        if self._disk is not None:
-            self._disk.observe(op)
-        if self._memory is not None:
-            self._memory.observe(op)
-        if self.mistake is None and op.error_word == WORKLOAD_ERROR and isinstance(op.error, list):
-            self.mistake = UsageError(op.error[1])
-            if self.pool is not None:  # a simulated run ends soon
-                self._watcher.say(f"an operation ended with an error in its code: {self.mistake}")
-
     @property
     def alarm(self) -> str:
         """Why the cluster is in danger, so that the run must end now; empty if it is not."""
         return getattr(self._cluster, "alarm", "")
 
-    def end_early(self, reason: str) -> None:
-        """End the main phase now, because this machine cannot go on. Healing and the final reads follow as usual.
-
-        The verdict is about what was recorded. ``reason`` becomes the failure of the run, so its exit code is not 0.
-        """
-        if not self.ended_early:
-            self.ended_early = reason
-            self._watcher.say(f"ending the run early: {reason}")
-
     def _should_stop(self) -> bool:
-        for each in filter(None, (self._watcher, self.epochs, self._disk)):
-            each.tick()
-        return self.stop.requested or self.fail_fast.found() or bool(self.alarm)
+        self._watcher.tick()
+        self.recording.tick()
+        return self.stop.requested or self.recording.fail_fast.found() or bool(self.alarm)
 
     async def _start(self) -> None:
         """Start the cluster and set up the workload."""
@@ -355,10 +301,10 @@ class LiveRun:
         spec, workload, folder = self._spec, self._workload, self._folder
         judge_main = partial(judge_main_phase, folder) if folder and spec.extends else None
         judge_all = partial(judge_run, folder, known=()) if folder and self._cluster.pd_addresses else None
-        chain = self.epochs and self.epochs.chain
+        chain = self.recording.epochs and self.recording.epochs.chain
         load = chain or workload.generator()
         main = main_phase(spec, load, self._nemesis, self._schedule, judge=judge_main, say=self._watcher.say)
-        main = unless(main, lambda: bool(self.ended_early))
+        main = unless(main, lambda: bool(self.recording.ended_early))
         healing = [] if self._nemesis is None else [on_nemesis(self._nemesis.healing())]
         final = phases(*final_phases(spec, workload, judge_all))
         if chain:
@@ -372,13 +318,10 @@ class LiveRun:
         return whole if self._safe_point is None else Followed(whole, self._safe_point)
 
     def close(self) -> None:
-        """Close the files, and wait for the checks of the last epochs."""
-        with contextlib.closing(self.epochs) if self.epochs else contextlib.nullcontext():
-            self.recorder.close()
-            if self.journal is not None:
-                self.journal.close()
-            if self.epochs:
-                self.epochs.finish()
+        """Close the files."""
+        if self.journal is not None:
+            self.journal.close()
+        self.recording.close()
 
     async def _release(self) -> None:
         try:

@@ -60,7 +60,8 @@ class MemoryWatch:
         self._operations = 0
         self._next_size = math.inf if os.environ.get(OFF) else float(SMALL)
         self._first: Extent | None = None
-        self._has_projected = False
+        self._has_epochs = not why_no_epochs(spec)  # then only the first one is watched, whose file moves at its end
+        self._has_projected = self._has_epochs
 
     def observe(self, op: Op) -> None:
         """Receive each entry after it was written."""
@@ -82,9 +83,10 @@ class MemoryWatch:
         need, room = self._profile.cost.of(extent), self._room()
         if room is not None and need > max(_budget(room), _LEAST):
             self._next_size = math.inf
+            advice = "--epoch-size" if self._has_epochs else "--rate"
             self._end_early(
                 f"the main phase lasted only {op.time / SECOND:,.0f} of {self._spec.time_limit_s:,.0f} s, because its"
-                f" check already {needs(need + _overhead(room), room)}. Use a shorter --time-limit or a lower --rate"
+                f" check already {needs(need + _overhead(room), room)}. Use a shorter --time-limit or a lower {advice}"
             )
         elif not self._has_projected and (op.time >= min(_EARLY_NS, self._spec.time_limit_ns / 10) or need > _LEAST):
             self._project(self._first, extent, op.time / SECOND, room)

@@ -7,7 +7,6 @@ template's escaping, and the page forbids itself to load anything, and to run an
 from __future__ import annotations
 
 import functools
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -19,7 +18,7 @@ from markupsafe import Markup
 from quorumquake.checkers.client_blame import CLIENT_CHECKERS
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.outline import LongHistory
-from quorumquake.checkers.stats import Outage, by_kind
+from quorumquake.checkers.stats import by_kind
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.core.cluster_choice import parse_cluster
@@ -30,26 +29,26 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
 from quorumquake.reports import fault_wording, model_table, wording
 from quorumquake.reports.explorer.embed import build_explorer
-from quorumquake.reports.fault_wording import fault_names
 from quorumquake.reports.known import entries_of
-from quorumquake.reports.leaders import LeaderMove, Term, leader_moves, leader_terms, leaders_words, read_leaders
+from quorumquake.reports.leaders import leader_moves, leader_terms, read_leaders
 from quorumquake.reports.long_run import (
     anomalies_of,
     epochs_figure,
     epochs_section,
-    error_rows,
     invalid_epochs,
+    sampled_errors,
     slowest_faults,
 )
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
-from quorumquake.reports.plots import balance_figure, leader_figure, performance_figure
+from quorumquake.reports.plots import performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import reach_section
 from quorumquake.reports.reads import reads_section
 from quorumquake.reports.run_facts import run_facts
+from quorumquake.reports.sections import BRIEF, balances_section, error_rows, kind_rows, leaders_section, outage_rows
 from quorumquake.reports.server_exits import exits_in
 from quorumquake.reports.settings import applied_command, applied_settings
-from quorumquake.reports.statistics import Frame, Overview, balances, begin_of_epoch, completed, overview
+from quorumquake.reports.statistics import Overview, begin_of_epoch, completed, overview
 from quorumquake.reports.story import list_steps
 from quorumquake.reports.text import count, duration, either, instant, length, listed, period, printable
 from quorumquake.reports.timeline import draw_timeline, window_around
@@ -59,11 +58,6 @@ from quorumquake.reports.upgrade import upgrade_section
 _TEMPLATES: Final = Path(__file__).parent / "templates"
 _TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}
 _FAULTS: Final = 200
-_OUTAGES: Final = 20
-_MOVES: Final = 60  # changes of leaders
-_ERRORS_READ: Final = 20_000
-_ERRORS: Final = 12  # kinds of errors
-_BRIEF: Final = 220  # characters of a value in a table
 _TEXT: Final = 4_000  # characters of any other value
 
 
@@ -165,11 +159,11 @@ def render_report(
         logs_left_out=windows.full,
         performance=performance_figure(done, seen.causes, seen.duration_ns, begin) if timed else "",
         reads=reads_section(history, results, spec),
-        kinds=_kinds(by_kind(history)),
-        errors=_errors(history, done),
+        kinds=kind_rows(by_kind(history)),
+        errors=error_rows(history, done),
         epochs=None,
-        **_leaders(terms, moves, seen),
-        **_balances(spec, history, seen, begin),
+        **leaders_section(terms, moves, seen),
+        **balances_section(spec, history, seen, begin),
     )
 
 
@@ -191,10 +185,10 @@ def _render_long_run(
         explorer=dict.fromkeys(("style", "script", "markup"), ""),
         faults=[(fault, []) for fault in slowest_faults(seen.faults, _FAULTS)],
         performance=epochs_figure(outline.rows, invalid_epochs(results)),
-        kinds=_kinds(outline.by_kind()),
-        errors=error_rows(results),
+        kinds=kind_rows(outline.by_kind()),
+        errors=sampled_errors(results),
         epochs=epochs_section(folder, results, outline),
-        **_leaders({}, moves, seen),
+        **leaders_section({}, moves, seen),
         **dict.fromkeys(absent),
     )
 
@@ -220,7 +214,7 @@ def _render(results: Results, seen: Overview, spec: Mapping[str, Any], **values:
         upgrade=upgrade_section(results),
         reach=reach_section(results),
         exits=exits_in(results),
-        outages=_outages(seen.outages),
+        outages=outage_rows(seen.outages),
         known=[entry for entry in entries_of([results.known]) if entry.covers],
         options=applied_settings(spec),
         command=applied_command(spec),
@@ -244,7 +238,7 @@ def _environment() -> jinja2.Environment:
         lstrip_blocks=True,
         finalize=lambda value: value if isinstance(value, Markup | jinja2.Undefined) else printable(value, _TEXT),
     )
-    environment.filters["brief"] = lambda value: printable(value, _BRIEF)
+    environment.filters["brief"] = lambda value: printable(value, BRIEF)
     environment.globals.update(
         count=count,
         duration=duration,
@@ -283,70 +277,3 @@ def _notes(spec: Mapping[str, Any], results: Results, seen: Overview) -> list[tu
     if results.interrupted:
         notes.append(("Interrupted.", "The verdict is about what was recorded until then."))
     return notes
-
-
-def _outages(outages: Sequence[Outage]) -> list[tuple[str, str, str]]:
-    """Return the longest outages in the order of time: when, how long, and the faults at that time."""
-    longest = sorted(outages, key=lambda outage: -outage.length)[:_OUTAGES]
-    return [
-        (period(each.begin, each.end), duration(each.length), fault_wording.outage_faults(each))
-        for each in sorted(longest, key=lambda outage: outage.begin)
-    ]
-
-
-def _kinds(kinds: Mapping[str, Mapping[str, Any]]) -> list[list[str]]:
-    """Return for each kind of operation its outcomes and the latencies of the successful ones."""
-    rows: list[list[str]] = []
-    for name, found in kinds.items():
-        counts = [found[outcome] for outcome in ("ok", "fail", "info")]
-        latencies = found["latency_ns"].get("ok", {})
-        quantiles = [duration(latencies[each]) if latencies else "-" for each in ("p50", "p95", "p99", "max")]
-        rows.append([name, *(f"{count:,}" for count in (sum(counts), *counts)), *quantiles])
-    return rows
-
-
-def _errors(history: History, done: Frame) -> list[tuple[str, str, str, str]]:
-    """Return the most frequent errors with their operation, outcome and number. Reads only the first ones."""
-    counts: Counter[tuple[str, str, str]] = Counter()
-    for position in done.index[done["outcome"] != "ok"][:_ERRORS_READ]:
-        op = history.op(position)
-        counts["none" if op.error_word is None else printable(op.error_word, _BRIEF), op.f, op.type] += 1
-    frequent = sorted(counts.items(), key=lambda item: (-item[1], item[0]))[:_ERRORS]
-    return [(*error, f"{times:,}") for error, times in frequent]
-
-
-def _leaders(terms: Mapping[str, Sequence[Term]], moves: Sequence[LeaderMove], seen: Overview) -> dict[str, Any]:
-    figure, left_out = leader_figure(terms, seen.causes, seen.duration_ns) if terms else ("", 0)
-    words = f"{count(len(moves), 'leader change')}: {leaders_words(moves)}." if moves else "No leader changed."
-    return {
-        "leaders": figure,
-        "leaders_note": words + (f" {count(left_out, 'other region')} not drawn." if left_out else ""),
-        "moves": [
-            (
-                instant(move.at),
-                "PD" if move.group == "pd" else move.group,
-                move.source,
-                move.target or "none",
-                "until the end" if move.without_leader is None else duration(move.without_leader),
-                fault_names(move.faults) or "none",
-            )
-            for move in moves[:_MOVES]
-        ],
-        "moves_left_out": max(len(moves) - _MOVES, 0),
-    }
-
-
-def _balances(spec: Mapping[str, Any], history: History, seen: Overview, begin: int) -> dict[str, Any]:
-    found = balances(history)
-    if found is None:
-        return {"balances": "", "balances_note": ""}
-    options = spec.get("workload_options")
-    total = options.get("total") if isinstance(options, Mapping) else None
-    total = total if type(total) is int else None
-    note = f"{count(len(found.totals), 'read')} of all accounts succeeded."
-    if total is not None:
-        wrong = int((found.totals != total).sum())
-        note += f" {wrong:,} of them saw another total than {total:,}." if wrong else f" All saw a total of {total:,}."
-    if found.left_out:
-        note += f" {count(found.left_out, 'account')} not drawn."
-    return {"balances": balance_figure(found, total, seen.causes, seen.duration_ns, begin), "balances_note": note}

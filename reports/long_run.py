@@ -113,7 +113,7 @@ def slowest_faults(faults: Sequence[InjectedFault], most: int) -> list[InjectedF
     return sorted(sorted(faults, key=slowness, reverse=True)[:most], key=lambda fault: fault.start_ns)
 
 
-def error_rows(results: Results) -> list[tuple[str, str, str, str]]:
+def sampled_errors(results: Results) -> list[tuple[str, str, str, str]]:
     """Return the most frequent errors in the sample that the checker ``stats`` has read."""
     errors = results.details_of(Stats.name).get("errors", {})
     found = [(times, word, outcome) for outcome in ("fail", "info") for word, times in errors.get(outcome, {}).items()]

@@ -15,6 +15,7 @@ from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.judge_run import judge_run
 from tests.conftest import checkers_pass
 from tests.epochs.runs import Listener, Run
+from tests.forked import quorumquake
 
 pytestmark = pytest.mark.long
 
@@ -43,9 +44,13 @@ def test_a_run_ends_in_order_when_the_disk_runs_low(tmp_path, monkeypatch):
     monkeypatch.setattr(disk_watch, "LOOK_EVERY_S", 0)
     run = Run(tmp_path, "register", listener, time_limit="24h")
     assert listener.said[0].endswith("of disk; 100 MB are free, so it will end early")
-    assert str(run.recorded.failure).startswith("only 1 MB are free on the disk")
+    assert str(run.recorded.failure).startswith("the run ended before its time limit: only 1 MB are free on the disk")
     assert listener.epoch == 3
     assert run.results.valid is True
+    run.results.failure = str(run.recorded.failure)
+    run.folder.write_json(run.folder.results, run.results)
+    checked = quorumquake("check", run.folder.path)
+    assert (checked.returncode, checked.stderr) == (4, f"{run.results.failure}\n")
 
 
 def test_the_first_epoch_is_checked_before_its_end(tmp_path, monkeypatch):

@@ -242,7 +242,7 @@ def test_a_run_that_ends_early_is_judged_and_does_not_pass(tmp_path, available, 
     code = invoke(["run", "set", "--seed", "1", "--nemesis", "none", "--format", "json", "--out", str(tmp_path)])
     results = json.loads(capsys.readouterr().out)
     assert code not in (ExitCode.VALID, ExitCode.ANOMALY)
-    assert re.match(r"the main phase lasted only \d of 60 s", results["failure"])
+    assert re.search(r"the main phase lasted only \d of 60 s", results["failure"])
     assert results["stage"] == "judged"
 
 

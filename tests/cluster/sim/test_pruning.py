@@ -21,7 +21,8 @@ from quorumquake.cluster.sim.pruning import Pruner
 from quorumquake.harness import pruning
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.execution import LiveRun, Watcher
+from quorumquake.harness.core.watcher import Watcher
+from quorumquake.harness.execution import LiveRun
 from quorumquake.harness.plan import make_spec, plan_run
 from tests.cluster.sim.clients import later, write
 
