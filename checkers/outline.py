@@ -88,7 +88,7 @@ def summarise(history: History, shown: Shown, threads: int) -> Summary:
         }
     work = clients_work(history)[calls.invoked]
     calls, begun, ended = calls.where(work), begun[work], ended[work]
-    table = np.column_stack((begun, ended, calls.outcome, history.process[calls.invoked]))
+    table = np.column_stack((begun, ended, calls.outcome, history.process[calls.invoked])).astype(np.int64)
     own = np.flatnonzero(history.process >= 0)
     last = history.op(int(own[-1]) if len(own) else history.n - 1)
     closing, parts = closing_reads(history)

@@ -132,7 +132,7 @@ def general_text(anomaly: Anomaly) -> str:
     It is empty for a crash whose reason is not known: the text would cover every other crash.
     """
     if anomaly.name not in _ANY_EXIT:
-        return _generalised(split_explanation(anomaly)[0])
+        return _generalised(split_explanation(anomaly)[0].removeprefix(f"In epoch {anomaly.epoch}, "))
     line = _LOG_LINE.search(anomaly.explanation)
     if line is None or _NO_PANIC.match(line[1]):
         return ""  # any other crash would have the same text

@@ -11,9 +11,6 @@ from quorumquake.harness.history.history import History
 from quorumquake.reports import fault_wording
 from quorumquake.reports.fault_wording import fault_names
 from quorumquake.reports.leaders import LeaderMove, Term, leaders_words
-from quorumquake.reports.long_run import (
-    error_rows,
-)
 from quorumquake.reports.plots import balance_figure, leader_figure
 from quorumquake.reports.statistics import Frame, Overview, balances
 from quorumquake.reports.text import count, duration, instant, period, printable

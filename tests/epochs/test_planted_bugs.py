@@ -3,7 +3,9 @@
 import pytest
 
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
+from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.judge_run import judge_run
+from quorumquake.harness.known_file import general_text
 from tests.epochs.runs import Listener, Run
 
 pytestmark = pytest.mark.long
@@ -69,6 +71,10 @@ def test_a_bug_that_strikes_once_and_late_is_found_and_announced(tmp_path):
     assert {anomaly.epoch for anomaly in run.results.anomalies()} == {run.results.incidents[0].epoch} == {4}
     assert any(sentence.startswith("anomaly in epoch 4") for sentence in run.saboteur.said)
     assert (run.folder.epochs / "00004" / "report.html").exists()
+    known = [KnownAnomaly(each.name, general_text(each), "a report", "2099-01-01") for each in run.results.anomalies()]
+    accepted, _ = judge_run(run.folder, known=known)
+    assert accepted.valid is not False
+    assert {anomaly.epoch for anomaly in accepted.accepted()} == {4}
 
 
 def test_a_bug_at_a_border_is_found(tmp_path):
