@@ -146,7 +146,9 @@ class _Run:
         """Judge whether the folder has all that was recorded, and whether each epoch was closed."""
         outline = self.outline
         if not self.problems and (missing := outline.last_at + 1 - outline.entries):
-            self.problems.append(f"the histories lack {count(missing, 'entry', 'entries')} that the run has recorded")
+            entries = count(abs(missing), "entry", "entries")
+            lack, surplus = f"lack {entries} that the run has recorded", f"have {entries} more than it has recorded"
+            self.problems.append(f"the histories {lack if missing > 0 else surplus}")
         reasons, unclosed = self.problems[:_NAMED], [row.number for row in outline.rows if not row.is_closed]
         if unclosed:
             named = ", ".join(map(str, unclosed[:_NAMED])) + ", ..." * (len(unclosed) > _NAMED)
