@@ -27,7 +27,7 @@ from quorumquake.harness.core.op import SET_UP
 from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.core.verdict import Results, Verdict, exit_code
 from quorumquake.harness.history.columns import OK_CODE
-from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
+from quorumquake.harness.history.epoch_folder import COMMON, is_of_long_run, open_history
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.run_folder import is_in_run
@@ -112,7 +112,7 @@ def judge_file(
     report(about)
     readings = Readings(History.load(source, chosen.encoder()), order, asked)
     history = readings.history
-    require_one_bank(history)
+    require_whole(history)
     if history.implied.any():
         asked = tuple(models) or judgeable(asked)
         about.asked = list(asked)
@@ -171,8 +171,11 @@ def require_models(models: Sequence[str], kind: Kind) -> None:
             raise UsageError(f"{model} is no model of {kind.name} histories; theirs are {', '.join(kind.models)}")
 
 
-def require_one_bank(history: History) -> None:
-    """Raise a UsageError if it has all epochs of a bank. They use the same accounts, so together they make no sense."""
+def require_whole(history: History) -> None:
+    """Raise a UsageError for parts of a long run in which the checkers would see anomalies that are none."""
+    file = Path(history.source.name)
+    if file.name == COMMON and is_of_long_run(file):
+        raise UsageError(f"{file} has reads without their writes: check the folder of the run")
     if SET_UP in history.f_names and "writer" in history.rows:
         raise UsageError(
             f"{history.source.name} has several epochs of a bank, each with its own money: check the folder of the "

@@ -35,7 +35,7 @@ from quorumquake.harness.database import (
 )
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.judge import Report, accepting, ignore, merged, names_of, require_one_bank, run_checkers
+from quorumquake.harness.judge import Report, accepting, ignore, merged, names_of, require_whole, run_checkers
 from quorumquake.harness.judge_depth import depth_warnings, required_modes, value_checkers
 from quorumquake.harness.known import accept
 from quorumquake.harness.plan import make_spec
@@ -107,7 +107,7 @@ def judge(
     """
     workload = make_workload(spec.workload, spec.workload_options, "check")
     models = models or spec.model or ()
-    require_one_bank(history)
+    require_whole(history)
     checkers = [*_checkers_of(spec, workload, models), *value_checkers(spec, workload, history)]
     checkers = [each for each in checkers if not (is_part and each.name == Coverage.name)]
     context = CheckContext(

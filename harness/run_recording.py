@@ -20,6 +20,7 @@ from quorumquake.harness.memory_watch import MemoryWatch
 from quorumquake.harness.plan import Plan
 from quorumquake.harness.pruning import Pruning
 from quorumquake.nemesis.upgrade import UPGRADE, describe_step
+from quorumquake.workloads.parts.epochs import InEpochs
 
 
 class RunRecording:
@@ -42,7 +43,7 @@ class RunRecording:
             workload.streaming if spec.fail_fast and isinstance(workload, StreamsChecks) else None
         )
         self.epochs = None
-        if folder is not None and not why_no_epochs(spec):
+        if folder is not None and not why_no_epochs(spec) and isinstance(workload, InEpochs):
             self.epochs = LiveEpochs(plan, folder, watcher, self._observe, self.fail_fast)
         self.recorder = self.epochs.recorder if self.epochs else self._one_recorder()
         self._observers: list[Callable[[Op], None]] = [Pruning(spec, plan.cluster).observe]

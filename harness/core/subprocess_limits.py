@@ -29,6 +29,8 @@ PATIENCE: Final = 5  # a child may take this many times its CPU time, because th
 _TICK_S: Final = 0.02  # between two looks at the limits
 _SHORT_TICK_S: Final = 0.002  # when the free memory is less than ``_NEAR`` times the reserve
 _NEAR: Final = 4
+_LONG_TICK_S: Final = 0.1  # when no limit is as near as ``_FAR``, because the looks take CPU time
+_FAR: Final = 4 << 30  # bytes
 
 Ended = Literal["done", "cpu time", "wall time", "memory", "no memory left", "crash", "interrupted"]
 
@@ -101,7 +103,8 @@ def _watch(child: Child, limits: Limits, reports: list[bytearray]) -> Ended:
             if room is not None:
                 if not room.usable and used - inherited > room.reserve:  # to end a small child would not help
                     return "no memory left"
-                tick_s = _SHORT_TICK_S if room.free < _NEAR * room.reserve else _TICK_S
+                is_far = limits.memory is None and room.usable > _FAR
+                tick_s = _LONG_TICK_S if is_far else _SHORT_TICK_S if room.free < _NEAR * room.reserve else _TICK_S
             if time.monotonic() >= end:
                 return "wall time"
     except EOFError:

@@ -90,7 +90,11 @@ class Judges:
     def poll(self, timeout_s: float = 0) -> None:
         """Pass on the outcome of the current job if it comes within this time."""
         child = self._child
-        if not self._jobs or child is None or not select.select([child.connection], [], [], timeout_s)[0]:
+        if not self._jobs or child is None:
+            return
+        waiting = select.poll()
+        waiting.register(child.connection, select.POLLIN)
+        if not waiting.poll(timeout_s * 1000):
             return
         try:
             outcomes = [msgspec.json.decode(each, type=Outcome) for each in child.receive(1)]

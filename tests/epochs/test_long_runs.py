@@ -46,6 +46,8 @@ def test_it_is_valid_and_so_are_all_epochs_as_one_history(run):
     whole, history = judge_file(run.folder.path, models=["strong-snapshot-isolation"])
     assert whole.valid is True
     assert history.sha256() == run.results.history_sha256
+    with pytest.raises(UsageError, match="reads without their writes"):
+        judge_file(run.folder.epochs / "common.jsonl")
 
 
 def test_the_load_and_the_faults_go_on_across_borders(run):
@@ -118,6 +120,8 @@ def test_a_run_below_the_first_border_has_the_same_history_and_folder(tmp_path, 
     assert 100 <= sum(op.type == "invoke" for op in entries[:border]) <= 110
     assert entries[:border] == list(short.history.ops())[:border]
     assert long.results.valid is True
+    with pytest.raises(UsageError, match="several epochs of a bank"):
+        judge_file(long.folder.path)
 
 
 def test_epochs_are_refused_where_there_are_none():

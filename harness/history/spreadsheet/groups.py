@@ -17,6 +17,7 @@ from quorumquake.harness.history.spreadsheet.events import Entries, packed
 from quorumquake.harness.history.spreadsheet.moments import Times
 from quorumquake.harness.history.spreadsheet.order import Spans
 from quorumquake.harness.history.spreadsheet.sheet import Doubt, Sheet
+from quorumquake.harness.history.spreadsheet.values import TRANSACTION, are_transactions
 from quorumquake.harness.history.spreadsheet.words import BOUNDS
 
 # What the outcome of a transaction depends on. Each row is one of these; "write" stands for all other operations.
@@ -107,6 +108,9 @@ def _join_values(sheet: Sheet, entries: Entries, rows: Longs, starts: Longs, fou
         part, own = slice(first, first + AT_ONCE), borders[first : first + AT_ONCE + 1]
         micros = list(_micro_operations(sheet, entries, rows[own[0] : own[-1]]))
         spans = itertools.pairwise((own - own[0]).tolist())
+        if not are_transactions(micros):
+            at = next(at for at, each in zip(rows[own[0] :], micros, strict=False) if not are_transactions([each]))
+            raise CellError(sheet["output"], int(at), TRANSACTION)
         done = [[micro for each in micros[start:end] for micro in each] for start, end in spans]
         asked = [[[f, key, None if f == "r" else value] for f, key, value in each] for each in done]
         found.asked[part] = objects(packed(asked))

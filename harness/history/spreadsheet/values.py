@@ -23,6 +23,7 @@ from quorumquake.harness.history.spreadsheet.words import CAS, DELETES, INCREMEN
 
 _BETWEEN: Final = re.compile(r"[,;|\s]+")
 _GROUPED: Final = re.compile(r"\d{1,3}([,.]\d{3}){1,250}")
+TRANSACTION: Final = 'a transaction is a list such as [["append", "x", 1], ["r", "y", null]]'
 _CHANGE: Final = re.compile(r"(?=.{1,200}$)(.+?)\s*(?:->|=>|→|[,;/|\s])\s*(.+)")
 _INTEGER: Final = re.compile(r"0|-?[1-9]\d{0,17}")
 
@@ -244,9 +245,9 @@ class Values:
         given = self._spellings.values(self._given if "value" in self._sheet else output, rows)
         answered = [at for at in rows if output.cells[at].startswith(OPENING)] if outcome == OK else []
         done = dict(zip(answered, self._spellings.values(output, answered), strict=True))
-        if not _are_transactions(given):
-            at = next(at for at, value in zip(rows, given, strict=True) if not _are_transactions([value]))
-            raise CellError(self._given, at, 'a transaction is a list such as [["append", "x", 1], ["r", "y", null]]')
+        if not are_transactions(given):
+            at = next(at for at, value in zip(rows, given, strict=True) if not are_transactions([value]))
+            raise CellError(self._given, at, TRANSACTION)
         asked = [[[f, key, None if f == "r" else value] for f, key, value in each] for each in given]
         return "txn", asked, list(map(done.get, rows, given))
 
@@ -288,7 +289,8 @@ def _with_keys(keys: Sequence[Any], values: Sequence[Any]) -> list[Any]:
     return [value if key == "" else [key, value] for key, value in zip(keys, values, strict=True)]
 
 
-def _are_transactions(values: Sequence[Any]) -> bool:
+def are_transactions(values: Sequence[Any]) -> bool:
+    """Whether each value is a list of micro-operations."""
     if set(map(type, values)) - {list}:
         return False
     micros = list(itertools.chain.from_iterable(values))

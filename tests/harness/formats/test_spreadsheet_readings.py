@@ -247,3 +247,14 @@ def test_the_mapping_in_the_output_can_be_pasted(tmp_path, capsys):
         shown.append(options[1])
     mapping = "process=Who's it,operation=op,key=#7,value=#3,start=Start, UTC,duration_ms=Ping,date=date"
     assert shown == [mapping, mapping]
+
+
+def test_a_malformed_result_in_a_transaction_of_several_rows_is_refused(tmp_path):
+    file = tmp_path / "table.csv"
+    file.write_text(
+        "process,operation,value,output,transaction,start,end,outcome\n"
+        '1,txn,"[[""r"",1,null]]","[[""r"",1]]",a,1,2,ok\n'
+        '1,txn,"[[""w"",1,2]]",,a,3,4,ok\n'
+    )
+    with pytest.raises(UsageError, match="row 2, column 'output': a transaction is a list"):
+        judge_file(file)
