@@ -21,6 +21,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
 
+NAME: Final = "old-data"
 CHANGED: Final = "old-data-changed"
 _CLOSED: Final = "closed"  # what a transfer writes to an account that it closes
 _VALUE: Final = 120  # characters of a value in an explanation

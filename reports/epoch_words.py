@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from quorumquake.checkers import old_data
 from quorumquake.harness.core.verdict import Results
 from quorumquake.reports.text import count, length, listed
 
 EPOCHS: Final = "epochs"  # the checker that says whether all epochs are there, and were closed
 REPORTED: Final = 3  # epochs with an anomaly that get a report without being asked for
-OLD_DATA: Final = "old-data"  # the checker of the reads of old epochs
 _NAMED: Final = 8  # epochs in a sentence
 
 
@@ -21,7 +21,7 @@ def invalid_epochs(results: Results) -> list[int]:
 
 def epoch_lines(results: Results) -> list[str]:
     """Say how many epochs were judged, and what was read again; nothing if the run has no epochs."""
-    chain, old = results.details_of(EPOCHS), results.details_of(OLD_DATA)
+    chain, old = results.details_of(EPOCHS), results.details_of(old_data.NAME)
     if not chain or not old:
         return []
     states = (("with an anomaly", "invalid"), ("unknown", "unknown"), ("not closed", "not_closed"))

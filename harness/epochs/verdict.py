@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final, cast
 
 from quorumquake.checkers.evidence import FoundAnomalies, run_checks
-from quorumquake.checkers.old_data import LastState, OldEpoch
+from quorumquake.checkers.old_data import NAME, LastState, OldEpoch
 from quorumquake.checkers.outline import Outline
 from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.checkers.stats import Stats
@@ -34,7 +34,7 @@ from quorumquake.harness.judge_depth import depth_warnings, value_checkers
 from quorumquake.harness.judge_workload import coverage_of
 from quorumquake.harness.known import accept
 from quorumquake.harness.registry import make_workload
-from quorumquake.reports.epoch_words import EPOCHS, OLD_DATA
+from quorumquake.reports.epoch_words import EPOCHS
 from quorumquake.reports.text import count, length
 from quorumquake.workloads.parts.epochs import InEpochs
 
@@ -198,7 +198,7 @@ class _OldData:
 
     def verdict(self, may_lag: str) -> Verdict:
         doubt = "" if self._first_at_end else "the first epoch was not read again at the end"
-        verdict = self._found.verdict(OLD_DATA, doubt, details=self._details)
+        verdict = self._found.verdict(NAME, doubt, details=self._details)
         if self._common is not None:
             verdict.anomalies = with_faults(verdict.anomalies, self._common)
         if verdict.valid is False and may_lag:

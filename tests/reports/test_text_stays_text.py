@@ -112,5 +112,5 @@ def test_a_page_keeps_its_colours(capsys, monkeypatch):
 
 def test_a_name_in_a_figure():
     name = '$a^$ <b> url(#x) id="'
-    figure = plots._figure("name", "title", [1.0], lambda axes: axes.text(0, 0, name))
+    figure = plots.figure_of("name", "title", [1.0], lambda axes: axes.text(0, 0, name))
     assert name in ET.fromstring(figure).itertext()

@@ -17,6 +17,7 @@ from quorumquake.cluster.linux.netns import Namespace, try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.cluster.linux.namespaces import inside
+from tests.needs import need_program
 from tests.properties import examples
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
@@ -255,6 +256,7 @@ def test_missing_nodes_are_reported(lab, networks):
 
 
 def test_the_namespace_of_the_host_is_never_changed():
+    need_program("iptables-save", "iptables")
     node = Namespace("n1", "127.0.0.1", os.getpid(), 1)
     with pytest.raises(EnvironmentFailure, match="no network namespace of its own"):
         asyncio.run(netfilter.write(node, Rules((Rule("192.0.2.1"),))))
