@@ -1,6 +1,7 @@
 """What needs no node: which pods may be hit, the rights, and who may name a cluster."""
 
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import pytest
 import yaml
@@ -33,19 +34,20 @@ def pod(volume=CLAIM, path="/var/lib/pd", *, restarts=0, minutes=1, controller=T
 
 
 @pytest.mark.parametrize(
-    ("given", "allowed"),
+    ("make", "allowed"),
     [
-        (pod(restarts=2, livenessProbe={}), "delete restart pause"),
-        (pod(restarts=3), "delete pause"),
-        (pod(restarts=3, livenessProbe={}), "delete"),
-        (pod(restarts=9, minutes=12), "delete restart pause"),
-        (pod(EMPTY), "restart pause"),
-        (pod(controller=False), "restart pause"),
-        (pod(path="/var/log"), "pause"),
-        (pod(path="/var/log", livenessProbe={}), ""),
+        (partial(pod, restarts=2, livenessProbe={}), "delete restart pause"),
+        (partial(pod, restarts=3), "delete pause"),
+        (partial(pod, restarts=3, livenessProbe={}), "delete"),
+        (partial(pod, restarts=9, minutes=12), "delete restart pause"),
+        (partial(pod, EMPTY), "restart pause"),
+        (partial(pod, controller=False), "restart pause"),
+        (partial(pod, path="/var/log"), "pause"),
+        (partial(pod, path="/var/log", livenessProbe={}), ""),
     ],
 )
-def test_nothing_is_done_to_a_pod_that_could_lose_its_data(given, allowed):
+def test_nothing_is_done_to_a_pod_that_could_lose_its_data(make, allowed):
+    given = make()  # only now, because the age of its container counts
     reasons = {"delete": given.why_no_deletion, "restart": given.why_no_restart, "pause": given.why_no_pause}
     assert [what for what, reason in reasons.items() if not reason] == allowed.split()
 
