@@ -121,8 +121,9 @@ def beside_itself(size: int) -> Iterator[Row]:
         yield Row(work, long, f"{size // 10:,} operations", short, 12)
     for name in ("registers", "list-append"):
         json = Command(CHECK_IN_PYTHON, File(name, size // 5))
-        for suffix, form in (("txt", "history.txt"), ("csv", "CSV")):
-            own = Command(CHECK_IN_PYTHON, File(name, size // 5, suffix))
+        forms = (("txt", "history.txt", CHECK), ("csv", "CSV", CHECK), ("csv", "CSV without Go", CHECK_IN_PYTHON))
+        for suffix, form, check in forms:
+            own = Command(check, File(name, size // 5, suffix))
             yield Row(f"{name} in {form}, {size // 5:,}", own, "JSON lines in Python", json, 2, of_memory=True)
 
 

@@ -15,6 +15,7 @@ from quorumquake.harness.history.garbage import no_garbage_collection
 
 SAMPLE: Final = 500  # the kind is detected from so many operations, unless they fit several
 _SHAPES: Final = 50  # later operations that are looked at
+_GLANCE: Final = 8  # operations that say which kinds to try first
 _NAMED: Final = 8  # kinds of operations that an error lists
 
 
@@ -67,12 +68,17 @@ def _shape(op: Op) -> Hashable:
 def _fitting(clients: Sequence[Op], name: str) -> list[str]:
     """Return the kind of these operations, or the several that fit; raise a UsageError if none does."""
     contradicting: dict[str, int] = {}
-    proved: list[str] = []
-    for kind in KINDS.values():
-        answers = [kind.recognises(op) for op in clients]
-        contradicting[kind.name] = answers.count(False)
-        if True in answers:
-            proved.append(kind.name)
+    is_proved: set[str] = set()
+    for kind in sorted(KINDS.values(), key=lambda kind: [*map(kind.recognises, clients[:_GLANCE])].count(False)):
+        most = min((contradicting[each] for each in is_proved), default=len(clients))
+        contradicting[kind.name] = 0
+        for answer in map(kind.recognises, clients):
+            contradicting[kind.name] += answer is False
+            if answer:
+                is_proved.add(kind.name)
+            if contradicting[kind.name] > most:  # it cannot be the best any more
+                break
+    proved = [each for each in KINDS if each in is_proved]
     candidates = proved or KINDS
     fewest = min(contradicting[each] for each in candidates)
     best = [each for each in candidates if contradicting[each] == fewest]
