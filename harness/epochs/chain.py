@@ -19,6 +19,7 @@ from quorumquake.harness.core.generators import (
     Modified,
     NextOp,
     Wrapper,
+    clients,
     deferred,
     is_taken,
     later,
@@ -165,7 +166,7 @@ class Chain:
             wait_until(is_quiet),
             time_limit(deferred(epoch.closing_reads), CLOSING_NS),
             wait_until(is_quiet),
-            in_epoch(deferred(partial(self._host.readback, epoch)), epoch.number),
+            clients(in_epoch(deferred(partial(self._host.readback, epoch)), epoch.number)),
             wait_until(is_quiet),
             once(lambda: self._host.seal(self._epochs.pop(epoch.number))),
         )

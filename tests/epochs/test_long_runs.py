@@ -9,7 +9,9 @@ import pytest
 from quorumquake.checkers.stats import outages
 from quorumquake.harness.core import epoch_sizes
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.generators import each as from_function
 from quorumquake.harness.epochs.check import long_history
+from quorumquake.harness.epochs.live import LiveEpochs
 from quorumquake.harness.history.epoch_folder import epochs_of
 from quorumquake.harness.history.faults import faults_of, in_force
 from quorumquake.harness.history.history import History
@@ -127,3 +129,11 @@ def test_a_run_below_the_first_border_has_the_same_history_and_folder(tmp_path, 
 def test_epochs_are_refused_where_there_are_none():
     with pytest.raises(UsageError, match="--epoch-size does not work here"):
         plan_run(make_spec("set", epoch_size=100))
+
+
+def test_only_clients_read_commits_back(tmp_path, monkeypatch):
+    """A nemesis with several threads must get none of these operations."""
+    threads = set()
+    monkeypatch.setattr(LiveEpochs, "readback", lambda *_: from_function(lambda ctx: threads.update(ctx.processes)))
+    Run(tmp_path, nemesis="clock,pd", time_limit=10, rate=10)
+    assert threads == set(range(10))
