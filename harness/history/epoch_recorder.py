@@ -148,9 +148,8 @@ class EpochRecorder:
 
     def close(self) -> None:
         """Close all histories. ``written`` keeps the epochs that were not sealed."""
-        self._warning, unsealed, self._open = self.warning, self._open, {}
         with contextlib.ExitStack() as all_of_them:
-            for recorder in filter(None, (*unsealed.values(), self._common)):
+            for recorder in filter(None, (*self._open.values(), self._common)):
                 all_of_them.callback(recorder.close)
 
 
