@@ -203,7 +203,7 @@ def judge_epoch(
     history = check.load(epoch.open())
     if history is None:
         raise UsageError(f"{epoch.path} has no operations")
-    return check.judge(history).results, history
+    return check.diagnose(history), history
 
 
 def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:

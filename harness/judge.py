@@ -101,12 +101,7 @@ def judge_file(
     chosen = kind_in(source, kind)
     asked = tuple(models) or chosen.default
     require_models(asked, chosen)
-    if key_order and chosen.with_key_order is None:
-        raise UsageError(f"--key-order is for rw-register histories, and {path} is a {chosen.name} history")
-    if total is not None and chosen not in (BANK, BANK_TOTALS):
-        raise UsageError(f"--total is for histories of a bank, and {path} is a {chosen.name} history")
-    if initial is not UNSET and chosen not in (REGISTER, RW_REGISTER):
-        raise UsageError(f"--initial is for register and rw-register histories, and {path} is a {chosen.name} history")
+    _require_options(path, chosen, key_order, total, initial)
     checkers = chosen.with_key_order(key_order) if key_order and chosen.with_key_order else chosen.checkers()
     about = Results(kind=chosen.name, asked=list(asked), models=dict.fromkeys(chosen.models, "unknown"))
     report(about)
@@ -138,6 +133,18 @@ def judge_file(
     if results.valid is False:
         report(results)  # the verdict stands if the check is stopped now
     return with_incidents(results, history, chosen.name), history
+
+
+def _require_options(
+    path: str | Path | Source, kind: Kind, key_order: str | None, total: int | None, initial: Any
+) -> None:
+    """Raise a UsageError if an option is for another kind of history."""
+    if key_order and kind.with_key_order is None:
+        raise UsageError(f"--key-order is for rw-register histories, and {path} is a {kind.name} history")
+    if total is not None and kind not in (BANK, BANK_TOTALS):
+        raise UsageError(f"--total is for histories of a bank, and {path} is a {kind.name} history")
+    if initial is not UNSET and kind not in (REGISTER, RW_REGISTER):
+        raise UsageError(f"--initial is for register and rw-register histories, and {path} is a {kind.name} history")
 
 
 def open_source(

@@ -86,9 +86,6 @@ def _cells(row: EpochRow) -> list[str]:
 
 def anomalies_of(results: Results) -> list[ShownAnomaly]:
     """Return the anomalies with their explanations, the leading one first."""
-    found = results.anomalies()
-    if found:
-        found.insert(0, found.pop(found.index(wording.leading_anomaly(results))))
     return [
         ShownAnomaly(
             *wording.describe_anomaly(each.name),
@@ -100,7 +97,7 @@ def anomalies_of(results: Results) -> list[ShownAnomaly]:
             rules_out=listed(each.rules_out),
             logs=[],
         )
-        for each in found
+        for each in wording.leading_first(results)
     ]
 
 

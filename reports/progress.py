@@ -14,7 +14,6 @@ from rich.text import Text
 
 from quorumquake.harness.core.epoch_sizes import LONG_S
 from quorumquake.harness.core.op import (
-    AGAIN,
     EPOCH,
     FAIL,
     HEAL_ALL,
@@ -24,7 +23,6 @@ from quorumquake.harness.core.op import (
     OK,
     READBACK,
     REQUESTS,
-    SET_UP,
     Op,
 )
 from quorumquake.harness.core.time import SECOND
@@ -81,7 +79,7 @@ class LiveLine(Watcher):
         self._step = ""
         if op.process == NEMESIS:
             self._observe_nemesis(op)
-        elif op.f != SET_UP and not (op.ext and AGAIN in op.ext):
+        elif not op.is_between_epochs:
             self.counts[op.type] += 1
             if op.type == INVOKE:  # the main phase may go on after healing, and after its time limit
                 is_last = op.is_final or op.f == READBACK

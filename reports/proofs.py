@@ -61,9 +61,7 @@ def show_incidents(history: History, results: Results, traces: Traces) -> list[t
 
 def show_anomalies(history: History, results: Results, logs: LogWindows, traces: Traces) -> list[ShownAnomaly]:
     """Return all anomalies. The first one proves the first incident."""
-    found = results.anomalies()
-    if found:
-        found.insert(0, found.pop(found.index(wording.leading_anomaly(results))))
+    found = wording.leading_first(results)
     return [_show_anomaly(history, each, logs, results, traces, number=number) for number, each in enumerate(found)]
 
 

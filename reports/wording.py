@@ -117,6 +117,14 @@ def leading_anomaly(results: Results) -> Anomaly:
     return anomalies[next((at for at in proof if 0 <= at < len(anomalies)), 0)]
 
 
+def leading_first(results: Results) -> list[Anomaly]:
+    """Return all anomalies, beginning with the leading one."""
+    found = results.anomalies()
+    if found:
+        found.insert(0, found.pop(found.index(leading_anomaly(results))))
+    return found
+
+
 def incident_summary(results: Results) -> str:
     """Return what the first incident adds to the headline, and what coincides with it; empty without incidents."""
     if not results.incidents:

@@ -46,5 +46,5 @@ def sizes_of(spec: RunSpec, weight: int) -> Sizes:
 
 
 def is_planned_long(spec: RunSpec) -> bool:
-    """Whether it is worth looking at the run before its end."""
+    """Whether the harness checks the history and watches the disk while the run goes on."""
     return spec.time_limit_s >= LONG_S or bool(spec.epoch_size)

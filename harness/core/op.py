@@ -76,6 +76,11 @@ class Op(msgspec.Struct, omit_defaults=True):
         return self.ext.get(EPOCH, 0) if self.ext else 0
 
     @property
+    def is_between_epochs(self) -> bool:
+        """Whether it sets an epoch up or reads an old one again. The common history of a long run has these."""
+        return self.f == SET_UP or bool(self.ext and AGAIN in self.ext)
+
+    @property
     def is_final(self) -> bool:
         """Whether it belongs to the final phase: ``ext`` says so, or the value does, if it is a dict."""
         value = self.value if isinstance(self.value, dict) else {}

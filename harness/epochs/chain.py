@@ -4,7 +4,7 @@
 2. New operations go to the next epoch. Those of the old one end by themselves.
 3. Clients read all keys of the old epoch, until that succeeds. Then it is closed, and can be judged.
 
-Nothing here depends on the time that a check takes, unless ``Host`` says so. It never does for a simulated cluster.
+Only ``Host`` can make the operations wait for a check. On a simulated cluster it does not.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from quorumquake.harness.core.generators import (
     time_limit,
 )
 from quorumquake.harness.core.interfaces import PENDING, Context, Generator
-from quorumquake.harness.core.op import AGAIN, EPOCH, FINAL, INFO, INVOKE, NEMESIS, OK, PART, READ, SET_UP, Op
+from quorumquake.harness.core.op import EPOCH, FINAL, INFO, INVOKE, NEMESIS, OK, PART, READ, SET_UP, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.epochs.chores import POLL_NS, Chore, UntilOk, in_epoch, once, sooner, wait_until
 from quorumquake.harness.epochs.rereads import Rereads
@@ -119,7 +119,7 @@ class Chain:
         self._setting_up: Generator | None = None
         self._is_set_up = False  # the next epoch
         self._chores: list[Generator] = []
-        self._owners: dict[int | str, Generator] = {}  # of open operations that are no load, by process
+        self._owners: dict[int | str, Generator] = {}  # by process: the generator of its open chore
         self._last_load_ns = self._last_success_ns = self._last_failure_ns = 0
         self.is_long = False
 
@@ -172,7 +172,7 @@ class Chain:
         )
 
     def _chore(self, ctx: Context, most: float) -> NextOp:
-        """Return the next operation that is no load; None if all are done. At most so many may be open."""
+        """Return the next closing read, readback or read of old data; None if all are done. ``most`` may be open."""
         if len(self._owners) >= most:
             return PENDING
         waiting: NextOp = None
@@ -234,7 +234,7 @@ class Chain:
     def _observe(self, op: Op) -> None:
         if op.process == NEMESIS:
             return
-        if op.f != SET_UP and not (op.ext and AGAIN in op.ext):
+        if not op.is_between_epochs:
             self._epochs[op.epoch].observe(op)
         if op.type == INVOKE or op.process not in self._owners:
             return

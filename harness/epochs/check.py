@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import time
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -22,6 +23,7 @@ from quorumquake.harness.history.run_folder import RunFolder, read_regular, writ
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.judge_workload import coverage_of, diagnose_run, judge
 from quorumquake.harness.registry import make_workload
+from quorumquake.harness.stored_run import load_history
 
 SEARCH_S: Final = 120  # of CPU time for the searches in an epoch of a run that goes on
 
@@ -71,9 +73,13 @@ class EpochCheck(NamedTuple):
         shown.modes = shown.modes or (modes_used(history) if self.spec.deep else {})
         return summarise(history, shown, self.spec.concurrency)
 
+    def diagnose(self, history: History) -> Results:
+        """Judge an epoch, and add the incidents."""
+        return diagnose_run(self.results_of(history), history, self.spec)
+
     def judge(self, history: History) -> Judged:
         """Judge and measure an epoch."""
-        return Judged(diagnose_run(self.results_of(history), history, self.spec), self.summary_of(history))
+        return Judged(self.diagnose(history), self.summary_of(history))
 
 
 def load_common(folder: RunFolder) -> History | None:
@@ -84,10 +90,7 @@ def load_common(folder: RunFolder) -> History | None:
 
 def long_history(folder: RunFolder, spec: RunSpec, outline: Outline | None = None) -> LongHistory:
     """Return the history of a run with epochs, without reading it."""
-
-    def load() -> History:
-        return History.load(folder.path, make_workload(spec.workload, spec.workload_options, "check").encoder())
-
+    load = partial(load_history, folder, spec)
     return LongHistory(load, lambda: outline or _read_outline(folder, spec), lambda: sha256_of(folder))
 
 

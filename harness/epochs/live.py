@@ -35,9 +35,9 @@ from quorumquake.reports.text import printable
 from quorumquake.workloads.parts.epochs import InEpochs
 
 BACKLOG: Final = 3  # epochs that wait for their check, or are in it; with more, the load slows down
-SLOW_GAP_NS: Final = 20 * MILLISECOND  # between two operations then, unless the rate asks for more
+SLOW_GAP_NS: Final = 20 * MILLISECOND  # the least time between two operations of a slowed load
 LOOK_EVERY_S: Final = 120.0  # at the first epoch, which may last for hours
-LOOK_PAUSE: Final = 4  # after a look, so many times as long as it took
+LOOK_PAUSE: Final = 4  # the pause after a look is this multiple of its duration
 ANNOUNCED: Final = 10  # epochs with an anomaly
 _FINDING: Final = 500  # characters
 

@@ -11,7 +11,7 @@ import msgspec
 
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import RowEncoder
-from quorumquake.harness.core.op import AGAIN, AT, EPOCH, HEAL_ALL, NEMESIS, SET_UP, Op
+from quorumquake.harness.core.op import AT, EPOCH, HEAL_ALL, NEMESIS, Op
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history
 from quorumquake.harness.history.recorder import Prepared, Recorder
 from quorumquake.harness.history.run_folder import RunFolder
@@ -104,7 +104,7 @@ class EpochRecorder:
     def _recorder_of(self, op: Op) -> Recorder:
         if self._common is None:
             return self._open[0]
-        if op.process == NEMESIS or op.f == SET_UP or (op.ext and AGAIN in op.ext):
+        if op.process == NEMESIS or op.is_between_epochs:
             return self._common
         if op.epoch not in self._open:
             epoch = EpochFolder(self._folder, op.epoch)
