@@ -46,8 +46,9 @@ def test_every_public_name_of_a_release_has_its_attributes(release):
         assert set(attributes) <= have, name
 
 
-def test_every_public_name_takes_the_arguments_of_the_release(today):
-    for name, before in json.loads((HERE / "names" / "fc6b3d7.json").read_text())["arguments"].items():
+@pytest.mark.parametrize("release", ["fc6b3d7", "c967d5a"])  # the names of older ones have no arguments
+def test_every_public_name_takes_the_arguments_of_the_release(release, today):
+    for name, before in json.loads((HERE / "names" / f"{release}.json").read_text())["arguments"].items():
         now = today["arguments"][name]
         assert now["by position"][: len(before["by position"])] == before["by position"], name
         assert set(before["by name"]) <= set(now["by name"]), name
