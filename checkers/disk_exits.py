@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from quorumquake.checkers.upgrade_steps import UPGRADE
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import BAD_DISK, FULL_DISK, OF_DISKS, InjectedFault
 from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS, ServerExit
@@ -13,10 +13,6 @@ from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS, Serv
 # For each cause that a log can name, the faults that bring it about. TiKV takes failed writes for a hanging disk, too.
 _EXCUSES: Final = ((DISK_FULL, FULL_DISK), (DISK_HANGS, BAD_DISK))
 _LATE_NS: Final = 10 * SECOND  # a process ends only after its disk has let it go
-# A panic with such words may be the fault of other servers or of the network.
-_OF_OTHERS: Final = re.compile(
-    r"(?<![a-z])pd(?![a-z])|timestamp|deadline|timed? ?out|connect|leader|quorum|unavailable|rpc|address", re.IGNORECASE
-)
 
 
 class DiskExits:
@@ -40,17 +36,25 @@ class DiskExits:
         return ended.node in self._full and self._full[ended.node] <= ended.time + _LATE_NS
 
     def cannot_start(self, ended: ServerExit) -> bool:
-        """Whether a server keeps giving up because of its own files, although the faults of its disk are healed.
+        """Whether a server has lost its data: it served before a fault of its disk, and fails every start since.
 
-        Its log must name damage, or show a panic that points neither to other servers nor to a lack of space.
+        No list of texts could name all kinds of damage. So the log need not name the damage, but it must not name
+        another cause, and the last start must have failed on a sound disk.
         """
         faults = self._on(ended.node, OF_DISKS)
-        if not ended.failing or ended.failed_starts < 2 or ended.node in self._full:
+        if not ended.is_hopeless or ended.node in self._full:
             return False
         if not any(fault.verified for fault in faults) or not all(fault.healed or fault.error for fault in faults):
             return False
-        panics = ended.cause == "crash" and not ended.disk_error and not _OF_OTHERS.search(ended.reason)
-        return ended.names_damage or (panics and faults[0].start_ns < ended.time)
+        if ended.names_damage:
+            return True
+        before = [fault.start_ns for fault in faults if fault.verified and fault.start_ns < ended.time]
+        last_attempt = ended.time if ended.last_attempt is None else ended.last_attempt
+        if not before or any(before[-1] < step.start_ns <= last_attempt for step in self._on(ended.node, [UPGRADE])):
+            return False  # a new release may refuse sound data
+        # TiKV can end without a word on a full disk. So if the log is silent, any fault in force may be the cause.
+        suspects = self._on(ended.node, BAD_DISK) if ended.cause_line else self._faults
+        return not any(fault.start_ns <= last_attempt <= _last_in_force(fault) for fault in suspects)
 
     def last_fault_before(self, ended: ServerExit) -> int:
         """Return when the last fault of the server's disk before this exit began; without one, the exit's time."""
@@ -59,3 +63,8 @@ class DiskExits:
 
     def _on(self, node: str, kinds: Collection[str]) -> list[InjectedFault]:
         return [fault for fault in self._faults if fault.kind in kinds and node in fault.targets]
+
+
+def _last_in_force(fault: InjectedFault) -> int:
+    """The removal of a fault waits for the server, so a start after its beginning already meets a sound machine."""
+    return fault.end_ns if fault.removal_ns is None else fault.removal_ns

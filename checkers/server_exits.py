@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final
@@ -19,8 +18,6 @@ from quorumquake.harness.history.server_exits import ServerExit
 SERVERS: Final = "servers"
 CRASH: Final = "server-crash"
 UNREADABLE: Final = "unreadable-data"
-_GO: Final = ("panic: ", "fatal error: ", "SIG")
-_GO_PLACE: Final = re.compile(r"\s+(?!(?:\S*/)?runtime/)(\S+\.go:\d+)")  # not in Go's own runtime
 
 
 class ServerExits:
@@ -53,9 +50,10 @@ class ServerExits:
         failed_starts = sum(each.failed_starts for each in self._exits if each.recovered)
         valid: Validity = False if crashes or unreadable else "unknown" if others else True
         down = others or any(each.restarted is None for each in crashes)  # it could not crash again
-        notes = [_describe(each) for each in (*crashes, *unreadable, *others)]
+        notes = [_describe(each) for each in (*crashes, *unreadable)]
+        notes += [_describe(each, "" if each in expected else _unexpected(each)) for each in others]
         notes += [_describe(each, ", after a fault that TiKV does not promise to survive") for each in excused]
-        notes += [_describe(each, ", because of the fault of its disk") for each in expected if each not in others]
+        notes += [_describe(each) for each in expected if each not in others]
         notes += [f"failed starts, after which the servers started: {failed_starts}"] if failed_starts else []
         anomalies = [_anomaly(CRASH, each, each.time) for each in crashes]
         anomalies += [_anomaly(UNREADABLE, each, disks.last_fault_before(each)) for each in unreadable]
@@ -71,17 +69,13 @@ class ServerExits:
 
 
 def _anomaly(name: str, ended: ServerExit, start_ns: int) -> Anomaly:
-    said = f": {_panic_in(ended.lines) if ended.cause == 'crash' else ended.reason}" if ended.lines else ""
+    said = f": {ended.panic if ended.cause == 'crash' else ended.reason}" if ended.lines else ""
     return Anomaly(name, [], f"{name}: the server {_describe(ended)}{said}", start_ns=start_ns, end_ns=ended.time)
 
 
-def _panic_in(lines: Sequence[str]) -> str:
-    """Return the panic in one line. Go writes its place in the source some lines later, and Rust the message."""
-    first = lines[0]
-    if first.startswith(_GO):
-        place = next(filter(None, map(_GO_PLACE.match, lines[1:])), None)
-        return f"{first} at {place[1]}" if place else first
-    return f"{first} {lines[1]}" if first.startswith("thread '") and len(lines) > 1 else first
+def _unexpected(each: ServerExit) -> str:
+    is_of_disk = each.cause == "other" and each.disk_error and not each.failed_starts
+    return ", although no fault had caused that" if is_of_disk else ""
 
 
 def _describe(each: ServerExit, circumstances: str = "") -> str:

@@ -31,7 +31,8 @@ async def watching_exits(
         cluster: if it cannot see the exits of its servers, nothing happens.
         origin_ns: the start of the run, in nanoseconds since 1970.
         path: the file.
-        report: receives a sentence about each exit as soon as it is found, then the lines of its log.
+        report: receives a sentence about an exit as soon as it is found, then the line of its log that names the
+            cause. Of equal failures, it receives the first of each server.
 
     Raises:
         EnvironmentFailure: the file cannot be written at the end, so the run must not count as valid.
@@ -56,7 +57,8 @@ class _Watch:
         self._path = path
         self._report = report
         self._written: list[ServerExit] | None = None
-        self._reported: set[tuple[str, int, bool]] = set()
+        self._reported: set[tuple[str, bool, object]] = set()
+        self._explained: set[object] = set()
         self._seen_until = 0  # since the start of the run
         self._failure: Exception | None = None  # why the last attempt found nothing
 
@@ -100,11 +102,15 @@ class _Watch:
 
     def _report_once(self, each: ServerExit, *, late: bool) -> None:
         """Report an exit when it is new, and again if the server has not started within a minute."""
-        key = (each.node, each.time, late)
-        if key not in self._reported:
-            self._reported.add(key)
-            for sentence in (each.describe() + (f" and did not start within {START_S} s" if late else ""), *each.lines):
-                self._report(sentence)
+        key = (each.node, late, each.likeness)
+        if key in self._reported or (each.recovered and (each.node, False, each.time) in self._reported):
+            return
+        self._reported |= {key, (each.node, False, each.time)}
+        sentence = each.describe() + (f" and did not start within {START_S} s" if late else "")
+        is_new = each.likeness not in self._explained
+        self._explained.add(each.likeness)
+        for line in (sentence, *(each.evidence if is_new else ())):
+            self._report(line)
 
 
 def _explain(failure: Exception) -> list[str]:

@@ -18,6 +18,7 @@ from quorumquake.checkers.stats import outcomes
 from quorumquake.harness.core.allocator import keep_freed_memory
 from quorumquake.harness.core.errors import (
     ENDED_EARLY,
+    GAVE_UP,
     EnvironmentFailure,
     ExitCode,
     UsageError,
@@ -181,7 +182,7 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
         known=None if options.known is None else _read_known(options),
     )
     results.failure = before.failure  # the history does not show it
-    error = results.failure if results.failure.startswith(ENDED_EARLY) else ""
+    error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP)) else ""
     if error:  # valid says less than the user has asked
         results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
     try:

@@ -35,12 +35,14 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.signals import StopRequest
 from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.user_errors import explain
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.core.watcher import Watcher
 from quorumquake.harness.deep import follow_safe_point
+from quorumquake.harness.give_up import HEAL_S, GiveUp
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import Journal, RunFolder
-from quorumquake.harness.judge_run import judge_main_phase, judge_run
+from quorumquake.harness.judge_run import judge_main_phase, judge_recorded, judge_run
 from quorumquake.harness.phases import final_phases, main_phase
 from quorumquake.harness.plan import Plan
 from quorumquake.harness.run_recording import RunRecording
@@ -146,10 +148,11 @@ class LiveRun:
         self._safe_point = follow_safe_point(plan.spec, plan.workload)
         self.recording = RunRecording(plan, folder, watcher)
         self.recorder = self.recording.recorder
-        self.pool = None
+        self.pool = self._give_up = None
         if plan.cluster.pd_addresses or plan.spec.uses_sql:  # a client can hang or crash its process, or be killed
             assert folder is not None
             spec = plan.spec
+            self._give_up = GiveUp(spec, lambda: judge_recorded(folder, interrupted=False)[0])
             self.pool = WorkerPool(
                 plan.workload,
                 plan.run_id,
@@ -224,12 +227,14 @@ class LiveRun:
 
     @property
     def alarm(self) -> str:
-        """Why the cluster is in danger, so that the run must end now; empty if it is not."""
-        return getattr(self._cluster, "alarm", "")
+        """Why the run must end now, such as a danger for the cluster; empty if it need not."""
+        return getattr(self._cluster, "alarm", "") or (self._give_up.reason if self._give_up else "")
 
     def _should_stop(self) -> bool:
         self._watcher.tick()
         self.recording.tick()
+        if self._give_up is not None:
+            self._give_up.tick()
         return self.stop.requested or self.recording.fail_fast.found() or bool(self.alarm)
 
     async def _start(self) -> None:
@@ -299,7 +304,7 @@ class LiveRun:
     def _generator(self) -> Generator:
         """The operations of clients and nemesis. Some phases depend on the verdict of the history so far."""
         spec, workload, folder = self._spec, self._workload, self._folder
-        judge_main = partial(judge_main_phase, folder) if folder and spec.extends else None
+        judge_main = partial(self._judge_main_phase, folder) if folder and spec.extends else None
         judge_all = partial(judge_run, folder, known=()) if folder and self._cluster.pd_addresses else None
         chain = self.recording.epochs and self.recording.epochs.chain
         load = chain or workload.generator()
@@ -313,9 +318,17 @@ class LiveRun:
             main = WithCollection(
                 main, self._safe_point, collects=COLLECT_GARBAGE not in getattr(workload, "needs", ())
             )
+        main = main if self._give_up is None else self._give_up.after(main)
         whole = phases(main, *healing, deferred(lambda: chain.ending() if chain and chain.is_long else final))
         whole = chain.watching(whole) if chain else whole
         return whole if self._safe_point is None else Followed(whole, self._safe_point)
+
+    def _judge_main_phase(self, folder: RunFolder) -> Verdict:
+        """Judge whether the main phase has shown enough. A certain anomaly is enough."""
+        verdict = judge_main_phase(folder)
+        if verdict.valid is not True and self._give_up is not None and self._give_up.is_certain():
+            verdict.valid = True
+        return verdict
 
     def close(self) -> None:
         """Close the files."""
@@ -328,7 +341,9 @@ class LiveRun:
             if self.pool is not None:
                 self._watcher.step("saving the logs and releasing the cluster")
             if self._nemesis is not None:
-                await self._nemesis.close()
+                is_hurried = self.alarm and self._spec.cluster_choice.new_servers  # its faults end with it
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._nemesis.close(), HEAL_S if is_hurried else None)
             if self.pool is not None:
                 await self.pool.close()
             if self._folder is not None:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from quorumquake.checkers.anomalies import anomaly_names
 from quorumquake.checkers.server_exits import CRASH, UNREADABLE
 from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
-from quorumquake.harness.core.known import KnownAnomaly, contains
+from quorumquake.harness.core.known import KnownAnomaly, contains, without_numbers
 from quorumquake.harness.core.toml_file import read_toml, toml_string
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.reports.wording import describe_anomaly, split_explanation
@@ -120,10 +120,6 @@ _ANY_EXIT: Final = {  # what the explanations of all such anomalies say
     "the end",
 }
 _LOCATION: Final = re.compile(r"\[location=[^]]+\]")
-# Different panics can have the same message, such as that of ``Option::unwrap``, so their places in the source remain.
-_VARYING: Final = re.compile(
-    r"(?P<place>[\w./@-]+\.(?:rs|go|cc|h):\d+)|0x[0-9a-f]+|(?<!\w)[+-]?\d+|\b(?=\w*\d)[0-9a-f]+\b|\d+", re.IGNORECASE
-)
 
 
 def general_text(anomaly: Anomaly) -> str:
@@ -142,5 +138,4 @@ def general_text(anomaly: Anomaly) -> str:
 
 
 def _generalised(text: str) -> str:
-    text = _VARYING.sub(lambda found: found["place"] or "*", " ".join(text.split()))
-    return re.sub(r"\*(?:[\s*.,:;/+-]*\*)+", "*", text)[:_LONGEST].rstrip()
+    return without_numbers(text)[:_LONGEST].rstrip()

@@ -27,6 +27,7 @@ from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
+from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.reports import fault_wording, model_table, wording
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.known import entries_of
@@ -46,7 +47,7 @@ from quorumquake.reports.reach import reach_section
 from quorumquake.reports.reads import reads_section
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.sections import BRIEF, balances_section, error_rows, kind_rows, leaders_section, outage_rows
-from quorumquake.reports.server_exits import exits_in
+from quorumquake.reports.server_exits import describe_equal, exits_in
 from quorumquake.reports.settings import applied_command, applied_settings
 from quorumquake.reports.statistics import Overview, begin_of_epoch, completed, overview
 from quorumquake.reports.story import list_steps
@@ -213,7 +214,7 @@ def _render(results: Results, seen: Overview, spec: Mapping[str, Any], **values:
         models={model: valid for model, valid in results.models.items() if is_model(model)},
         upgrade=upgrade_section(results),
         reach=reach_section(results),
-        exits=exits_in(results),
+        exits=[(describe_equal(equal), equal[0].lines) for equal in equal_failures(exits_in(results))],
         outages=outage_rows(seen.outages),
         known=[entry for entry in entries_of([results.known]) if entry.covers],
         options=applied_settings(spec),

@@ -17,13 +17,14 @@ from quorumquake.checkers.stats import NOTABLE_NS
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, code_of
+from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.reports.epoch_words import epoch_lines
 from quorumquake.reports.fault_wording import in_force_words, outage_faults
 from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
 from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
 from quorumquake.reports.reach import missed_line, reach_lines
-from quorumquake.reports.server_exits import exits_in
+from quorumquake.reports.server_exits import describe_equal, exits_in, note_of
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.text import (
     as_json,
@@ -63,8 +64,7 @@ _INCIDENTS: Final = 4  # that are listed after the first one
 _EDGES: Final = 8  # of a cycle that are shown
 _PLACES: Final = 4  # anomalies of one name whose operations are listed
 _PARTIES: Final = 8  # operations of one anomaly that are listed
-_LOG_LINES: Final = 5  # of a server that ended
-_LOG_LINE: Final = 300  # characters of such a line
+_LOG_LINE: Final = 600  # characters of a line from the log of a server
 _STYLES: Final = {ExitCode.VALID: "bold green", ExitCode.ANOMALY: "bold red"}
 _STATES: Final[Mapping[Validity, str]] = {False: "anomaly", "unknown": "unknown", True: "valid"}
 _NBSP: Final = "\N{NO-BREAK SPACE}"
@@ -331,11 +331,10 @@ def _add_availability(page: Page, seen: Overview, leaders: Sequence[LeaderChange
 
 
 def _add_exits(page: Page, results: Results) -> None:
-    """Add the servers that ended by themselves; if they did not recover, with the end of their logs."""
-    for each in exits_in(results):
-        of_disk = each.reason if each.names_damage else "" if each.cause == "crash" else each.disk_error
-        lines = [] if each.recovered else [of_disk] if of_disk else each.lines[:_LOG_LINES]
-        page.entry("server", f"{printable(each.describe(), _NOTE)}{'; its log:' if lines else ''}")
+    """Add the servers that ended by themselves, equal failures once; if they did not recover, with the cause."""
+    for equal in equal_failures(exits_in(results)):
+        lines = [] if equal[0].recovered else equal[0].evidence
+        page.entry("server", f"{printable(describe_equal(equal), _NOTE)}{'. The log:' if lines else ''}")
         for line in lines:
             page.add(printable(line, _LOG_LINE), indent=_MARGIN)
 
@@ -345,7 +344,7 @@ def _add_checkers(page: Page, results: Results) -> None:
     name = "checkers"
     for state, word in _STATES.items():
         checkers = [
-            printable(verdict.checker, 60) + (f" ({printable(verdict.note, _NOTE)})" if verdict.note else "")
+            printable(verdict.checker, 60) + (f" ({printable(note, _NOTE)})" if (note := note_of(verdict)) else "")
             for verdict in results.verdicts
             if verdict.valid == state
         ]

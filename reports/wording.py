@@ -14,6 +14,7 @@ from quorumquake.harness.core.cluster_choice import parse_cluster
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.known import known_labels
+from quorumquake.reports.server_exits import note_of
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.text import count, lower_first, printable, upper_first
 
@@ -191,7 +192,7 @@ def _client_note(results: Results) -> str:
 def _reasons(results: Results) -> list[str]:
     """Why other checkers reached no verdict."""
     return [
-        (verdict.note or f"the checker {verdict.checker} reached no verdict").rstrip(".")
+        (note_of(verdict) or f"the checker {verdict.checker} reached no verdict").rstrip(".")
         for verdict in results.verdicts
         if verdict.valid == "unknown" and verdict.checker not in CLIENT_CHECKERS
     ]

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import re
 import threading
 import time
 from collections.abc import Callable
@@ -17,17 +16,13 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS, Cause, ServerExit
+from quorumquake.harness.history.server_exits import DISK_FULL, NO_RESOURCES, Cause, ServerExit
 
-# A server that lacks resources may panic, too, but that is no defect of the server.
-_NO_RESOURCES: Final = re.compile(
-    r"out of memory|memory allocation of \d+ bytes failed|Cannot allocate memory"
-    rf"|Too many open files|os error (?:12|24)\b|{DISK_FULL.pattern}|{DISK_HANGS.pattern}",
-    re.IGNORECASE,
-)
 _CRASHES: Final = frozenset({132, 134, 135, 136, 139})  # SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV
 _ORDERED: Final = frozenset({0, 137, 143})  # how servers end after SIGTERM and SIGKILL
 RESTART_AFTER_NS: Final = SECOND  # between the failed start of a server and the next one
+BACK_OFF_NS: Final = 8 * SECOND  # the same after so many equal failures that another attempt will hardly help
+_PATIENCE: Final = 5
 # In how many of the last lines of a log to search for a panic, and in how many if there is none. After a panic, Go
 # prints some 20 lines for each goroutine, and a busy server has many thousands of them.
 _READ: Final = (10_000, 1_000_000)
@@ -123,6 +118,7 @@ class ExitWatch:
                 each,
                 time=each.time - origin_ns,
                 restarted=None if each.restarted is None else each.restarted - origin_ns,
+                last_attempt=None if each.last_attempt is None else each.last_attempt - origin_ns,
             )
             for each in self._exits
         ]
@@ -139,11 +135,15 @@ class ExitWatch:
 
     def given_up(self) -> set[str]:
         """Return the servers to start again: those that crashed, or gave up their start or their disk, just now."""
-        latest = time.time_ns() - RESTART_AFTER_NS
-        down = [each for each in list(self._exits) if each.restarted is None]
-        crashed = [each.node for each in down if each.cause == "crash" or each.disk_error]
-        ended = {node: self._last_exit.get(node, latest) for node in (*self.failing, *crashed)}
-        return {node for node, at in ended.items() if self._last_start.get(node, 0) < at < latest}
+        exits, now, due = list(self._exits), time.time_ns(), set[str]()
+        for each in exits:
+            if each.restarted is None and (each.failing or each.cause == "crash" or each.disk_error):
+                crashes = sum(other.node == each.node and other.cause == "crash" for other in exits)
+                in_vain = each.failed_starts if each.is_hopeless else 0 if each.failing else crashes
+                latest = now - (BACK_OFF_NS if in_vain > _PATIENCE else RESTART_AFTER_NS)
+                if self._last_start.get(each.node, 0) < self._last_exit.get(each.node, latest) < latest:
+                    due.add(each.node)
+        return due
 
     def _update(self, events: Events) -> None:
         with self._one_at_a_time:
@@ -174,6 +174,7 @@ class ExitWatch:
     def _count_failed_start(self, latest: ServerExit) -> None:
         """Count failed starts in a row as one entry, with the log of the latest, or of the latest that found damage."""
         entry = self.failing.setdefault(latest.node, latest)
+        entry.last_attempt = self._last_start.get(latest.node)
         if entry is latest:
             self._exits.append(latest)
         else:
@@ -199,7 +200,7 @@ def explain_exit(code: int, log: list[str], habits: Habits) -> tuple[Cause, list
     panic = next((number for number, line in enumerate(log) if habits.panic.search(line)), None)
     first = max(0, len(log) - _LINES) if panic is None else panic
     lines = log[first : first + _LINES]
-    crashed = (panic is not None or code in _CRASHES) and not any(_NO_RESOURCES.search(line) for line in lines)
+    crashed = (panic is not None or code in _CRASHES) and not any(NO_RESOURCES.search(line) for line in lines)
     if not any(map(DISK_FULL.search, lines)):
         lines += [line for line in log[max(0, first - _BEFORE) : first] if DISK_FULL.search(line)][-1:]
     return "crash" if crashed else "other", [cut(line) for line in lines]

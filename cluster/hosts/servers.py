@@ -116,7 +116,7 @@ class Servers:
         return self.exits.failing[node].failed_starts if node in self.exits.failing else 0
 
     def _is_damaged(self, node: str) -> bool:
-        return node in self.exits.failing and self.exits.failing[node].names_damage
+        return node in self.exits.failing and self.exits.failing[node].is_hopeless
 
     async def pause(self, node: str) -> Evidence:
         """Freeze the server."""
@@ -156,7 +156,7 @@ class Servers:
     async def _wait_for_service(self, name: str) -> bool:
         """Wait until a server that was just started accepts connections; return whether it does.
 
-        It may take longer if it gives up and is started again, unless it keeps finding its files damaged.
+        It may take longer if it gives up and is started again, unless it keeps failing because of its own files.
         """
         node, began = self[name], time.monotonic()
         await self.watch()  # it may have served before this start

@@ -8,6 +8,10 @@ from typing import Final
 import msgspec
 
 _BUG_REPORT: Final = re.compile(r"https?://\S+?/([^/\s]+)(?:/-)?/(?:issues|pull|merge_requests)/(\d+)(?:[/?#]\S*)?")
+# Different panics can have the same message, such as that of ``Option::unwrap``, so their places in the source remain.
+_VARYING: Final = re.compile(
+    r"(?P<place>[\w./@-]+\.(?:rs|go|cc|h):\d+)|0x[0-9a-f]+|(?<!\w)[+-]?\d+|\b(?=\w*\d)[0-9a-f]+\b|\d+", re.IGNORECASE
+)
 
 
 class KnownAnomaly(msgspec.Struct, frozen=True):
@@ -50,3 +54,9 @@ def contains(text: str, pattern: str) -> bool:
             return False
         place += len(part)
     return True
+
+
+def without_numbers(text: str) -> str:
+    """Return the text with ``*`` for times, ids and other numbers, which differ between two cases of one bug."""
+    text = _VARYING.sub(lambda found: found["place"] or "*", " ".join(text.split()))
+    return re.sub(r"\*(?:[\s*.,:;/+-]*\*)+", "*", text)

@@ -66,6 +66,7 @@ class InjectedFault(msgspec.Struct):
         error: why the injection failed, or None.
         attempts: number of attempts to inject it.
         recovery: how fast the clients recovered; None where the fault did not end or was never in force.
+        removal_ns: when its removal began; None if it was not removed.
     """
 
     kind: str
@@ -82,6 +83,7 @@ class InjectedFault(msgspec.Struct):
     error: Any = None
     attempts: int = 1
     recovery: ThreadRecovery | None = None
+    removal_ns: int | None = None
 
     @property
     def exceeds_assumptions(self) -> bool:
@@ -118,11 +120,11 @@ def read_faults(ops: Sequence[Op], end: int) -> list[InjectedFault]:
             measured, verified = _evidence(op)
             for (kind, identity), fault in active.items():
                 alone = measured if len(active) == 1 else {}
-                _remove(fault, op, measured.get(f"{kind} {identity}", alone), verified)
+                _remove(fault, invocation, op, measured.get(f"{kind} {identity}", alone), verified)
             active.clear()
         elif op.f.startswith("stop-"):
             if op.error is None and (fault := active.pop((op.f.removeprefix("stop-"), key[1]), None)):
-                _remove(fault, op, *_evidence(op))
+                _remove(fault, invocation, op, *_evidence(op))
         else:
             fault = _fault(invocation, op, end)
             slot = _slot(op)
@@ -173,8 +175,8 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
     return found
 
 
-def _remove(fault: InjectedFault, op: Op, measured: Any, verified: bool | None) -> None:
-    fault.end_ns, fault.healed = op.time, True
+def _remove(fault: InjectedFault, invocation: Op, op: Op, measured: Any, verified: bool | None) -> None:
+    fault.removal_ns, fault.end_ns, fault.healed = invocation.time, op.time, True
     fault.removal = measured if isinstance(measured, dict) else {}
     fault.removal_verified = verified
     fault.verified = fault.verified and ERROR_IN_FORCE not in fault.removal

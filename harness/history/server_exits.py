@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import read_regular
 
@@ -27,6 +29,26 @@ DISK_HANGS: Final = re.compile(r"fail-fast: (?:TiKV self-killed due to disk|disk
 _DAMAGE: Final = re.compile(
     r"corrupt|checksum|crc mismatch|bad magic|truncate required|malformed|invalid database", re.IGNORECASE
 )
+# A server that lacks resources may panic, too, but that is no defect of the server.
+NO_RESOURCES: Final = re.compile(
+    r"out of memory|memory allocation of \d+ bytes failed|Cannot allocate memory"
+    rf"|Too many open files|os error (?:12|24)\b|{DISK_FULL.pattern}|{DISK_HANGS.pattern}",
+    re.IGNORECASE,
+)
+# Causes of a failed start that lie outside the server's files. "[PD:" only begins the codes of PD's own errors.
+_OUTSIDE: Final = re.compile(
+    r"(?<![a-z])pd(?![a-z]|:\w+:Err)|timestamp|deadline|timed? ?out|cancel|leader|quorum|etcdserver: |tombstone"
+    r"|cluster.?id|compatible|connect|unavailable|unreachable|rpc|address|\bbind|\blisten|\bdial|no such host"
+    r"|certificate|\btls\b|security|config|\bflags?\b|\btoml\b|another instance|file descriptors|\bclock|time jumped"
+    r"|permission denied|not permitted|read-only file|input/output error|quota exceeded|spawn"
+    rf"|{NO_RESOURCES.pattern}",
+    re.IGNORECASE,
+)
+_NOT_BY_ITSELF: Final = (0, 125, 126, 127, KILLED, 143)  # exit codes: it was told to end, or could not be executed
+_SHOWN: Final = 5
+_GO: Final = ("panic: ", "fatal error: ", "SIG")
+_GO_PLACE: Final = re.compile(r"\s+(?!(?:\S*/)?runtime/)(\S+\.go:\d+)")  # not in Go's own runtime
+_LOCATION: Final = re.compile(r" \[location=[^]]+\]")
 _FATAL: Final = re.compile(r'\[FATAL\]|"level":"(?:FATAL|fatal)"')
 _ROUTINE: Final = re.compile(r'(?:\[|"level":")(?:DEBUG|INFO|WARN)', re.IGNORECASE)
 _TRACE: Final = re.compile(r' \[(?:backtrace|stack)=|,"(?:backtrace|stack)":')
@@ -44,6 +66,7 @@ class ServerExit(msgspec.Struct):
         restarted: when the server was started again, like ``time``; None if it was down until the end.
         failed_starts: how often the server gave up in a row while it started, the first time at ``time``. The harness
             then starts it again. 0: it had served before it ended.
+        last_attempt: when the last of these starts began, like ``time``; None if that is not known.
     """
 
     time: int
@@ -53,6 +76,7 @@ class ServerExit(msgspec.Struct):
     lines: list[str] = []
     restarted: int | None = None
     failed_starts: int = 0
+    last_attempt: int | None = None
 
     @staticmethod
     def unwatched(time: int, lines: list[str]) -> ServerExit:
@@ -74,6 +98,48 @@ class ServerExit(msgspec.Struct):
         """The line of the log that says why it ended: the panic, or the last fatal error, or the last line."""
         fatal = self.lines[:1] if self.cause == "crash" else [line for line in self.lines if _FATAL.search(line)]
         return _TRACE.split((fatal or self.lines or [""])[-1])[0]
+
+    @property
+    def panic(self) -> str:
+        """The panic in one line. Go writes its place in the source some lines later, and Rust the message."""
+        first, *rest = self.lines or [""]
+        if first.startswith(_GO):
+            place = next(filter(None, map(_GO_PLACE.match, rest)), None)
+            return f"{first} at {place[1]}" if place else first
+        return f"{first} {rest[0]}" if first.startswith("thread '") and rest else first
+
+    @property
+    def cause_line(self) -> str:
+        """The line that names the cause, without a backtrace; empty if the log has only routine lines."""
+        if self.cause != "crash":
+            return _TRACE.split(self.disk_error)[0] or ("" if _ROUTINE.search(self.reason) else self.reason)
+        message, *trace = _TRACE.split(self.panic, maxsplit=1)
+        location = _LOCATION.search("".join(trace))
+        return message + (location[0] if location else "")
+
+    @property
+    def evidence(self) -> list[str]:
+        """What to show of the log: the line that names the cause, or else its last lines."""
+        return [self.cause_line] if self.cause_line and self.cause != "unwatched" else self.lines[-_SHOWN:]
+
+    @property
+    def has_outside_cause(self) -> bool:
+        """Whether its exit code or its log points to other servers, the network, the machine or the configuration."""
+        if self.cause == "crash" or _FATAL.search(self.reason):
+            errors = [self.panic if self.reason.startswith("thread '") else self.reason]
+        else:
+            errors = [line for line in self.lines if not _ROUTINE.search(line)]
+        return self.exit_code in _NOT_BY_ITSELF or bool(self.disk_error) or any(map(_OUTSIDE.search, errors))
+
+    @property
+    def is_hopeless(self) -> bool:
+        """Whether it keeps giving up while it starts, and nothing outside its own files explains that."""
+        return self.failing and self.failed_starts > 1 and (self.names_damage or not self.has_outside_cause)
+
+    @property
+    def likeness(self) -> tuple[object, ...]:
+        """What equal failures share, also those of different servers. Times and other numbers do not count."""
+        return self.cause, self.exit_code, self.failed_starts > 0, self.recovered, without_numbers(self.cause_line)
 
     @property
     def names_damage(self) -> bool:
@@ -99,6 +165,9 @@ class ServerExit(msgspec.Struct):
         if self.failed_starts:
             times = f" {self.failed_starts} times" if self.failed_starts > 1 else ""
             return f"{self.node} gave up{times} while it started{', first' if times else ''} {when} ({code})"
+        if self.cause != "crash" and self.disk_error:
+            state = "was full" if DISK_FULL.search(self.disk_error) else "took no writes"
+            return f"{self.node} ended {when} ({code}) because its disk {state}"
         verb = "crashed" if self.cause == "crash" else "ended, although no fault had stopped it,"
         return f"{self.node} {verb} {when} ({code})"
 
@@ -110,6 +179,14 @@ class ServerExit(msgspec.Struct):
             return " and was down until the end"
         when = f" at {self.restarted / SECOND:.1f} s" if self.restarted >= 0 else ""
         return f"; it started{when}" if self.failed_starts else f"; it was started again{when}"
+
+
+def equal_failures(exits: Iterable[ServerExit]) -> list[list[ServerExit]]:
+    """Group the exits by their ``likeness``, in the order in which the groups began."""
+    groups: dict[tuple[object, ...], list[ServerExit]] = {}
+    for each in exits:
+        groups.setdefault(each.likeness, []).append(each)
+    return list(groups.values())
 
 
 def read_exits(path: Path) -> list[ServerExit] | None:

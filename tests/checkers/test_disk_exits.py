@@ -40,6 +40,13 @@ HANGS = panic("fail-fast: TiKV self-killed due to disk unavailability")
 DEFECT = panic("applied index 9 is above the last index 5")
 
 
+def fatal(message):
+    return f'{TIME} [FATAL] [server.rs:1077] ["{message}"] [thread_id=1]'
+
+
+LOST_LOG = fatal("failed to start raft_server: Other([region 2] 3 validate state fail: entry at 9 doesn't exist)")
+
+
 def ended(*log, at_s=15, code=1, node="kv1", **fields):
     cause, lines = explain_exit(code, [ROUTINE, *log], TikvHabits(None))
     return ServerExit(at_s * SECOND, node, code, cause, lines, **{"restarted": 40 * SECOND, **fields})
@@ -93,7 +100,24 @@ def test_an_exit_is_excused_only_by_a_fault_of_its_disk_that_its_log_names(kind,
         ("power-loss", failing(NO_QUORUM), "unknown"),
         ("power-loss", failing(panic("failed to get timestamp from PD")), "unknown"),
         ("power-loss", failing(DEFECT, at_s=5), "unknown"),  # it failed before
-        ("power-loss", failing(), "unknown"),
+        ("power-loss", failing(LOST_LOG), False),
+        ("power-loss", failing(fatal("words that no release has logged yet")), False),
+        ("power-loss", failing(fatal("[PD:etcd:ErrStartEtcd]wal: file not found")), False),
+        ("power-loss", failing("panic: page 2 already freed", "\t/src/github.com/tikv/pd/db.go:12", code=2), False),
+        ("power-loss", failing(), False),
+        ("power-loss", failing(LOST_LOG, at_s=5), "unknown"),
+        ("power-loss", failing(LOST_LOG, code=137), "unknown"),
+        ("power-loss", failing(code=0), "unknown"),
+        ("power-loss", failing(fatal("failed to start raft_server: Pd(Grpc(RpcFailure))")), "unknown"),
+        ("power-loss", failing(fatal("failed to start server: BindFail")), "unknown"),
+        ("power-loss", failing(fatal("lock /data failed, maybe another instance is using it")), "unknown"),
+        ("power-loss", failing(fatal("failed to create kv engine: Permission denied")), "unknown"),
+        ("power-loss", failing(fatal("unknown configuration options: a.b")), "unknown"),
+        ("power-loss", failing("memory allocation of 8 bytes failed", ROUTINE, code=134), "unknown"),
+        ("power-loss", failing("thread 'main' panicked at a.rs:1:", "no leader", code=101), "unknown"),
+        ("disk-full", failing(at_s=15, last_attempt=18 * SECOND), "unknown"),  # its last start met the full disk
+        ("disk-full", failing(LOST_LOG, at_s=15), "unknown"),  # an older run, which does not say when that was
+        ("disk-full", failing(at_s=15, last_attempt=19 * SECOND + 1), False),
         ("disk-full", failing(FULL), "unknown"),
         ("kill", failing(MANIFEST), "unknown"),
     ],
@@ -107,6 +131,22 @@ def test_a_server_that_cannot_start_is_an_anomaly_only_if_its_own_data_is_the_re
 @pytest.mark.parametrize("fault", [{"verified": False}, {"healed": False}])
 def test_the_fault_must_be_verified_and_healed(fault):
     assert judged("power-loss", failing(MANIFEST), **fault).valid == "unknown"
+
+
+def test_a_new_release_that_refuses_sound_data_has_lost_nothing():
+    done = {"id": 1, "targets": ["kv1"], "evidence": {"verified": True}}
+    steps = [(f, value) for f in ("start-power-loss", "stop-power-loss", "upgrade") for value in ({"id": 1}, done)]
+    ops = [Op(0, at * SECOND, NEMESIS, INFO, f, value) for at, (f, value) in enumerate(steps)]
+    checker = ServerExits([failing(LOST_LOG)])
+    assert checker.check(History.from_ops(ops[:4], PlainEncoder()), CheckContext()).valid is False
+    assert checker.check(History.from_ops(ops, PlainEncoder()), CheckContext()).valid == "unknown"
+
+
+@pytest.mark.parametrize(("kind", "end"), [("disk-full", "; it was"), ("kill", ", although no fault had caused that;")])
+def test_the_sentence_about_a_full_disk(kind, end):
+    assert judged(kind, ended(FULL)).note.startswith(
+        f"kv1 ended at 15.0 s (exit code 1) because its disk was full{end}"
+    )
 
 
 def test_a_disk_that_fills_by_itself_makes_the_run_unknown_whatever_its_server_does():
@@ -152,10 +192,17 @@ def watched(*logs):
 def test_the_failed_starts_of_pd_are_one_entry_that_keeps_the_damage():
     watch = watched(NO_QUORUM, MANIFEST, NO_QUORUM)
     (entry,) = watch.found(0)
-    assert (entry.failing, entry.failed_starts, entry.reason) == (True, 3, MANIFEST)
+    assert (entry.failing, entry.failed_starts, entry.reason, entry.last_attempt) == (True, 3, MANIFEST, 5)
     assert watch.given_up() == {"pd1"}
 
 
 @pytest.mark.parametrize(("line", "again"), [(FULL, {"pd1"}), (HANGS, {"pd1"}), (ROUTINE, set())])
 def test_a_server_that_ended_because_of_its_disk_is_started_again(line, again):
     assert watched(line).given_up() == again
+
+
+@pytest.mark.parametrize(("line", "starts", "again"), [(LOST_LOG, 3, True), (LOST_LOG, 9, False), (NO_QUORUM, 9, True)])
+def test_a_server_whose_starts_are_in_vain_is_started_less_often(line, starts, again, monkeypatch):
+    watch = watched(*[line.replace("[server.rs", "run server failed [server.rs")] * starts)
+    monkeypatch.setattr("time.time_ns", lambda: 2 * SECOND)
+    assert bool(watch.given_up()) == again

@@ -71,3 +71,19 @@ def test_a_cluster_without_visible_exits_has_no_file(tmp_path, monkeypatch):
 def test_a_server_that_does_not_start_within_a_minute_is_reported(tmp_path, monkeypatch, started_s_ago, late):
     said = watch(monkeypatch, tmp_path / "exits.json", Answers([FAILING]), started_s_ago=started_s_ago)
     assert said == [FAILING.describe() + (" and did not start within 60 s" if late else ""), "no leader"]
+
+
+def test_equal_failures_are_reported_once_for_each_server_and_all_are_recorded(tmp_path, monkeypatch):
+    def crash(at, node, place):
+        line = f'[10:00:{at}] [FATAL] [lib.rs:5] ["no region {at}"] [backtrace="0: x"] [location=a.rs:{place}]'
+        return ServerExit(at, node, 1, "crash", [line, "[INFO] more"], restarted=at + 1)
+
+    exits = [*(crash(at, "kv1", 1) for at in range(10, 40)), crash(41, "kv2", 1), crash(42, "kv1", 2)]
+    assert watch(monkeypatch, tmp_path / "exits.json", Answers(exits[:1], exits)) == [
+        exits[0].describe(),
+        '[10:00:10] [FATAL] [lib.rs:5] ["no region 10"] [location=a.rs:1]',
+        exits[-2].describe(),
+        exits[-1].describe(),
+        '[10:00:42] [FATAL] [lib.rs:5] ["no region 42"] [location=a.rs:2]',
+    ]
+    assert read_exits(tmp_path / "exits.json") == exits

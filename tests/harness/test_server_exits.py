@@ -11,8 +11,11 @@ from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.give_up import GiveUp
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit, read_exits
 from quorumquake.harness.judge_run import judge_run
@@ -75,7 +78,7 @@ def test_a_crash_is_a_failure_and_any_other_exit_leaves_the_verdict_open(folder,
     for each in exits:
         assert each.describe() in text
         assert each.describe() in page
-        assert PANIC in text or each.recovered
+        assert PANIC.partition(" [backtrace")[0] in text or each.recovered
         assert "index out of &lt;bounds&gt;" in page
     assert ("down until the end" in text) == any(each.restarted is None and each.node for each in exits)
 
@@ -101,6 +104,40 @@ def test_a_crash_is_a_failure_and_any_other_exit_leaves_the_verdict_open(folder,
 )
 def test_the_sentence_about_an_exit(each, words):
     assert (each.describe() + each.describe_end()).startswith(words)
+
+
+@pytest.mark.long
+def test_equal_crashes_are_shown_once_and_the_results_keep_each(folder):
+    folder.write_json(
+        folder.exits, [crash(at, restarted=at * SECOND + 1) for at in range(30)] + [crash(30, node="kv1")]
+    )
+    results, history = judge_run(folder)
+    folder.write_json(folder.results, results)
+    text = " ".join(run_text(results, overview(history)).split())
+    sentence = "the same happened 31 times in all, to kv1 and kv2, last at 30.0 s; kv1 was down until the end"
+    assert sentence in text
+    assert sentence in write_report(folder, history).read_text()
+    assert "at 7.0 s" not in text
+    assert len(results.anomalies()) == 31
+    explanation = "server-crash: the server kv2 crashed at 7.0 s (exit code 1); it was started again at 7.0 s: "
+    assert results.anomalies()[7].explanation == explanation + PANIC
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("exits", "text", "certain"),
+    [([crash(1)], "another panic", True), ([crash(1)], "index out of", False), ([killed(1)], "another panic", False)],
+)
+def test_a_run_gives_up_only_for_an_anomaly_that_it_does_not_accept(folder, exits, text, certain):
+    folder.write_json(folder.exits, exits)
+    known = [KnownAnomaly("server-crash", text, "https://example.com/1", "2099-12-31")]
+    assert GiveUp(make_spec("set"), lambda: judge_run(folder, known=known)[0]).is_certain() == certain
+
+
+@pytest.mark.parametrize(("client", "certain"), [("client-go", True), ("tikv-client", False)])
+def test_a_run_waits_for_readbacks_that_can_blame_tikv_client(client, certain):
+    spec = make_spec("bank", cluster="docker", client=client)
+    assert GiveUp(spec, lambda: Results(verdicts=[Verdict("balance", valid=False)])).is_certain() == certain
 
 
 def test_lists_of_older_versions_are_read(folder):

@@ -61,6 +61,20 @@ def test_a_server_that_ends_by_itself_is_no_valid_run(shell, docker_engine, sign
     assert verdict in " ".join(checked.stdout.split())
 
 
+def test_a_run_whose_only_store_crashed_for_good_gives_up_its_final_reads(shell, docker_engine):
+    (shell.folder / "kv.toml").write_text(f"[standin]\nfailed-starts = {list(range(2, 999))}\n")
+    options = ("--cluster", "docker", "--kv", "1", "--kv-config", "kv.toml", "--nemesis", "none", "--time-limit", "10")
+    run = shell.start("run", "bank", *options, *SMALLEST, *shell.images)
+    wait_for_operations(shell.folder)
+    server(docker_engine, *shell.clusters(), "kv1").kill("SIGSEGV")
+    out, err = run.communicate(timeout=400)
+    assert run.returncode == ExitCode.ANOMALY, out + err
+    assert shell.results()["failure"].startswith("the run gave up its final reads")
+    assert err.count("failed to get timestamp from PD") == 1
+    assert shell.run("check", str(shell.newest().path)).returncode == ExitCode.ANOMALY
+    assert shell.results()["failure"].startswith("the run gave up its final reads")
+
+
 GATE = f"""
 workloads = ["bank"]
 nemesis = ["none"]
