@@ -13,12 +13,13 @@ UV := uv==0.13.15
 unexport PYTHONDONTWRITEBYTECODE # the tests start hundreds of processes, which start faster from bytecode
 MAKEFLAGS += --no-print-directory
 
-.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others bench wheels lock clean
+.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-real bench wheels lock clean
 
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
 	@echo "make test       set up, then lint, types, import order and the quick tests"
 	@echo "make test-long  the other tests: many seeds, Docker, Go, SQL servers, Chromium"
+	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
 	@echo "make bench      the benchmarks"
 	@echo "make wheels     dist/: a wheel with client-go for each platform, one without"
@@ -82,6 +83,10 @@ long-servers: $(READY)
 
 long-others: $(READY)
 	nice -n 5 $(LONG) -n auto -m '(long or hypothesis) and not servers'
+
+# It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/real-clusters.md.
+test-real: $(READY)
+	@$(BIN)/python -m tests.real
 
 bench: $(READY)
 	$(BIN)/python benchmarks/run_all.py

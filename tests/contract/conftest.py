@@ -4,11 +4,8 @@ The simulated cluster always, the stand-in with each client library in long test
 PostgreSQL and MariaDB unless the test is marked ``tikv_only``.
 """
 
-import asyncio
-
 import pytest
 
-from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
 from tests.contract.worlds import ClientWorld, SimWorld, SqlWorld, StandInWorld
 from tests.sql.servers import SERVERS
 
@@ -17,6 +14,9 @@ STAND_INS = {"world": "standin", "world_of_three": "standin_of_three"}
 
 
 def pytest_generate_tests(metafunc):
+    if "world_with_modes" in metafunc.fixturenames:
+        worlds = [("sim", ""), *[("real", "client-go")] * bool(metafunc.config.getoption("--contract-cluster"))]
+        metafunc.parametrize("world_with_modes", worlds, indirect=True, ids=_name)
     for fixture in STAND_INS.keys() & set(metafunc.fixturenames):
         long = [pytest.mark.servers, pytest.mark.xdist_group("standin")]
         worlds = [("sim", "")]
@@ -26,7 +26,11 @@ def pytest_generate_tests(metafunc):
             worlds += [pytest.param(("sql", kind), marks=pytest.mark.servers) for kind in SERVERS]
         if metafunc.config.getoption("--contract-cluster"):
             worlds += [("real", client) for client in CLIENTS]
-        metafunc.parametrize(fixture, worlds, indirect=True, ids=lambda world: "-".join(filter(None, world)))
+        metafunc.parametrize(fixture, worlds, indirect=True, ids=_name)
+
+
+def _name(world):
+    return "-".join(filter(None, world))
 
 
 def _world(request):
@@ -49,14 +53,17 @@ def world(request):
 @pytest.fixture
 def world_of_three(request):
     """A cluster of several stores, with three replicas of each region."""
-    if request.param[0] == "real" and (stores := asyncio.run(count_stores(request))) < 2:
-        pytest.skip(f"this test moves leaders between stores, and the cluster has {stores}")
-    return _world(request)
+    return _world_of_three(request, "moves leaders between stores")
 
 
-async def count_stores(request):
-    api = PdApi(parse_pd_url(request.config.getoption("--contract-cluster")))
-    try:
-        return sum(store.state == "Up" for store in await api.stores())
-    finally:
-        await api.close()
+@pytest.fixture
+def world_with_modes(request):
+    """The same with a client that has all ways to commit and to read."""
+    return _world_of_three(request, "needs followers on other stores")
+
+
+def _world_of_three(request, what):
+    found = _world(request)
+    if request.param[0] == "real" and (stores := len(found.store_versions())) < 2:
+        pytest.skip(f"this test {what}, and the cluster has {stores}")
+    return found

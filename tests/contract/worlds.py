@@ -10,7 +10,7 @@ import contextlib
 import signal
 import sys
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +18,7 @@ from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, parse_pd_url
 from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.readiness import split_at
 from quorumquake.harness.core.rng import Streams
@@ -54,6 +54,10 @@ class World:
         keys = [letter + b"/contract/" + mark for letter in (b"a", b"h", b"o", b"z")]
         self._used.extend(keys)
         return keys
+
+    def store_versions(self) -> list[str]:
+        """Return the versions of the real stores that are up."""
+        return []
 
     async def wait(self, cluster: Any, seconds: float) -> None:
         """Wait, in the cluster's time."""
@@ -155,12 +159,19 @@ class ClientWorld(World):
 
         return in_process(self._url, with_world, client=self.kind)
 
+    def store_versions(self) -> list[str]:
+        async def ask() -> list[str]:
+            async with _pd_api(parse_pd_url(self._url)) as api:
+                return [store.version for store in await api.stores() if store.state == "Up"]
+
+        return asyncio.run(ask())
+
     async def split(self, cluster: ExternalCluster, key: bytes) -> None:
-        async with _pd_api(cluster) as api:
+        async with _pd_api(cluster.pd_addresses) as api:
             await split_at(api, [key])
 
     async def move_leader(self, cluster: ExternalCluster, key: bytes) -> bool:
-        async with _pd_api(cluster) as api:
+        async with _pd_api(cluster.pd_addresses) as api:
             for _ in range(5):  # PD refuses an order while another one changes the region
                 with contextlib.suppress(PdError):
                     if (await PdFaults(api, name_at=str).transfer_region_leader(key)).verified:
@@ -209,8 +220,8 @@ class ClientWorld(World):
 
 
 @contextlib.asynccontextmanager
-async def _pd_api(cluster: ExternalCluster) -> AsyncIterator[PdApi]:
-    api = PdApi(cluster.pd_addresses)
+async def _pd_api(addresses: Sequence[str]) -> AsyncIterator[PdApi]:
+    api = PdApi(addresses)
     try:
         yield api
     finally:

@@ -2,8 +2,6 @@
 
 import asyncio
 import contextlib
-import json
-import shutil
 import subprocess
 import tomllib
 
@@ -17,28 +15,10 @@ from quorumquake.harness.core.errors import ExitCode
 from tests.cluster.docker.shell import LANE, Shell
 from tests.hosts import contract
 from tests.hosts.bed import wait_for
+from tests.hosts.compose import PD, project, tikv_services
 from tests.hosts.fixtures import OWN, SERVER, verified_kinds
-from tests.needs import need_program
-from tests.standin.certificates import Authority, security_table
 
 pytestmark = pytest.mark.xdist_group("compose")
-NETWORK = f"198.19.{100 + LANE}"
-
-
-@contextlib.contextmanager
-def project(folder, name, services):
-    compose = (
-        [shutil.which("docker-compose")] if shutil.which("docker-compose") else [need_program("docker"), "compose"]
-    )
-    networks = {"default": {"ipam": {"config": [{"subnet": f"{NETWORK}.0/24"}]}}}
-    (folder / "compose.json").write_text(json.dumps({"version": "2.4", "services": services, "networks": networks}))
-    command = [*compose, "--project-name", name, "--file", folder / "compose.json"]
-    try:
-        done = subprocess.run([*command, "up", "--detach"], capture_output=True, text=True, check=False)
-        assert not done.returncode, done.stderr
-        yield
-    finally:
-        subprocess.run([*command, "down", "--volumes", "--timeout", "0"], capture_output=True, check=False)
 
 
 @pytest.fixture
@@ -88,22 +68,10 @@ def test_each_fault_is_verified_and_undoes_itself_if_the_harness_is_killed(small
 
 def test_the_bank_is_valid_over_tls_on_servers_with_names_of_their_own_network(standin_images, tmp_path):
     pd_image, kv_image, tag = standin_images
-    authority, pd = Authority(tmp_path / "tls"), f"{NETWORK}.200"
-    servers, client = authority.issue("server", pd, "pd", "tikv1", "tikv2", "tikv3"), authority.issue("client")
-    (tmp_path / "pd.toml").write_text(security_table("pd", servers))
-    (tmp_path / "tikv.toml").write_text(security_table("tikv", servers))
-    common = {"volumes": [f"{tmp_path}:{tmp_path}:ro"], "restart": "unless-stopped"}
-    urls = ["--client-urls=https://0.0.0.0:2379", "--advertise-client-urls=https://pd:2379"]
-    urls += ["--peer-urls=https://0.0.0.0:2380", "--advertise-peer-urls=https://pd:2380"]
-    command = ["--data-dir=/data", f"--config={tmp_path}/pd.toml", *urls]
-    services = {"pd": {"image": f"{pd_image}:{tag}", "command": command, "networks": {"default": {"ipv4_address": pd}}}}
-    for name in ("tikv1", "tikv2", "tikv3"):
-        command = ["--data-dir=/data", f"--config={tmp_path}/tikv.toml", "--pd-endpoints=pd:2379", "--raft-tick=300ms"]
-        command += ["--addr=0.0.0.0:20160", f"--advertise-addr={name}:20160"]
-        services[name] = {"image": f"{kv_image}:{tag}", "command": command}
-    shell, url = Shell(tmp_path, standin_images), f"pd://{pd}:2379"
-    tls = ("--cacert", client.cacert, "--cert", client.cert, "--key", client.key)
-    with project(tmp_path, f"tikv{LANE}", {name: service | common for name, service in services.items()}):
+    images = f"{pd_image}:{tag}", f"{kv_image}:{tag}"
+    services, tls = tikv_services(tmp_path, *images, lambda _: ["--raft-tick=300ms"])
+    shell, url = Shell(tmp_path, standin_images), f"pd://{PD}:2379"
+    with project(tmp_path, f"tikv{LANE}", services):
 
         def draft():
             text = shell.run("hosts", url, "--compose", f"tikv{LANE}", *tls).stdout

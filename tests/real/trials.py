@@ -1,0 +1,161 @@
+"""The trials of ``make test-real``. Each names what it expects, and none is repeated."""
+
+import os
+import re
+import shlex
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import msgspec
+
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.options import DockerOptions
+from quorumquake.harness.core.verdict import Results
+from tests.real.own_cluster import compose, own_cluster
+from tests.real.servers import ROOT, clocks, disks, local_engine, pipelining, second_version
+from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row
+
+_WORDS = {ExitCode.VALID: "valid", ExitCode.UNKNOWN: "unknown", ExitCode.INTERRUPTED: "no end"}
+
+
+@dataclass(frozen=True)
+class Run:
+    """A command, with its exit code and its anomaly.
+
+    Attributes:
+        also: returns the state and the reason if the results lack something else that the trial is there for.
+        is_finding: the anomaly is a bug of the servers or the client, which their makers may have mended.
+    """
+
+    command: str
+    code: ExitCode = ExitCode.VALID
+    anomaly: str = ""
+    needs: tuple[Callable, ...] = ()
+    also: Callable = lambda _: None
+    is_finding: bool = False
+
+    @property
+    def upgrades(self):
+        return second_version in self.needs
+
+    def carry_out(self, name, servers):
+        return self.run(name, servers, *servers.options, *(("--upgrade-to", servers.upgrade_to) * self.upgrades))
+
+    def run(self, name, servers, *more):
+        code, output = servers.call(name, *shlex.split(self.command)[1:], *more)
+        file = servers.folder / name / "runs" / "latest" / "results.json"
+        if not file.exists():
+            return failed(name, code, output)
+        return self.judge(name, code, msgspec.json.decode(file.read_bytes(), type=Results))
+
+    def judge(self, name, code, results):
+        found = [each.name for each in results.anomalies()]
+        words = self.anomaly if self.anomaly in found else ", ".join(dict.fromkeys(found)) or _WORDS.get(code, "error")
+        row = Row(name, PASSED, f"{words} ({code})", results.details_of("stats").get("operations", {}).get("ok"))
+        if self.is_finding and not found and code in (ExitCode.VALID, ExitCode.UNKNOWN):
+            row.state = GONE
+        elif code != self.code or (self.anomaly and self.anomaly not in found):
+            row.state, row.words = FAILED, f"{row.words} instead of {self.anomaly or 'valid'} ({self.code})"
+        elif lacking := self.also(results):
+            row.state, row.words = lacking
+        return row
+
+
+class OnOwnCluster(Run):
+    """The same on containers that Compose has started."""
+
+    def carry_out(self, name, servers):
+        with own_cluster(name, servers) as (options, code, output):
+            return failed(name, code, output) if code else self.run(name, servers, *options)
+
+
+class Contract:
+    """tests/contract with both client libraries. It expects pytest's exit code 0."""
+
+    needs, upgrades = (local_engine,), False
+
+    def carry_out(self, name, servers):
+        cluster = f"test-real-{os.getpid()}"
+        try:
+            code, output = servers.call(name, "cluster", "up", "--name", cluster, *servers.options)
+            if code:
+                return failed(name, code, output)
+            url = "pd://" + ",".join(Layout.of(cluster, DockerOptions()).pd_addresses)
+            tests = ("-q", "-m", "", "-k", "real-", "-n", "3", "tests/contract", "--contract-cluster", url)
+            code, output = servers.call(name, *tests, module="pytest", cwd=ROOT)
+            counts = re.findall(r"\d+ (?:failed|passed|errors?)", output.splitlines()[-1] if code else output)
+            return Row(name, FAILED if code else PASSED, f"{', '.join(counts)} ({code})")
+        finally:
+            servers.call(name, "cluster", "down", cluster)
+
+
+def failed(name, code, output):
+    return Row(name, FAILED, f"{(output.strip().splitlines() or ['no output'])[-1][:200]} ({code})")
+
+
+def every_row_reached(results):
+    if unseen := results.reach.not_seen():
+        return FAILED, f"valid, but without {', '.join(unseen)}"
+    unmeasured = results.reach.not_measured()
+    return unmeasured and (NOT_RUN, f"valid, but the stores have no series for {', '.join(unmeasured)}")
+
+
+def metrics_read(results):
+    return results.reach.counts.get("flushes") is None and (FAILED, "valid, but no metrics were read")
+
+
+def several_epochs(results):
+    return results.details_of("epochs").get("epochs", 0) < 2 and (FAILED, "valid, but in one epoch")
+
+
+_IN_DOCKER = "--cluster docker --seed 1"
+
+TRIALS = {
+    "contract": Contract(),
+    "readme": Run("quorumquake run bank --cluster docker"),
+    "deep": Run(f"quorumquake run bank {_IN_DOCKER} --deep --time-limit 120", also=every_row_reached),
+    "disks": Run(
+        f"quorumquake run bank {_IN_DOCKER} --deep --nemesis store-power-loss,disk-stall,disk-slow,disk-full "
+        "--time-limit 120",
+        needs=(disks,),
+    ),
+    "zones": Run(
+        f"quorumquake run bank {_IN_DOCKER} --zones east,west,edge --client-zone edge --read-from mixed "
+        "--nemesis zone-loss,delay --time-limit 80",
+        needs=(local_engine,),
+    ),
+    "upgrade": Run(
+        f"quorumquake run append {_IN_DOCKER} --nemesis pause --time-limit 140",
+        needs=(second_version,),
+    ),
+    "own-cluster": OnOwnCluster(
+        "quorumquake run bank --seed 1 --keyspace DEFAULT --nemesis partition,kill,pause,schedule --time-limit 80",
+        needs=(local_engine, compose),
+        also=metrics_read,
+    ),
+    "epochs": Run(
+        f"quorumquake run append {_IN_DOCKER} --deep --epoch-size 250 --nemesis partition,kill --time-limit 50",
+        also=several_epochs,
+    ),
+    "stale-lease": Run(
+        f"quorumquake run register {_IN_DOCKER} --nemesis stale-lease --time-limit 120 --fail-fast",
+        ExitCode.ANOMALY,
+        "stale-read",
+        needs=(clocks,),
+    ),
+    "pd-power-loss": Run(
+        "quorumquake run register --cluster docker --nemesis power-loss --seed 95 --time-limit 30",
+        ExitCode.ANOMALY,
+        "unreadable-data",
+        needs=(disks,),
+        is_finding=True,
+    ),
+    "pipelined": Run(
+        "quorumquake run set --cluster docker --commit pipelined --nemesis commit-deadline --client-anomalies fail",
+        ExitCode.ANOMALY,
+        "false-failure",
+        needs=(pipelining,),
+        is_finding=True,
+    ),
+}
