@@ -31,7 +31,7 @@ def project(folder, name, services):
         subprocess.run([*command, "down", "--volumes", "--timeout", "0"], capture_output=True, check=False)
 
 
-def tikv_services(folder, pd_image, kv_image, flags, pd_config="", kv_config=""):
+def tikv_services(folder, pd_image, kv_image, flags, *, pd_config="", kv_config=""):
     """Return PD and three stores that use TLS and advertise names of their own network, and the options for TLS.
 
     ``flags`` returns more of them for the store of a name.

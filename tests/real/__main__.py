@@ -41,7 +41,7 @@ def main():
     rows = []
     try:
         names = chosen(os.environ.get("ONLY", ""))
-        servers = Servers.named_by(os.environ, Path("runs", "real", time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())))
+        servers = Servers.named_by(os.environ, Path("build/real", time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())))
         say(f"looking for {servers.pd_image}:{servers.version} and {servers.kv_image}:{servers.version}")
         servers.prepare(say)
     except QuorumquakeError as error:

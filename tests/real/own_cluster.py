@@ -7,8 +7,8 @@ import subprocess
 import time
 
 from quorumquake.cluster.tikv.layout import config_of
-from quorumquake.harness.core.options import DockerOptions
 from tests.hosts.compose import PD, compose_command, project, tikv_services
+from tests.real.servers import USUAL
 
 READY_S = 120
 
@@ -16,25 +16,24 @@ READY_S = 120
 def compose(_servers):
     if not shutil.which("openssl"):
         return "needs openssl"
-    has_program = shutil.which("docker-compose") or shutil.which("docker")
-    works = (
-        has_program and not subprocess.run([*compose_command(), "version"], capture_output=True, check=False).returncode
-    )
-    return "" if works else "needs Compose"
+    if not shutil.which("docker-compose") and not shutil.which("docker"):
+        return "needs Compose"
+    tried = subprocess.run([*compose_command(), "version"], capture_output=True, check=False)
+    return "needs Compose" if tried.returncode else ""
 
 
 @contextlib.contextmanager
 def own_cluster(trial, servers):
     """Start it, draft its hosts file and ask ``doctor``; yield the options of a run, and the last code and output."""
     folder, name, url = servers.folder / trial, f"testreal{os.getpid()}", f"pd://{PD}:2379"
-    pd_config, kv_config = (config_of(DockerOptions(), role).decode() for role in ("pd", "tikv"))
+    pd_config, kv_config = (config_of(USUAL, role).decode() for role in ("pd", "tikv"))
     services, tls = tikv_services(
         folder,
         f"{servers.pd_image}:{servers.version}",
         f"{servers.kv_image}:{servers.version}",
         lambda store: ["--status-addr=0.0.0.0:20180", f"--advertise-status-addr={store}:20180"],
-        pd_config,
-        kv_config.replace("[storage]\n", "[storage]\napi-version = 2\nenable-ttl = true\n"),
+        pd_config=pd_config,
+        kv_config=kv_config.replace("[storage]\n", "[storage]\napi-version = 2\nenable-ttl = true\n"),
     )
     options = ("--cluster", url, "--hosts", "hosts.toml", *tls)
     with project(folder, name, services):

@@ -67,9 +67,8 @@ class Servers:
     def versions(self, with_upgrade):
         """Return the version of both programs, or ``PD/TiKV`` if they differ."""
         tags = filter(None, (self.version, with_upgrade and self.upgrade_to))
-        return " to ".join(
-            "/".join(dict.fromkeys(str(each) or tag for each in self.found[tag].values())) for tag in tags
-        )
+        of_tags = (dict.fromkeys(str(each) or tag for each in self.found[tag].values()) for tag in tags)
+        return " to ".join(map("/".join, of_tags))
 
     def log_of(self, trial):
         return self.folder / trial / "output.txt"

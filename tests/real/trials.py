@@ -10,10 +10,9 @@ import msgspec
 
 from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.options import DockerOptions
 from quorumquake.harness.core.verdict import Results
 from tests.real.own_cluster import compose, own_cluster
-from tests.real.servers import ROOT, clocks, disks, local_engine, pipelining, second_version
+from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, second_version
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row
 
 _WORDS = {ExitCode.VALID: "valid", ExitCode.UNKNOWN: "unknown", ExitCode.INTERRUPTED: "no end"}
@@ -81,7 +80,7 @@ class Contract:
             code, output = servers.call(name, "cluster", "up", "--name", cluster, *servers.options)
             if code:
                 return failed(name, code, output)
-            url = "pd://" + ",".join(Layout.of(cluster, DockerOptions()).pd_addresses)
+            url = "pd://" + ",".join(Layout.of(cluster, USUAL).pd_addresses)
             tests = ("-q", "-m", "", "-k", "real-", "-n", "3", "tests/contract", "--contract-cluster", url)
             code, output = servers.call(name, *tests, module="pytest", cwd=ROOT)
             counts = re.findall(r"\d+ (?:failed|passed|errors?)", output.splitlines()[-1] if code else output)
