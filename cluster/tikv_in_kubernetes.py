@@ -86,6 +86,10 @@ class KubernetesCluster(ClusterWithHosts):
         await require_rights(self.space, rights_of_job(self._needs), f"the service account {NAME}")
         await self.listed.require_running()
         await super().start(split_keys, on_step)
+
+    async def occupy(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
+        """Also begin to watch how long nodes are down."""
+        await super().occupy(split_keys, on_step)
         self._guard = asyncio.create_task(self._watch_health(), name="health watch")
 
     async def _require_listed_cluster(self) -> None:
@@ -104,9 +108,6 @@ class KubernetesCluster(ClusterWithHosts):
             nodes[name] = replace(node, advertised=known[0].address)
         if replicas < 3 and self._needs:
             raise UsageError(f"with max-replicas = {replicas}, one store is the majority of a region: use no faults")
-
-    async def _route_names(self) -> None:
-        """Do nothing: clients must follow the names, because the addresses change."""
 
     async def _watch_health(self) -> None:
         """Raise the alarm when a node has been down for ``DOWN_S``, whether by a fault or not."""

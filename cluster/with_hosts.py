@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import socket
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -19,7 +17,7 @@ from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.pd_operations import PdFaults
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.server_exits import ServerExit
 
 OWN_FAULT: Final = "own_fault"
@@ -90,19 +88,27 @@ class ClusterWithHosts:
         return found
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
-        """Make sure that the cluster is the one in the file, sound and unused, and give the run regions of its own.
+        """Make sure that the cluster is the one in the file. With PD, nothing changes before ``occupy``.
 
         Raises:
             UsageError: it is another one.
-            EnvironmentFailure: it cannot be reached, is in use or is degraded.
+            EnvironmentFailure: it cannot be reached; without PD, also like ``occupy``.
         """
         await self._cluster.start(split_keys, on_step)
         await self._require_listed_cluster()
+        if self._api is None:
+            await self.occupy(split_keys, on_step)
+
+    async def occupy(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
+        """Reserve the nodes, and give the run regions of its own. Call it when a client has read from the cluster.
+
+        Raises:
+            EnvironmentFailure: the cluster is in use or degraded, or a node lacks something.
+        """
         on_step("examining and reserving the nodes")
         await self.listed.prepare(self._needs)
         if self._api is not None:
             await self._api.require_sound()
-            await self._route_names()
             if self._needs and self._api.keys[0]:
                 on_step("splitting off the regions of this run")
                 await self._api.separate(split_keys)
@@ -111,17 +117,6 @@ class ClusterWithHosts:
     async def _require_listed_cluster(self) -> None:
         if self._api is not None:
             await self._api.require_listed_cluster(self._path)
-
-    async def _route_names(self) -> None:
-        """Lead client-go to servers whose names are known only inside their network, as those of Compose are."""
-        for host in self.listed.hosts.values():
-            if name := host.listed.advertised:
-                try:
-                    await asyncio.get_running_loop().getaddrinfo(name, host.port)
-                except socket.gaierror:
-                    if self._cluster.proxy is not None:  # it connects by the name
-                        raise EnvironmentFailure(f"add `{host.address} {name}` to /etc/hosts for this fault") from None
-                    self._cluster.routes.append(f"{name}:{host.port}={host.address}:{host.port}")
 
     async def require_calm(self) -> None:
         """Raise an EnvironmentFailure unless all servers run, and this run still has them reserved."""

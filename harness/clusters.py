@@ -16,6 +16,7 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sql.cluster import SqlCluster
 from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.library import require_access
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.option_types import ASGI, NONE
@@ -77,9 +78,17 @@ def _without_hosts(spec: RunSpec, proxy: Proxy | None) -> Cluster:
         case "sql":
             return SqlCluster(session_of(spec), proxy)
         case "pd" | "unknown":  # it refuses all URLs but its own
-            return ExternalCluster(spec.cluster, spec.client, proxy, Access.of(spec))
+            return ExternalCluster(spec.cluster, spec.client, proxy, _access_of(spec))
         case "none":
             return ExternalCluster("", spec.client, proxy)
+
+
+def _access_of(spec: RunSpec) -> Access:
+    if not spec.hosts or spec.hosts == UNNAMED_HOSTS:
+        return Access.of(spec)
+    access = Access.of(spec).knowing(read_hosts(Path(spec.hosts)).names())
+    require_access(spec.client, access)
+    return access
 
 
 def _in_docker(spec: RunSpec) -> Any:

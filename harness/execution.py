@@ -10,6 +10,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -22,7 +23,7 @@ from quorumquake.cluster.leader_watch import watching_leaders
 from quorumquake.cluster.padding import padded
 from quorumquake.cluster.reach_watch import watching_reach
 from quorumquake.cluster.tikv import pipelining
-from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.core.batch_scheduling import batch_scheduling
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
@@ -262,9 +263,12 @@ class LiveRun:
             await pool.start((), session=self._cluster.session)
         else:
             routes = getattr(self._cluster, "routes", ())
-            await pool.start(self._cluster.pd_addresses, routes=routes, access=Access.of(self._spec))
+            access = replace(Access.of(self._spec), names=getattr(self._cluster, "access", PLAIN).names)
+            await pool.start(self._cluster.pd_addresses, routes=routes, access=access)
             step("connecting the clients")
             await pool.call("probe")
+            if occupy := getattr(self._cluster, "occupy", None):  # the first change of a cluster that is not ours
+                await occupy(splits, step)
         step("writing the initial values")
         await pool.call("setup")
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
-from dataclasses import asdict, dataclass
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -23,7 +25,8 @@ class Access:
     """The options ``--cacert``, ``--cert``, ``--key`` and ``--keyspace``; each is empty if it was not given.
 
     The first three are paths. Only paths are passed on or recorded, never the content of the files. ``zone`` is
-    that of the clients, whose replicas client-go prefers.
+    that of the clients, whose replicas client-go prefers. ``names`` has name and address of each server whose name
+    only its own network knows; its certificate is still checked against the name.
     """
 
     cacert: str = ""
@@ -31,6 +34,7 @@ class Access:
     key: str = ""
     keyspace: str = ""
     zone: str = ""
+    names: tuple[tuple[str, str], ...] = ()
 
     @staticmethod
     def of(spec: RunSpec) -> Access:
@@ -40,9 +44,25 @@ class Access:
             return Access(*(str(MOUNTED / name) for name in ("ca.crt", "tls.crt", "tls.key")), keyspace=spec.keyspace)
         return Access(spec.cacert, spec.cert, spec.key, spec.keyspace, zone)
 
+    def knowing(self, names: Iterable[tuple[str, str]]) -> Access:
+        """Return a copy that has the addresses of those names which this machine does not know. It may block."""
+        return replace(self, names=tuple((name.lower(), at) for name, at in names if name and not self.knows(name)))
+
+    def knows(self, host: str) -> bool:
+        """Return whether a host has an address, on this machine or in ``names``. It may block."""
+        try:
+            return bool(socket.getaddrinfo(self.address_of(host), None))
+        except (OSError, UnicodeError):
+            return False
+
+    def address_of(self, host: str) -> str:
+        """Return what to connect to, for the host of ``HOST:PORT``."""
+        return dict(self.names).get(host.lower(), host.strip("[]"))
+
     def words(self) -> list[str]:
         """Return the options as words of a command line."""
-        return [f"--{name}={value}" for name, value in asdict(self).items() if value]
+        words = [f"--{name}={value}" for name, value in asdict(replace(self, names=())).items() if value]
+        return words + [f"--name={name}={address}" for name, address in self.names]
 
     def url(self, address: str, path: str = "") -> str:
         """Return the URL of a path in the HTTP API of the server at ``HOST:PORT``."""
@@ -50,7 +70,13 @@ class Access:
 
     def http_client(self, timeout_s: float) -> httpx.AsyncClient:
         """Return a client for such URLs. Raises like ``ssl_context``."""
-        return httpx.AsyncClient(timeout=timeout_s, trust_env=False, transport=RoutedTransport(self.ssl_context()))
+        transport, hooks = RoutedTransport(self.ssl_context()), {"request": [self._send_to_address]}
+        return httpx.AsyncClient(timeout=timeout_s, trust_env=False, transport=transport, event_hooks=hooks)
+
+    async def _send_to_address(self, request: httpx.Request) -> None:
+        if (address := self.address_of(request.url.host)) != request.url.host:
+            request.extensions["sni_hostname"] = request.url.host
+            request.url = request.url.copy_with(host=address)
 
     def ssl_context(self) -> ssl.SSLContext:
         """Return a context that trusts only ``cacert`` and presents ``cert``.

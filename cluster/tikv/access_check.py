@@ -9,7 +9,9 @@ import ssl
 from collections.abc import Sequence
 from typing import Final
 
+from quorumquake.cluster.hosts.listed.file import HostsFile
 from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.guest import GuestApi
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -18,18 +20,19 @@ _NOT_YET_VALID, _EXPIRED, _OTHER_NAME, _OTHER_ADDRESS = 9, 10, 62, 64  # OpenSSL
 _UNKNOWN_CA: Final = frozenset({2, 7, 18, 19, 20, 21})
 
 
-async def check_access(addresses: Sequence[str], access: Access) -> None:
+async def check_access(addresses: Sequence[str], access: Access, *, for_clients: bool = True) -> None:
     """Check TLS with PD and all stores, and that the keyspace exists. A server that does not answer passes.
 
     Args:
         addresses: PD's addresses.
         access: how to connect.
+        for_clients: whether clients will connect, which follow the names that the servers advertise.
 
     Raises:
         UsageError: a file of ``access`` cannot be used.
         EnvironmentFailure: the cluster does not go together with ``access``.
     """
-    api = PdApi(addresses, TIMEOUT_S, access)
+    api = GuestApi(addresses, access, HostsFile(), TIMEOUT_S)
     try:
         await api.version()
         if access.keyspace:
@@ -37,12 +40,26 @@ async def check_access(addresses: Sequence[str], access: Access) -> None:
         if access.cacert:
             stores = [store.address for store in await api.stores() if store.state == "Up"]
             await _check_servers("the store", stores, access)
+        if for_clients:
+            await _check_names(api)
     except PdError:
         await _check_servers("PD", addresses, access)
-    except (LookupError, TypeError, AttributeError):
+    except (LookupError, TypeError, ValueError, AttributeError):
         pass  # an answer in another format; the clients will say that no PD answers
     finally:
         await api.close()
+
+
+async def _check_names(api: GuestApi) -> None:
+    """Refuse only if all servers of a role have unknown names, because clients may not need the others."""
+    servers = await api.servers()
+    for role, words in (("pd", "PD"), ("tikv", "a store")):
+        hosts = [server.address for server in servers if server.role == role]
+        if hosts and not await asyncio.to_thread(any, map(api.access.knows, hosts)):
+            raise EnvironmentFailure(
+                f"{words} advertises the name {hosts[0]}, which this machine does not know: add it to /etc/hosts, "
+                "or give --hosts with a file that has it, as `quorumquake hosts` drafts one"
+            )
 
 
 async def _check_keyspace(api: PdApi) -> None:
@@ -70,7 +87,7 @@ async def _check_servers(role: str, addresses: Sequence[str], access: Access) ->
 def _find_obstacle(role: str, address: str, access: Access) -> str:
     """Return what is wrong with TLS between this client and a server; empty if nothing is, or nothing is certain."""
     host, _, port = address.rpartition(":")
-    target, server = (host.strip("[]"), int(port)), f"{role} at {address}"
+    name, target, server = host.strip("[]"), (access.address_of(host), int(port)), f"{role} at {address}"
     context = access.ssl_context()  # without a CA it trusts no certificate, which still shows that there is one
     context.set_alpn_protocols(["h2"])  # as gRPC does
     try:
@@ -78,12 +95,12 @@ def _find_obstacle(role: str, address: str, access: Access) -> str:
     except OSError:
         return ""
     try:
-        with connection, context.wrap_socket(connection, server_hostname=target[0]) as secured:
+        with connection, context.wrap_socket(connection, server_hostname=name) as secured:
             secured.recv(1)  # in TLS 1.3 a server refuses the client's certificate only after the handshake
     except ssl.SSLCertVerificationError as error:
         if not access.cacert:
             return f"{server} expects TLS, but the connection was in plain text: add --cacert, --cert and --key"
-        return _distrust(error, server, target[0], access)
+        return _distrust(error, server, name, access)
     except OSError as error:
         reason = str(getattr(error, "reason", ""))
         if access.cacert and "_ALERT_" in reason:

@@ -23,8 +23,8 @@ class GuestApi(PdApi):
         keys: where the keys of the run begin and end.
     """
 
-    def __init__(self, addresses: Sequence[str], access: Access, file: HostsFile) -> None:
-        super().__init__(addresses, access=access)
+    def __init__(self, addresses: Sequence[str], access: Access, file: HostsFile, timeout_s: float = 3.0) -> None:
+        super().__init__(addresses, timeout_s, access)
         self.keys: tuple[bytes, bytes] = (b"", b"")
         self._file = file
         self._sees_neighbours = False

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
+from quorumquake.cluster.hosts.listed.file import read_hosts
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
@@ -23,6 +25,8 @@ def try_cluster(typed: Mapping[str, Any]) -> tuple[bool, str]:
     """
     addresses = parse_pd_url(typed["cluster"])
     access = Access(**{name: typed[name] for name in ACCESS if name in typed})
+    if typed.get("hosts"):
+        access = access.knowing(read_hosts(Path(typed["hosts"])).names())
 
     async def read_one_key() -> None:
         await check_access(addresses, access)

@@ -38,9 +38,11 @@ def draft(url: str, ssh: str | None, compose: str | None, typed: dict[str, Any])
         raise UsageError("say how to reach the nodes: either --ssh USER or --compose PROJECT")
     if ssh and not (url and SSH_URL.fullmatch(f"ssh://{ssh}@host")):
         raise UsageError("--ssh takes the name of a user, and needs PD's address: hosts pd://HOST:PORT --ssh tidb")
-    cluster_id, servers = asyncio.run(_ask_pd(url, Access(**typed))) if url else (0, [])
+    hosts = {address.rpartition(":")[0] for address in parse_pd_url(url)} if url else ()
+    containers = _containers_of(compose) if compose else []
+    names = [(name, at) for each in containers for name, at in _addresses(each) if at and name.lower() in hosts]
+    cluster_id, servers = asyncio.run(_ask_pd(url, Access(**typed).knowing(names))) if url else (0, [])
     if compose:
-        containers = _containers_of(compose)
         servers = list(_in_containers(servers, containers) if url else _services(containers))
     else:
         servers = [_by_ssh(server, f"ssh://{ssh}@{server.address}") for server in servers]
@@ -54,7 +56,7 @@ def draft(url: str, ssh: str | None, compose: str | None, typed: dict[str, Any])
 
 
 async def _ask_pd(url: str, access: Access) -> tuple[int, list[ListedNode]]:
-    await check_access(parse_pd_url(url), access)
+    await check_access(parse_pd_url(url), access, for_clients=False)
     api = GuestApi(parse_pd_url(url), access, HostsFile())
     try:
         return await api.cluster_id(), await api.servers()

@@ -95,6 +95,26 @@ def test_each_mistake_has_its_sentence(secure, access, authority, tmp_path):
     assert doctor(secure.url, access) == (True, "client-go has read a key by TLS, in the keyspace pay")
 
 
+def test_a_run_without_the_keyspace_is_refused_before_it_splits_a_region(secure, access, tmp_path):
+    def ask(question):
+        async def main():
+            api = PdApi([secure.pd_address], 20, access)
+            try:
+                return await question(api)
+            finally:
+                await api.close()
+
+        return asyncio.run(main())
+
+    file = tmp_path / "hosts.toml"
+    file.write_text(f'cluster-id = {ask(PdApi.cluster_id)}\n[faults.idle]\nstart = ":"\nverify = ":"\n')
+    before = [region.start for region in ask(PdApi.regions)]
+    words = ["--cluster", secure.url, *replace(access, keyspace="").words(), "--hosts", str(file), "--nemesis", "idle"]
+    ran = quorumquake("run", "bank", *words, "--out", str(tmp_path))
+    assert (ran.returncode, "uses API version 2" in " ".join(ran.stderr.split())) == (4, True), ran.stderr
+    assert [region.start for region in ask(PdApi.regions)] == before
+
+
 def test_a_plain_cluster_says_what_to_omit(standin, access, tmp_path):
     ran = quorumquake("run", "bank", "--cluster", standin.url, "--keyspace", "DEFAULT", "--out", str(tmp_path))
     assert ran.returncode == 4

@@ -71,6 +71,10 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
     nodes: Mapping[str, ListedNode] = {}
     faults: Mapping[str, OwnFault] = {}
 
+    def names(self) -> list[tuple[str, str]]:
+        """Return each advertised name with its address."""
+        return [(node.advertised, node.address) for node in self.nodes.values() if node.advertised]
+
     def with_neighbours(self, names: Collection[str]) -> list[str]:
         """Return these nodes, and then the others at their addresses."""
         addresses = {self.nodes[name].address for name in names if name in self.nodes}

@@ -83,7 +83,10 @@ def require_access(library: str, access: Access) -> None:
         return
     if library != CLIENT_GO:
         needs = "" if build.is_available() else f", which needs Go {build.needed_go()} or newer"
-        raise UsageError(f"{library} can use neither TLS nor keyspaces: use --client {CLIENT_GO}{needs}")
+        lack = (
+            f"cannot find the address of {access.names[0][0]}" if access.names else "can use neither TLS nor keyspaces"
+        )
+        raise UsageError(f"{library} {lack}: use --client {CLIENT_GO}{needs}")
     access.ssl_context()
 
 

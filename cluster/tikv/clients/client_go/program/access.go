@@ -2,6 +2,7 @@ package main
 
 import (
 	"flag"
+	"net"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/config"
@@ -20,7 +21,12 @@ func useAccess(arguments []string) []string {
 	flags.StringVar(&security.ClusterSSLKey, "key", "", "file of its private key")
 	keyspace := flags.String("keyspace", "", "name of a keyspace, for API version 2")
 	flags.StringVar(&clientZone, "zone", "", "zone of the clients, whose replicas are preferred")
+	known := names{}
+	flags.Func("name", "NAME=ADDRESS of a server that this machine does not know by its name", known.add)
 	flags.Parse(arguments)
+	if len(known) > 0 {
+		net.DefaultResolver = known.resolver(net.DefaultResolver)
+	}
 	config.UpdateGlobal(func(all *config.Config) { all.Security = security })
 	if *keyspace != "" {
 		clientOptions = []txnkv.ClientOpt{txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace(*keyspace)}
