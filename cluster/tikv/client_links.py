@@ -20,6 +20,12 @@ RELEASE_S: Final = 10.0  # for a busy harness to pass on what it has held
 POLL_S: Final = 0.02
 
 
+def cut_capability(client: str, proxy: Proxy | None) -> Capability:
+    """Return whether the connections of this library can be cut, and which options the run lacks for that."""
+    lacking = [f"--client {CLIENT_GO}"] * (client != CLIENT_GO) + ["--nemesis connection-cut"] * (proxy is None)
+    return Capability(False, f"it needs {' and '.join(lacking)}") if lacking else Capability(available=True)
+
+
 class ClientLinks:
     """Implements ``cluster.api.faults.ClientNetwork``.
 
@@ -35,9 +41,8 @@ class ClientLinks:
 
     def capabilities(self, client: str) -> dict[str, Capability]:
         """Return which faults of the clients are possible with this library."""
-        is_go = client == CLIENT_GO
-        cuts = Capability(is_go and self.proxy is not None, "it needs --client client-go and --nemesis connection-cut")
-        others = (HURRY_COMMITS, *([CUT_OFF_CLIENTS] if self.proxy else [])) if is_go else ()
+        cuts = cut_capability(client, self.proxy)
+        others = (HURRY_COMMITS, *([CUT_OFF_CLIENTS] if self.proxy else [])) if client == CLIENT_GO else ()
         return {CUT_CONNECTIONS: cuts, **dict.fromkeys(others, Capability(available=True))}
 
     async def open(self, hosts: Iterable[Host]) -> None:

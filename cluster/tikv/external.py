@@ -12,6 +12,7 @@ from quorumquake.cluster.api import (
     ABILITIES,
     ASPECTS,
     CUT_CONNECTIONS,
+    CUT_OFF_CLIENTS,
     HURRY_COMMITS,
     INJECTIONS,
     KILL_CLIENT,
@@ -27,6 +28,7 @@ from quorumquake.cluster.api import (
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_access
+from quorumquake.cluster.tikv.client_links import cut_capability
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
@@ -81,10 +83,11 @@ class ExternalCluster:
         names = (*INJECTIONS, *ASPECTS, *ABILITIES)
         unsupported = {name: Capability(available=False, reason=REASON) for name in names}
         readable = library.abilities(self._client)[READ_REPLICAS]
-        hurried = [HURRY_COMMITS] if self._client == library.CLIENT_GO else []
-        possible = dict.fromkeys((KILL_CLIENT, TIMESTAMPS, *hurried), Capability(available=True))
-        can_cut = self.proxy is not None and self._client == library.CLIENT_GO
-        cuts = Capability(can_cut, "it needs --client client-go and --nemesis connection-cut")
+        possible = dict.fromkeys((KILL_CLIENT, TIMESTAMPS), Capability(available=True))
+        if self._client == library.CLIENT_GO:
+            possible[HURRY_COMMITS] = Capability(available=True)
+            unsupported[CUT_OFF_CLIENTS] = Capability(available=False, reason="it needs --cluster docker")
+        cuts = cut_capability(self._client, self.proxy)
         return unsupported | possible | {READ_REPLICAS: readable, CUT_CONNECTIONS: cuts}
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
