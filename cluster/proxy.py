@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
+from quorumquake.cluster.hosts.tunnels import open_connection
+
 Address = tuple[str, int]
 
 LOOPBACK: Final = "127.0.0.1"
@@ -146,7 +148,7 @@ class Proxy:
 
     async def _serve(self, route: Route, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         try:
-            replies, server = await asyncio.open_connection(*route.server)
+            replies, server = await open_connection(*route.server)
         except OSError:
             return
         route.connections += 1

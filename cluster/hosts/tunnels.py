@@ -1,7 +1,8 @@
 """Routes to nodes that this machine cannot reach directly: through an HTTP proxy on the loopback interface.
 
 The routes are in the environment, so they hold for the whole process and for the client processes that it starts.
-Everything that connects to a node asks this module. Without a route, it connects directly.
+Everything that connects to a node asks this module. Without a route, it connects directly, and never through the
+proxy of the user: that leads to the internet, and would stand between a client and the faults.
 """
 
 from __future__ import annotations
@@ -17,6 +18,8 @@ from typing import Final
 import httpx
 
 LOOPBACK: Final = "127.0.0.1"
+# gRPC, etcd and the HTTP clients of Go and Rust obey some of these, in either case.
+PROXY_VARIABLES: Final = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "GRPC_PROXY")
 _VARIABLE: Final = "QUORUMQUAKE_TUNNELS"  # words of the form SUBNET=PORT
 
 
@@ -47,28 +50,44 @@ def _proxy_port(host: str) -> int | None:
     return next((int(port) for subnet, port in routes if is_in(host, subnet)), None)
 
 
+def proxy_variables() -> list[str]:
+    """The names of the variables by which the user has set a proxy."""
+    return [name for name, value in os.environ.items() if value and name.upper() in PROXY_VARIABLES]
+
+
 def go_environment(address: str) -> dict[str, str]:
     """The environment for a Go program that connects to the cluster of the node at ``HOST:PORT``.
 
     gRPC reads the proxy there for every connection: also for those of PD's client and of health checks.
     """
+    others = {name: value for name, value in os.environ.items() if name.upper() not in (*PROXY_VARIABLES, "NO_PROXY")}
     if (port := _proxy_port(address.rpartition(":")[0])) is None:
-        return dict(os.environ)
-    others = {name: value for name, value in os.environ.items() if name.upper() != "NO_PROXY"}
+        return others
     return others | dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"http://{LOOPBACK}:{port}")
+
+
+async def open_connection(host: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect to a server, by its route if it has one. Raises OSError."""
+    if (proxy := _proxy_port(host)) is None:
+        return await asyncio.open_connection(host, port)
+    reader, writer = await asyncio.open_connection(LOOPBACK, proxy)
+    with contextlib.ExitStack() as on_failure:
+        on_failure.callback(writer.close)
+        writer.write(f"CONNECT {host}:{port} HTTP/1.1\r\n\r\n".encode())
+        if b" 200 " not in await reader.readline() + await reader.readline():  # the answer has no headers
+            raise ConnectionRefusedError(f"{host}:{port}")
+        on_failure.pop_all()
+    return reader, writer
 
 
 async def knock(host: str, port: int) -> bool:
     """Whether a server accepts a connection."""
-    proxy = _proxy_port(host)
     try:
-        reader, writer = await asyncio.open_connection(*((LOOPBACK, proxy) if proxy else (host, port)))
-        with contextlib.closing(writer):
-            if proxy:
-                writer.write(f"CONNECT {host}:{port} HTTP/1.1\r\n\r\n".encode())
-            return not proxy or b" 200 " in await reader.readline()
+        _, writer = await open_connection(host, port)
     except OSError:
         return False
+    writer.close()
+    return True
 
 
 class RoutedTransport(httpx.AsyncBaseTransport):

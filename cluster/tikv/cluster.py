@@ -101,7 +101,7 @@ class TikvCluster(HostCluster):
         if boot:
             on_step("starting PD")
             await self.servers.start_all("pd")
-            await wait_for_leader(self.api, check)
+            await wait_for_leader(self.api, self.pd_addresses, check)
             await self.servers.start_all("tikv")
         on_step(f"waiting for PD and {stores} stores")
         await wait_until_ready(self.api, stores, check)

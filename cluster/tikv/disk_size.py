@@ -13,6 +13,7 @@ _SMALLEST: Final = _GB // 4
 _DEFAULT_RESERVE: Final = 5 * _GB  # TiKV's
 _OUR_RESERVE: Final = b'reserve-space = "256MB"'
 _NO_RESERVE: Final = re.compile(rb'^reserve-space = "0MB"', re.MULTILINE)
+_AMPLE: Final = 8 * _GB  # with more free space, PD does not look at its share while a store has few regions
 _SIZE: Final = re.compile(r"(\d+(?:\.\d+)?) *(?:([KMGTP])i?)?B?")
 
 
@@ -41,9 +42,18 @@ def disk_size(role: str, config: bytes) -> DiskSize:
     return DiskSize(size, reserve and max(reserve, size // 20))  # TiKV reserves at least 5 %, or nothing
 
 
+def is_low_space(free: int, size: int, low_space_ratio: float = 0.8) -> bool:
+    """Whether PD puts no replica of a small cluster on such a disk; by default with PD's default ratio."""
+    return free <= _AMPLE and free < size * (1 - low_space_ratio)
+
+
 def _bytes_at(settings: Any, *path: str) -> int | None:
-    """Read a size as TiKV and PD do: ``GB`` and ``GiB`` are both 2 to the 30th."""
     for name in path:
         settings = settings.get(name) if isinstance(settings, dict) else None
-    found = _SIZE.fullmatch(str(settings))
+    return parse_size(settings)
+
+
+def parse_size(size: object) -> int | None:
+    """Read a size as TiKV and PD do: ``GB`` and ``GiB`` are both 2 to the 30th. None if it is no size."""
+    found = _SIZE.fullmatch(str(size))
     return found and int(float(found[1]) * 1024 ** " KMGTP".index(found[2] or " "))

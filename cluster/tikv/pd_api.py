@@ -21,6 +21,7 @@ import httpx
 import msgspec
 
 from quorumquake.cluster.tikv.access import PLAIN, Access
+from quorumquake.cluster.tikv.disk_size import is_low_space, parse_size
 from quorumquake.harness.core.errors import UsageError
 
 T = TypeVar("T")
@@ -201,6 +202,13 @@ class PdApi:
     async def replicas(self) -> int:
         """Return the configured number of replicas of a region."""
         return int((await self._ask("GET", "/config/replicate"))["max-replicas"])
+
+    async def full_disks(self) -> list[tuple[int, int]]:
+        """Return the free bytes and the size of the disk of each store that is too full to get a replica."""
+        ratio = (await self._ask("GET", "/config/schedule")).get("low-space-ratio", 1)
+        found = [entry.get("status", {}) for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
+        disks = [(parse_size(each.get("available")) or 0, parse_size(each.get("capacity")) or 0) for each in found]
+        return [disk for disk in disks if is_low_space(*disk, ratio)]
 
     async def members(self) -> list[MemberInfo]:
         """Return all members of PD."""

@@ -8,6 +8,7 @@ from typing import Final
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.hosts.tunnels import proxy_variables
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 KEY: Final = b"quorumquake/probe"  # only read, never written
@@ -32,8 +33,10 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
     try:
         await store.current_timestamp()
     except StoreError as error:
+        direct = f"; clients connect directly, not through {max(names)}" if (names := proxy_variables()) else ""
         raise EnvironmentFailure(
             f"no PD answers at {where} ({error}): check that the cluster runs and that this is PD's client address"
+            f"{direct}"
         ) from None
     deadline = asyncio.get_running_loop().time() + RETRY_S
     while True:

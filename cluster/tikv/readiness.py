@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, until
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -14,11 +16,13 @@ READY_S: Final = 120.0
 SPLIT_S: Final = 60.0
 SPREAD_S: Final = 30.0
 STABLE_S: Final = 1.0  # without a change of the regions: a new cluster first splits off PD's own ranges
+STUCK_S: Final = 15.0  # without a change of the regions, before the disks are suspected; stores report every 10 s
+_KNOCK_S: Final = 3.0
 _PAUSE_S: Final = 0.2
 
 
-async def wait_for_leader(api: PdApi, check_alive: Callable[[], Awaitable[None]]) -> None:
-    """Wait until PD has a leader that serves.
+async def wait_for_leader(api: PdApi, addresses: Sequence[str], check_alive: Callable[[], Awaitable[None]]) -> None:
+    """Wait until PD, whose members are at these addresses, has a leader that serves.
 
     Raises:
         EnvironmentFailure: there is none in time, or ``check_alive`` raises it.
@@ -27,8 +31,20 @@ async def wait_for_leader(api: PdApi, check_alive: Callable[[], Awaitable[None]]
     while await api.leader() is None:
         await check_alive()
         if time.monotonic() > deadline:
-            raise EnvironmentFailure(f"PD elected no leader within {READY_S:g} s")
+            if any(await asyncio.gather(*map(_accepts, addresses))):
+                raise EnvironmentFailure(f"PD elected no leader within {READY_S:g} s")
+            raise EnvironmentFailure(
+                f"PD runs, but this machine could not connect to {', '.join(addresses)} within {READY_S:g} s: "
+                "check that no firewall or VPN blocks these addresses, or choose others with --subnet"
+            )
         await asyncio.sleep(_PAUSE_S)
+
+
+async def _accepts(address: str) -> bool:
+    host, _, port = address.rpartition(":")
+    with contextlib.suppress(TimeoutError):
+        return await asyncio.wait_for(knock(host, int(port)), _KNOCK_S)
+    return False
 
 
 async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Awaitable[None]]) -> None:
@@ -47,10 +63,24 @@ async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Aw
             before, stable_since = regions, time.monotonic()
         if not missing and time.monotonic() - stable_since >= STABLE_S:
             return
+        if missing and time.monotonic() - stable_since >= STUCK_S:
+            with contextlib.suppress(PdError):
+                await _require_space(api, stores, regions)
         if time.monotonic() > deadline:
             reason = missing or "its regions keep changing"
             raise EnvironmentFailure(f"the cluster was not ready within {READY_S:g} s: {reason}")
         await asyncio.sleep(_PAUSE_S)
+
+
+async def _require_space(api: PdApi, stores: int, regions: Sequence[Region]) -> None:
+    """Raise an EnvironmentFailure if a region needs another replica, and too few stores have the space for one."""
+    wanted, full = min(await api.replicas(), stores), await api.full_disks()
+    if stores - len(full) < wanted and any(len(region.stores) < wanted for region in regions):
+        free, size = min(full)
+        raise EnvironmentFailure(
+            f"PD adds no replicas, because the disk of the stores is nearly full ({free / 1e9:.1f} of {size / 1e9:.1f} "
+            "GB free): free some space on Docker's disk, or raise schedule.low-space-ratio in --pd-config"
+        )
 
 
 async def _find_missing(api: PdApi, stores: int) -> tuple[str, list[Region]]:

@@ -1,6 +1,7 @@
 """Whether a Docker engine shares this machine, or is distant: in a virtual machine, a container or on another host.
 
-The process ids, the addresses and the paths of a distant engine mean nothing here.
+The process ids, the addresses and the paths of a distant engine mean nothing here. A rootless engine counts as distant:
+this machine does not reach its networks, even where the engine itself runs in ours, as it does since Docker 29.5.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, PART
 
 NEEDS_THIS_MACHINE: Final = Capability(False, "the Docker engine does not share this machine's processes and network")
 
+_USUAL_SOCKET: Final = "/var/run/docker.sock"
 _CREDENTIALS: Final = struct.Struct("3i")  # process, user and group
 
 
@@ -32,16 +34,29 @@ def shares_machine(engine: Engine) -> bool:
     Raises:
         EnvironmentFailure: the engine does not answer.
     """
-    if sys.platform != "linux" or engine.kernel != os.uname().release:
+    if not _shares_kernel(engine) or engine.is_rootless:
         return False
     return _listens_here(engine) or _starts_containers_here(engine)
 
 
+def own_socket(engine: Engine) -> str:
+    """The path of an engine's socket as the engine knows it, so that a container can mount it. Blocks."""
+    is_here = shares_machine(engine) or (_shares_kernel(engine) and engine.is_rootless)
+    return (is_here and _socket_path(engine)) or _USUAL_SOCKET
+
+
+def _shares_kernel(engine: Engine) -> bool:
+    return sys.platform == "linux" and engine.kernel == os.uname().release
+
+
+def _socket_path(engine: Engine) -> str:
+    return getattr(engine.api.get_adapter(engine.api.base_url), "socket_path", "")
+
+
 def _listens_here(engine: Engine) -> bool:
     """The quick answer for the usual engine: it opened its socket beside this process, or systemd did that for it."""
-    path = getattr(engine.api.get_adapter(engine.api.base_url), "socket_path", "")
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
-        connection.connect(path)
+        connection.connect(_socket_path(engine))
         pid, user, _ = _CREDENTIALS.unpack(
             connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
         )

@@ -32,6 +32,8 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 
 _RELEASE_S: Final = 5.0  # for the lock of a process that was just killed to end
 _CLOCK_READINGS: Final = 10
+# The engine keeps this file of each container in its own folder.
+_MEASURE: Final = "import shutil; disk = shutil.disk_usage('/etc/hostname'); print(disk.free, disk.total)"
 _NEED_THIS_MACHINE: Final = {"skew", "drift", "step_monotonic", "degrade", QUEUED_DELAY, *ASPECTS}
 
 
@@ -166,7 +168,7 @@ class DistantAccess:
 
     def require_memory(self, needed_mb: int, what: str, advice: str) -> None:
         """Raise an EnvironmentFailure if the engine's machine has less memory than ``what`` need. Blocks."""
-        total = self._engine.call_blocking(self._engine.api.info)["MemTotal"] >> 20
+        total = self._engine.info["MemTotal"] >> 20
         if total < needed_mb:
             raise EnvironmentFailure(f"{what} need about {needed_mb} MB of memory, but Docker has {total} MB: {advice}")
 
@@ -179,6 +181,15 @@ def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[Comm
     """
     with contextlib.closing(AgentContainer(engine, f"qq.trial-{secrets.token_hex(3)}", {}, "none")) as helper:
         return [helper.submit(helper.run(command)).result() for command in commands]
+
+
+def disk_space(engine: Engine) -> tuple[int, int]:
+    """The free bytes and the size of the disk with the engine's containers. Raises like ``try_commands``."""
+    (result,) = try_commands(engine, [["python3", "-c", _MEASURE]])
+    if result.status:
+        raise EnvironmentFailure(result.complaint)
+    free, size = map(int, result.out.split())
+    return free, size
 
 
 def without_local_faults(found: Mapping[str, Capability]) -> dict[str, Capability]:

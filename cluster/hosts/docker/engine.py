@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from functools import cached_property, partial
 from typing import Any, Final, TypeVar
 
 import docker
+import docker.constants
 import docker.errors
 import requests
 
+from quorumquake.cluster.hosts.tunnels import proxy_variables
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 T = TypeVar("T")
@@ -20,7 +23,9 @@ CONNECTIONS: Final = 32  # so that slow calls do not block others
 
 
 class Engine:
-    """A connection to the engine of ``DOCKER_HOST``, or else of the local socket.
+    """A connection to the engine of ``DOCKER_HOST``, or else of the current context.
+
+    Its containers do not get the proxies of ``~/.docker/config.json``, because they talk only to each other. Builds do.
 
     Attributes:
         api: the low-level client of the Docker SDK. Its functions block, so run them by ``call``.
@@ -32,11 +37,22 @@ class Engine:
 
     def __init__(self) -> None:
         try:
-            self.api = docker.DockerClient.from_env(timeout=TIMEOUT_S, max_pool_size=CONNECTIONS).api
+            self.api = _connect()
             about = self.api.version()
         except (docker.errors.DockerException, requests.exceptions.RequestException, OSError) as error:
             raise EnvironmentFailure(_no_engine(error)) from None
         self.version, self.kernel = str(about.get("Version", "")), str(about.get("KernelVersion", ""))
+        self.api.create_container = partial(self.api.create_container, use_config_proxy=False)
+
+    @cached_property
+    def info(self) -> dict[str, Any]:
+        """What the engine says about itself, as of the first use. Blocks, and raises like ``call_blocking``."""
+        return self.call_blocking(self.api.info)
+
+    @property
+    def is_rootless(self) -> bool:
+        """Whether it runs without root. Its networks are then in a namespace of their own. Blocks like ``info``."""
+        return any("name=rootless" in each.split(",") for each in self.info.get("SecurityOptions") or ())
 
     def close(self) -> None:
         """Close the connections."""
@@ -61,6 +77,24 @@ class Engine:
             raise EnvironmentFailure(f"Docker refuses: {explanation(error)}") from None
         except (docker.errors.DockerException, requests.exceptions.RequestException) as error:
             raise EnvironmentFailure(f"the Docker engine does not answer any more: {_cause(error)}") from None
+
+
+def _connect() -> docker.APIClient:
+    """Connect as ``docker`` does. If the user's proxy does not lead to an engine at ``tcp://``, connect directly."""
+    client = partial(docker.DockerClient.from_env, timeout=TIMEOUT_S, max_pool_size=CONNECTIONS)
+    try:
+        return client().api
+    except docker.errors.DockerException:
+        if not proxy_variables():
+            raise
+
+    def direct(version: str) -> docker.APIClient:
+        api = client(version=version).api  # with a version, it sends no request yet
+        api.trust_env = False
+        return api
+
+    with direct(docker.constants.MINIMUM_DOCKER_API_VERSION) as api:
+        return direct(api.version(api_version=False)["ApiVersion"])
 
 
 def remove_container(engine: Engine, container: str) -> None:

@@ -23,12 +23,15 @@ from quorumquake.cluster.hosts.docker.labels import CLUSTER, NETWORK_PART, NODE,
 from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.node_disk import NodeDisk
+from quorumquake.cluster.hosts.tunnels import PROXY_VARIABLES
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.cluster.linux.netns import Namespace, is_privileged
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
 
 _LOG_OPTIONS: Final = {"max-size": "500m", "max-file": "2"}
+# An image may set a proxy itself, and Podman passes on its own. The servers would then not reach each other.
+_NO_PROXY: Final = {spelling: "" for name in PROXY_VARIABLES for spelling in (name, name.lower())}
 
 
 class HostSpec(msgspec.Struct, frozen=True):
@@ -162,6 +165,7 @@ class DockerHost:
             name=self._server,
             entrypoint=[program],
             command=flags,
+            environment=_NO_PROXY,
             labels=self._labels(SERVER_PART),
             volumes=None if predecessor else [self._spec.volume],
             host_config=api.create_host_config(

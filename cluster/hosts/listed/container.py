@@ -20,7 +20,7 @@ from typing import Any, Final
 import docker.errors
 from docker.types import Mount
 
-from quorumquake.cluster.hosts.docker.distance import shares_machine
+from quorumquake.cluster.hosts.docker.distance import own_socket, shares_machine
 from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
 from quorumquake.cluster.hosts.docker.helper import HOST_PATHS
 from quorumquake.cluster.hosts.docker.helper_image import VARIABLE, ensure_helper_image
@@ -34,7 +34,6 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 
 JOB: Final = "quorumquake.job"  # the label of a helper; its value is the server's container
 _LOG_LINES: Final = LOG_BYTES // 100  # the log of a day may not fit into memory
-_SOCKET: Final = "/var/run/docker.sock"
 _CURL: Final = f"curl -fsS --max-time {APPLY_S:g} --unix-socket /engine.sock"
 _PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -171,14 +170,13 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
         await self._engine().call(self._start_job, self._engine(), job)
 
     def _start_job(self, engine: Engine, job: Job) -> None:
-        api, is_near = engine.api, shares_machine(engine)
-        borrows = is_near and not os.environ.get(VARIABLE)
+        api = engine.api
+        borrows = shares_machine(engine) and not os.environ.get(VARIABLE)
         if borrows:
             ensure_pause_image(engine)
         mounts = [Mount(path, path, "bind", read_only=True) for path in HOST_PATHS if borrows and Path(path).exists()]
         if job.controls in ("server", "commands"):
-            socket = getattr(api.get_adapter(api.base_url), "socket_path", "") if is_near else ""
-            mounts.append(Mount("/engine.sock", socket or _SOCKET, "bind"))
+            mounts.append(Mount("/engine.sock", own_socket(engine), "bind"))
         stays = job.controls == "server"
         script = f'{job.script()}wait "$applying"\n'
         if stays:
