@@ -209,6 +209,12 @@ def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Nod
     return Selection(tuple(kinds), aspects, skipped)
 
 
+def why_unavailable(name: str, capabilities: Capabilities) -> str:
+    """Return why a cluster supports none of the faults of a nemesis, whatever its nodes; empty if it supports one."""
+    reasons = [_why_unavailable(fault, capabilities, None) for fault in NEMESES[name].faults]
+    return "; ".join(dict.fromkeys(reasons)) if all(reasons) else ""
+
+
 def _available(capabilities: Capabilities, nodes: Sequence[Node] | None) -> set[str]:
     """The names that ``all`` stands for on this cluster."""
     return {

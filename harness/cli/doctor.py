@@ -8,9 +8,9 @@ import os
 import platform
 import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 
@@ -19,6 +19,10 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageE
 from quorumquake.harness.core.install_hint import install_hint
 from quorumquake.harness.core.options import ACCESS, PD
 from quorumquake.reports.text import as_json, show
+
+if TYPE_CHECKING:
+    from quorumquake.cluster.api import Capability
+    from quorumquake.cluster.hosts.docker.engine import Engine
 
 State = Literal["ok", "missing", "wrong"]
 
@@ -37,6 +41,9 @@ _REQUIRED: Final = (  # click and msgspec are imported by now
     "uvloop",
 )
 _ENOUGH_DISK: Final = 200_000_000  # bytes
+_ENOUGH_FOR_DOCKER: Final = 2_000_000_000
+_MEANS: Final = "fault: "  # begins the subject of a means by which faults are injected; only JSON has these
+_POSSIBLE: Final = "can be injected into a cluster in Docker"
 
 
 class Diagnosis(msgspec.Struct, frozen=True):
@@ -60,6 +67,7 @@ def doctor(typed: dict[str, Any]) -> ExitCode:
         # The first release had "says" in place of "text".
         show(as_json([{**msgspec.to_builtins(each), "says": each.text} for each in findings]))
     else:
+        findings = [finding for finding in findings if not finding.subject.startswith(_MEANS)]
         width = max(len(finding.subject) for finding in findings)
         for finding in findings:
             mark = "WRONG" if finding.state == "wrong" else finding.state
@@ -153,6 +161,7 @@ def _docker() -> Iterator[Diagnosis]:
         with contextlib.closing(engine.Engine()) as docker:
             is_near = distance.shares_machine(docker)
             faults = helper.local_capabilities() if is_near else distant.distant_capabilities(docker)
+            disk = _docker_disk(docker, is_near=is_near)
     except distant.NoHelpers as failure:
         yield Diagnosis("docker", "missing", f"the engine is distant, so it needs helper containers, but {failure}")
         return
@@ -162,9 +171,45 @@ def _docker() -> Iterator[Diagnosis]:
     else:
         how = "" if is_near else " through a tunnel, with client-go; it shares no network with this machine"
         yield Diagnosis("docker", "ok", f"engine {docker.version}: --cluster docker can be used{how}")
+        yield disk
     for names, capability in faults:
-        text = "can be injected into a cluster in Docker" if capability.available else capability.reason
-        yield Diagnosis(f"fault: {names}", "ok" if capability.available else "missing", text)
+        text = _POSSIBLE if capability.available else capability.reason
+        yield Diagnosis(_MEANS + names, "ok" if capability.available else "missing", text)
+    yield from _nemeses(dict(faults))
+
+
+def _docker_disk(engine: Engine, *, is_near: bool) -> Diagnosis:
+    """Measure the disk on which the stores will keep their data."""
+    from quorumquake.cluster.hosts.docker import distant  # noqa: PLC0415
+    from quorumquake.cluster.tikv.disk_size import is_low_space  # noqa: PLC0415
+
+    subject, folder = "docker's disk", engine.info.get("DockerRootDir", "")
+    try:
+        free, size = ((usage := shutil.disk_usage(folder)).free, usage.total) if is_near else distant.disk_space(engine)
+    except (OSError, EnvironmentFailure) as error:
+        return Diagnosis(subject, "missing", f"{folder} cannot be measured: {error}")
+    text = f"{folder}, {free / 1e9:.1f} of {size / 1e9:.1f} GB free"
+    if free < _ENOUGH_FOR_DOCKER:
+        return Diagnosis(subject, "missing", f"{text}; a cluster may fill it, so free some space")
+    advice = "; a --pd-config of your own needs schedule.low-space-ratio = 0.999" if is_low_space(free, size) else ""
+    return Diagnosis(subject, "ok", text + advice)
+
+
+def _nemeses(means: Mapping[str, Capability]) -> Iterator[Diagnosis]:
+    """Say which names of ``--nemesis`` work with these means. Those that only concern the clients need none."""
+    from quorumquake.cluster.api import FAULT_ABILITIES, INJECTIONS  # noqa: PLC0415
+    from quorumquake.nemesis.registry import NEMESES, select, why_unavailable  # noqa: PLC0415
+
+    found = dict.fromkeys(INJECTIONS, means["kill, stop, pause"]) | dict(means)
+    found |= dict.fromkeys(FAULT_ABILITIES["clocks"], means["clock"])
+    found |= dict.fromkeys(FAULT_ABILITIES["disks"], means["disks"])
+    for name, nemesis in NEMESES.items():
+        if all(need in found for fault in nemesis.faults for need in fault.needs):
+            if reason := why_unavailable(name, found):
+                yield Diagnosis(f"nemesis: {name}", "missing", reason)
+            else:
+                skipped = select([name], found).describe_skipped()
+                yield Diagnosis(f"nemesis: {name}", "ok", _POSSIBLE + (f", but not {skipped}" if skipped else ""))
 
 
 def _chromium() -> Iterator[Diagnosis]:
