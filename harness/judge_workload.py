@@ -7,6 +7,8 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ParamSpec
 
+import msgspec
+
 from quorumquake.checkers.client_blame import CLIENT_ANOMALY, CLIENT_CHECKERS, blame_client, note_origin
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.dropped_writes import DroppedWrites
@@ -128,6 +130,7 @@ def judge(
         interrupted=interrupted,
         exceeds_assumptions=any(beyond_assumptions(f.removeprefix("start-")) for f in history.f_names),
         warnings=[*history.warnings, *missing_checks(history, checkers), *missing_locks(spec, workload)],
+        left_out=list(spec.left_out) or msgspec.UNSET,
     )
     verdicts = run_checkers(checkers, history, context, about, report)
     about.warnings += [] if is_part else depth_warnings(spec, history)

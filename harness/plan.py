@@ -34,13 +34,14 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import TRACEPARENT
 from quorumquake.harness.core.version import own_version
 from quorumquake.harness.database import for_database
-from quorumquake.harness.deep import deep_defaults, elections_of, require_depth
+from quorumquake.harness.deep import deep_defaults, elections_of, keeps_settings, require_depth
 from quorumquake.harness.judge import require_models
 from quorumquake.harness.known_file import read_known
 from quorumquake.harness.registry import APPLICATION, make_workload, mistake_option, options_in_file
 from quorumquake.harness.registry import workload_options as resolve_options
+from quorumquake.nemesis import short_runs
 from quorumquake.nemesis.clock_faults import StaleLease
-from quorumquake.nemesis.registry import ALL, FAULTS, Selection, expand, select
+from quorumquake.nemesis.registry import ALL, FAULTS, Selection, expand, names_of, select
 from quorumquake.nemesis.restraint import narrow, require_allowed
 from quorumquake.nemesis.schedule import Schedule, complete_schedule, draw_schedule, shortest_limit_ns
 from quorumquake.nemesis.situation import Topology
@@ -102,6 +103,9 @@ def plan_run(spec: RunSpec) -> Plan:
     if spec.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in spec.nemesis:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
     selection = select(spec.nemesis, cluster.capabilities(), cluster.nodes)
+    spec = _fitted(spec)
+    kinds = tuple(kind for kind in selection.kinds if names_of([kind])[0] in spec.nemesis)
+    selection = msgspec.structs.replace(selection, kinds=kinds) if spec.left_out else selection
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
     schedule = _schedule_of(spec, selection, topology)
     if spec.is_guest:
@@ -110,6 +114,19 @@ def plan_run(spec: RunSpec) -> Plan:
         upgrade = UpgradePlan.of(spec.docker.version, spec.upgrade_to, topology, spec.time_limit_ns)
         schedule = msgspec.structs.replace(schedule, upgrade=upgrade)
     return Plan(spec, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id))
+
+
+def _fitted(spec: RunSpec) -> RunSpec:
+    """Leave out the faults of ``all`` for which the run has no time. A stored run keeps its choice."""
+    if not spec.unnamed or spec.left_out or spec.faults is not None:
+        return spec
+    election_ns = short_runs.QUICK_ELECTION_NS if spec.deep and not keeps_settings(spec) else short_runs.ELECTION_NS
+    stream = Streams(spec.seed)("left out")
+    left_out = short_runs.choose_left_out(
+        spec.nemesis, spec.unnamed, stream, limit_ns=spec.time_limit_ns, election_ns=election_ns
+    )
+    kept = tuple(name for name in spec.nemesis if name not in left_out)
+    return dataclasses.replace(spec, nemesis=kept, left_out=left_out, unnamed=spec.unnamed if left_out else ())
 
 
 def _start_traces(workload: Workload, spec: RunSpec, run_id: str) -> str:
@@ -147,7 +164,9 @@ def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology) -> Sch
             limit_ns=spec.time_limit_ns,
             calm_start=spec.simulated,
             elections=elections_of(spec),
+            calm_end_ns=short_runs.calm_end_ns(spec.time_limit_ns) if spec.left_out else 0,
         )
+        schedule = short_runs.tightened(schedule) if spec.left_out else schedule
         return schedule.with_parameters(StaleLease.kind, back_ms=round(spec.lease_step_s * 1000))
     for fault in spec.faults:
         if fault.kind in selection.skipped:
@@ -256,4 +275,6 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
     if ALL not in names:
         return dataclasses.replace(spec, nemesis=expand(names, {}))
     made = make_cluster(spec)
-    return dataclasses.replace(spec, nemesis=expand(names, made.capabilities(), made.nodes))
+    nemesis = expand(names, made.capabilities(), made.nodes)
+    unnamed = tuple(name for name in nemesis if name not in names) if cluster.owned and not cluster.simulated else ()
+    return dataclasses.replace(spec, nemesis=nemesis, unnamed=unnamed)

@@ -135,6 +135,7 @@ def draw_schedule(
     limit_ns: int,
     calm_start: bool = False,
     elections: Elections | None = None,
+    calm_end_ns: int = 0,
 ) -> Schedule:
     """Draw the faults of a main phase.
 
@@ -153,6 +154,7 @@ def draw_schedule(
         calm_start: begin with a fault of each kind that needs leaders, before others may take them away for the rest of
             a short run.
         elections: if given, each disruptive fault that aims at a leader lasts until another one is elected.
+        calm_end_ns: for this time before the limit, no fault begins but those that accompany a partition.
 
     Raises:
         UsageError: the cluster lacks the nodes for one of the kinds.
@@ -169,7 +171,7 @@ def draw_schedule(
         return Schedule.of(builder.faults, limit_ns)
     calm_ns = builder.calm_start_ns if calm_start else 0
     # The first round must end before the limit, and an exclusive fault at its end must have enough time.
-    first_round_ns = max(limit_ns // 2, limit_ns - max(exclusive_ns(kind, topology) for kind in drawn))
+    first_round_ns = max(limit_ns // 2, limit_ns - max(calm_end_ns, *(exclusive_ns(kind, topology) for kind in drawn)))
     interval_ns = max(MILLISECOND, min(interval_ns, (first_round_ns - calm_ns) // (len(drawn) + 1)))
     first = interval_ns // 2 + calm_ns  # before the first fault, the clients need time to show how fast they are
     if calm_start:
@@ -178,6 +180,6 @@ def draw_schedule(
     while True:
         jitter = streams("nemesis", "slot", slot).below(interval_ns)
         start = first + slot * interval_ns + jitter
-        if start + MARGIN_NS >= limit_ns or not builder.add_next(start):
+        if start + MARGIN_NS >= limit_ns - calm_end_ns or not builder.add_next(start):
             return Schedule.of(builder.faults, limit_ns)
         slot += 1

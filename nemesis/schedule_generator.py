@@ -13,6 +13,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.agenda import Agenda
 from quorumquake.nemesis.fault import InstantFault
 from quorumquake.nemesis.late_splits import LateSplits
+from quorumquake.nemesis.membership_faults import StoreReplacement
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, SHORTEST_NS
@@ -22,6 +23,7 @@ MAX_ATTEMPTS: Final = 6
 MAX_ATTEMPTS_UNVERIFIED: Final = 30  # for a kind of which no fault was verified in this run
 POLL_NS: Final = 200 * MILLISECOND  # until an operation that has to wait is considered again
 PATIENCE_NS: Final = 30 * SECOND  # the longest wait for the clients to recover; an election takes 10 to 20 s
+_AT_A_MAJORITY: Final = ("majority", "stores", "pds", "all")
 
 
 class ScheduleGenerator:
@@ -33,8 +35,9 @@ class ScheduleGenerator:
     starts so late that it cannot end within the main phase.
 
     On a real cluster, elections take long. There a disruptive fault waits until all clients have recovered from the
-    last one, and then lasts as long as planned. With ``one_at_a_time``, a lasting fault also waits until no other
-    one is in force. With ``late_splits``, it adds the faults that these plan.
+    last one, and then lasts as long as planned. One that takes a majority away also waits while a store is replaced,
+    which needs that majority. With ``one_at_a_time``, a lasting fault also waits until no other one is in force. With
+    ``late_splits``, it adds the faults that these plan.
 
     Times count from the first call of ``next``.
 
@@ -63,6 +66,7 @@ class ScheduleGenerator:
         self._origin: int | None = None
         self._open: dict[str, tuple[Op, int]] = {}  # the operations under way by ``f``, and when they began
         self._real = real
+        self._has_new_store = False
         self._clients = Clients()
         disruptive = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         # In a short run the wait is shorter, so that every kind occurs.
@@ -70,7 +74,8 @@ class ScheduleGenerator:
 
     def _queue_of(self, op: Op) -> object:
         """Return all that ``_must_wait`` and ``_fits`` need to know of a start."""
-        return op.f, min(self._faults[op.value["id"]].duration, SHORTEST_NS)
+        fault = self._faults[op.value["id"]]
+        return op.f, min(fault.duration, SHORTEST_NS), self._real and _takes_majority(fault)
 
     def next(self, ctx: Context) -> Op | Pending | None:
         """The next operation that is due and may begin."""
@@ -133,7 +138,12 @@ class ScheduleGenerator:
             return False
         if fault.kind not in self._verified and not self._fits(fault, now + POLL_NS):
             return False  # its last chance
-        return not self._clients.recovered and now - self._clients.disturbed_at < self._patience
+        is_recovering = not self._clients.recovered and now - self._clients.disturbed_at < self._patience
+        return is_recovering or (_takes_majority(fault) and self._is_replacing())
+
+    def _is_replacing(self) -> bool:
+        """Whether a store joins, holds regions or leaves."""
+        return self._has_new_store or any(f.endswith(StoreReplacement.kind) for f in self._open)
 
     def _has_lasting(self) -> bool:
         """Whether a lasting fault starts, is in force or stops."""
@@ -160,6 +170,8 @@ class ScheduleGenerator:
     def _go_on(self, fault: PlannedFault, current: Op, began: int, done: Op) -> None:
         """After a start, plan the stop, or another attempt if it failed. Repeat a stop that failed."""
         again = done.time + RETRY_NS
+        if fault.kind == StoreReplacement.kind and not done.error:
+            self._has_new_store = not _is_stop(done)
         if _is_stop(done):
             if done.error:
                 self._agenda.add(again, current, stop=True)
@@ -196,6 +208,10 @@ class ScheduleGenerator:
 
 def _is_stop(op: Op) -> bool:
     return op.f.startswith("stop-")
+
+
+def _takes_majority(fault: PlannedFault) -> bool:
+    return bool(FAULTS[fault.kind].recovery_ms) and fault.plan.get("on") in _AT_A_MAJORITY
 
 
 def _is_exclusive(op: Op) -> bool:

@@ -24,6 +24,7 @@ from quorumquake.reports.markdown import table_row, text_cell
 from quorumquake.reports.reach import missed_words
 from quorumquake.reports.terminal import Page
 from quorumquake.reports.text import count, escaped, listed, printable
+from quorumquake.reports.wording import left_out_words
 
 _STYLES: Final = {
     "valid": "green",
@@ -62,6 +63,7 @@ class RunOutcome(msgspec.Struct):
         info_errors: how many operations of unknown outcome ended with each error.
         reach: what the servers did during the run.
         missing: only if this is no run, but the verdict on what a gate requires: what its runs did not reach.
+        left_out: the nemeses of ``all`` for which the run had no time.
     """
 
     code: ExitCode
@@ -78,6 +80,7 @@ class RunOutcome(msgspec.Struct):
     info_errors: dict[str, int] = {}
     reach: Reach | msgspec.UnsetType = msgspec.UNSET
     missing: list[str] | msgspec.UnsetType = msgspec.UNSET
+    left_out: list[str] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def verdict(self) -> str:
@@ -148,6 +151,8 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
     interrupted = [outcome for outcome in outcomes.values() if outcome.code == ExitCode.INTERRUPTED]
     if interrupted:
         page.add(f"{len(outcomes) - len(interrupted)} of {count(len(outcomes), 'run')} ended before the interruption")
+    left_out = Counter(name for outcome in outcomes.values() for name in outcome.left_out or ())
+    page.add(left_out_words([f"{name} in {count(runs, 'run')}" for name, runs in left_out.most_common()]))
     page.add(missed_by_all(outcomes.values()))
     for name, outcome in outcomes.items():
         if outcome.code not in (ExitCode.VALID, ExitCode.INTERRUPTED):

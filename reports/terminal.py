@@ -48,6 +48,7 @@ from quorumquake.reports.wording import (
     incident_summary,
     incident_words,
     leading_anomaly,
+    left_out_words,
     modes_used,
     reading_words,
     served_words,
@@ -150,6 +151,7 @@ def run_text(
     page = Page()
     page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
     page.add(summary(results, seen))
+    page.add(left_out_words(results.left_out or ()))
     page.add(missed_line(results))
     _add_anomalies(page, results, "the report explains" if report else "")
     page.blank()

@@ -174,6 +174,12 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
     return f"{upper_first('; '.join(reasons)) or 'No checker reached a verdict'}. {done}."
 
 
+def left_out_words(names: Sequence[str]) -> str:
+    """Name the faults for which a run has no time; empty if there are none."""
+    faults = ", ".join(printable(name, _NAME) for name in names)
+    return faults and f"Faults left out for lack of time: {faults}. Raise --time-limit, or name them with --nemesis."
+
+
 def reading_words(results: Results) -> str:
     """``register history, 4,018 operations, Jepsen's EDN, initial value 0 assumed``; empty for a run."""
     reading = results.reading

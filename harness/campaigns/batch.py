@@ -63,6 +63,7 @@ def run_one(spec: RunSpec) -> RunOutcome:
         known=finished.results.known,
         assumed=finished.results.assumptions(),
         reach=finished.results.reach,
+        left_out=finished.results.left_out,
         info_errors=_info_errors(finished),
     )
 

@@ -18,6 +18,7 @@ from quorumquake.harness.judge_run import history_of, judge_run
 from quorumquake.harness.known_file import read_known
 from quorumquake.harness.registry import workload_class
 from quorumquake.harness.stored_run import read_results, read_spec
+from quorumquake.nemesis.registry import expand
 from quorumquake.reports.comparison import AFTER, ComparedRun, Side, Upgrade, compare_sides
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.many_runs import verdict_of
@@ -124,7 +125,8 @@ def _test_of(spec: RunSpec, *, names_upgrade: bool) -> str:
     changed = {name: value for name, value in spec.workload_options.items() if value != usual.get(name)}
     options = [f"{name}={value}" for name, value in changed.items() if "\n" not in str(value)]  # not whole files
     upgrade = "; upgrade" if spec.upgrade_to and names_upgrade else ""
-    return f"{' '.join([spec.workload, *options])}; {', '.join(spec.nemesis) or 'no faults'}{upgrade}"
+    faults = expand([*spec.nemesis, *spec.left_out], {}) if spec.left_out else spec.nemesis  # whatever the seed chose
+    return f"{' '.join([spec.workload, *options])}; {', '.join(faults) or 'no faults'}{upgrade}"
 
 
 def _require_same_tests(a: Sequence[RunSpec], b: Sequence[RunSpec], test_of: Callable[[RunSpec], str]) -> None:

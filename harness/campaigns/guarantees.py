@@ -125,7 +125,8 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
             for name in spec.nemesis
             if possible is None or name in possible or (spec.is_guest and not guarantee.nemesis)
         )
-        yield dataclasses.replace(spec, nemesis=names, extends=not cluster.simulated and not spec.is_guest)
+        extends = not cluster.simulated and not spec.is_guest
+        yield dataclasses.replace(spec, nemesis=names, unnamed=(), extends=extends)  # the promise names its faults
 
 
 def _obstacle(specs: Sequence[RunSpec]) -> str:

@@ -48,7 +48,7 @@ from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.progress import LiveLine
 from quorumquake.reports.text import as_json, say, show
-from quorumquake.reports.wording import tested_cluster
+from quorumquake.reports.wording import left_out_words, tested_cluster
 
 
 def run(
@@ -110,9 +110,11 @@ def _scenario_or_workload(
 
 
 def _name_skipped(plan: Plan) -> None:
-    """Name the faults that a real cluster cannot have here, unless a scenario has chosen the faults."""
+    """Name the faults that a real cluster cannot have here or in this time, unless a scenario has chosen them."""
     if (skipped := plan.selection.describe_skipped()) and not plan.spec.simulated and plan.spec.faults is None:
         say(f"faults that are not available here: {skipped}")
+    if plan.spec.left_out:
+        say(left_out_words(plan.spec.left_out))
 
 
 def _forecast_memory(spec: RunSpec) -> None:

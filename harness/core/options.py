@@ -189,6 +189,8 @@ class RunSpec:
 
     Attributes:
         extends: whether the main phase goes on, for as long again at most, until the run has shown enough.
+        unnamed: the nemeses that only ``all`` asks for in Docker. A short run may leave them out.
+        left_out: those that it has left out. They are not in ``nemesis``.
         accepted: the content of the file for ``known``, which may change.
         client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
@@ -319,6 +321,8 @@ class RunSpec:
     faults: tuple[PlannedFault, ...] | None = None
     operations: tuple[PlannedOp, ...] | None = None
     extends: bool = False
+    unnamed: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
     accepted: tuple[KnownAnomaly, ...] = ()
     client_reason: str = ""
     server: str = ""
@@ -386,7 +390,9 @@ class RunSpec:
         omitted = {"out"}
         if self.extends and self.time_limit_s == limit.read(limit.default):  # a given limit is kept
             omitted.add(limit.name)
-        for table, values in ((RUN, self), (SERVERS, self.docker)):
+        named = tuple(name for name in self.nemesis if name not in self.unnamed)
+        asked = dataclasses.replace(self, nemesis=("all", *named)) if self.unnamed else self
+        for table, values in ((RUN, asked), (SERVERS, self.docker)):
             for each in table.values() if values else ():
                 if each.name not in omitted and each.applies(self.cluster_choice):
                     words += each.words(getattr(values, each.field))

@@ -207,6 +207,7 @@ class Results(msgspec.Struct):
         failure: the error with which the run ended, in one sentence.
         incidents: what happened, the most important first. There are none unless ``valid`` is False.
         reach: what the servers did during a run; unset if the cluster cannot say.
+        left_out: the nemeses of ``all`` for which the run had no time; unset if there are none.
     """
 
     schema_version: int = 1
@@ -230,6 +231,7 @@ class Results(msgspec.Struct):
     failure: str = ""
     incidents: list[Incident] = []
     reach: Reach | msgspec.UnsetType = msgspec.UNSET
+    left_out: list[str] | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
         """Return the anomalies of all verdicts. Those that another cause may explain follow the others."""

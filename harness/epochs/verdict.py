@@ -71,6 +71,8 @@ def judge_epochs(
     claim = claim_of(spec, workload)
     about = Results(cluster=spec.cluster, workload=spec.workload, claim=claim, interrupted=interrupted)
     about.asked = list(check.models or spec.model or [claim])
+    if spec.left_out:
+        about.left_out = list(spec.left_out)
     report(about)
     run = _Run(folder, check, Merger(about), report)
     for epoch in epochs_of(folder):

@@ -169,3 +169,12 @@ def test_the_wait_for_the_clients_has_a_limit():
 
 def test_in_a_short_run_a_fault_starts_while_there_is_time_to_undo_it():
     assert kills_on_a_real_cluster(20, 1000)[0] == (10, "start-kill")
+
+
+@pytest.mark.parametrize(("on", "begins_s"), [("all", 60), ("majority", 60), ("one", 20)])
+def test_on_a_real_cluster_no_majority_stops_while_a_store_is_replaced(on, begins_s):
+    replacement = PlannedFault(1, "store-replacement", 10 * SECOND, 50 * SECOND, {})
+    stop = PlannedFault(2, "stop", 20 * SECOND, 2 * SECOND, {"on": on, "nodes": ["kv1"]})
+    done = play([replacement, stop], lambda _time, _f: False, limit_s=300, real=True)
+    assert (begins_s, "start-stop") in done
+    assert (done.index((begins_s, "start-stop")) > done.index((60, "stop-store-replacement"))) is (on != "one")
