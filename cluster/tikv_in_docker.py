@@ -196,7 +196,7 @@ class DockerCluster(TikvCluster):
             found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
         if self.zoned and len(self.zoned.zones.names) != ZONES:
             found[PLACE_REPLICAS] = Capability(available=False, reason=f"placement needs {ZONES} zones")
-        return distant.without_local_faults(found) if self._distant else found
+        return distant.possible_faults(self._engine, found) if self._distant else found
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Create the cluster unless it exists, and wait until it serves.

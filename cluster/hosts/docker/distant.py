@@ -34,6 +34,7 @@ _RELEASE_S: Final = 5.0  # for the lock of a process that was just killed to end
 _CLOCK_READINGS: Final = 10
 # The engine keeps this file of each container in its own folder.
 _MEASURE: Final = "import shutil; disk = shutil.disk_usage('/etc/hostname'); print(disk.free, disk.total)"
+_NO_FREEZER: Final = Capability(False, "rootless Docker freezes containers only with cgroup v2 and systemd")
 _NEED_THIS_MACHINE: Final = {"skew", "drift", "step_monotonic", "degrade", QUEUED_DELAY, *ASPECTS}
 
 
@@ -192,9 +193,10 @@ def disk_space(engine: Engine) -> tuple[int, int]:
     return free, size
 
 
-def without_local_faults(found: Mapping[str, Capability]) -> dict[str, Capability]:
-    """Take away the faults that need the processes or the sockets of the nodes."""
-    return {name: NEEDS_THIS_MACHINE if name in _NEED_THIS_MACHINE else each for name, each in found.items()}
+def possible_faults(engine: Engine, found: Mapping[str, Capability]) -> dict[str, Capability]:
+    """Take away the faults that need the processes or the sockets of the nodes, or cgroups that the engine lacks."""
+    left = {name: NEEDS_THIS_MACHINE if name in _NEED_THIS_MACHINE else each for name, each in found.items()}
+    return left | ({"pause": _NO_FREEZER} if engine.info.get("CgroupDriver") == "none" else {})
 
 
 def distant_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
@@ -207,6 +209,6 @@ def distant_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
         try_commands(engine, [["env"]])
     except EnvironmentFailure as failure:
         raise NoHelpers(str(failure)) from None
-    found = without_local_faults(NodeNetworks(list, partial(try_commands, engine)).capabilities())
+    found = possible_faults(engine, NodeNetworks(list, partial(try_commands, engine)).capabilities())
     found |= dict.fromkeys(("clock", "disks"), NEEDS_THIS_MACHINE)
     return sorted((found | {"kill, stop, pause": Capability(available=True)}).items())
