@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ClassVar, Final
 
@@ -16,6 +16,7 @@ from quorumquake.cluster.api import OnStep, ignore_step
 from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.listed.file import HostsFile, ListedNode
 from quorumquake.cluster.hosts.pods.api import Namespace
+from quorumquake.cluster.hosts.pods.down_times import PD, DownTimes
 from quorumquake.cluster.hosts.pods.helpers import NAME, Helpers
 from quorumquake.cluster.hosts.pods.host import PodHost
 from quorumquake.cluster.hosts.pods.job import OWN_POD, OWN_UID
@@ -30,13 +31,10 @@ from quorumquake.cluster.with_hosts import ClusterWithHosts
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.options import RunSpec
 
-DOWN_S: Final = 120.0  # after 5 minutes, Operator v1 deletes an unhealthy member of PD with its volume
 _LOOK_S: Final = 5.0
 _ROLES: Final = ("pd", "tikv")
-_SELECTORS: Final = (  # of Operator v1 and v2
-    "app.kubernetes.io/managed-by=tidb-operator,app.kubernetes.io/instance={name},app.kubernetes.io/component={role}",
-    "pingcap.com/managed-by=tidb-operator,pingcap.com/cluster={name},pingcap.com/component={role}",
-)
+_V1: Final = "app.kubernetes.io/managed-by=tidb-operator,app.kubernetes.io/component="
+_V2: Final = "pingcap.com/managed-by=tidb-operator,pingcap.com/component="
 
 
 class _Pods(HostsFile, frozen=True):
@@ -56,15 +54,17 @@ class KubernetesCluster(ClusterWithHosts):
     """
 
     def __init__(self, spec: RunSpec, proxy: Proxy | None) -> None:
-        namespace, _, self.cluster_name = spec.cluster_choice.place.partition("/")
+        namespace, _, name = spec.cluster_choice.place.partition("/")
         self.is_inside = OWN_POD in os.environ
         self.space = Namespace(namespace, "" if self.is_inside else spec.context)
         self._image = spec.image
         with ThreadPoolExecutor(1) as thread:  # the caller may have an event loop
-            self.pods = thread.submit(asyncio.run, _find_pods(self.space, self.cluster_name)).result()
+            self.pods = thread.submit(asyncio.run, _find_pods(self.space, name)).result()
+        self.cluster_name = _name_in_v1(self.pods[0]) or name
         has_tls = any(pod.volume_at("/var/lib/pd-tls") for pod in self.pods)
         self.secret = (f"{self.cluster_name}-cluster-client-secret", str(MOUNTED)) if has_tls else None
         self.alarm = ""
+        self._down_times = DownTimes([pod.name for pod in self.pods if pod.role == "pd"])
         self._guard: asyncio.Task[None] | None = None
         file = _Pods(nodes={pod.name: _listed(pod) for pod in self.pods})
         url = ",".join(f"{node.advertised}:{node.ports[0]}" for node in file.nodes.values() if node.role == "pd")
@@ -109,15 +109,18 @@ class KubernetesCluster(ClusterWithHosts):
         if replicas < 3 and self._needs:
             raise UsageError(f"with max-replicas = {replicas}, one store is the majority of a region: use no faults")
 
+    async def require_calm(self, targets: Collection[str]) -> None:
+        """Also spare a member of PD that has had many outages."""
+        for reason in filter(None, (self._down_times.why_spared(name, time.monotonic()) for name in targets)):
+            raise EnvironmentFailure(reason)
+        await super().require_calm(targets)
+
     async def _watch_health(self) -> None:
-        """Raise the alarm when a node has been down for ``DOWN_S``, whether by a fault or not."""
-        since: dict[str, float] = {}
+        """Raise the alarm when a node has been down for too long, whether by a fault or not."""
         while not self.alarm:
             await asyncio.sleep(_LOOK_S)
-            now = time.monotonic()
-            since = {name: since.get(name, now) for name in await self._down()}
-            if late := [name for name, began in since.items() if now - began >= DOWN_S]:
-                self.alarm = f"{late[0]} was down for {DOWN_S:g} s, so the run has ended all faults: look after it now"
+            if reason := self._down_times.note(await self._down(), time.monotonic()):
+                self.alarm = f"{reason}, so the run has ended all faults: look after it now"
         self._pod_nodes.servers.given_up = True
 
     async def _down(self) -> list[str]:
@@ -126,9 +129,9 @@ class KubernetesCluster(ClusterWithHosts):
         down = [name for name, host in self._pod_nodes.pods.items() if not host.serves]
         with contextlib.suppress(Exception):  # the watch must go on
             async with asyncio.timeout(3 * _LOOK_S):
-                down += [each.name for each in await self._api.members() if not each.healthy]
+                down += [each.name.partition(".")[0] for each in await self._api.members() if not each.healthy]
                 return down + [self._api.name_at(s.address) for s in await self._api.stores() if s.state != "Up"]
-        return [*down, "PD"]
+        return [*down, PD]
 
     async def stop(self) -> None:
         """Also disconnect from Kubernetes."""
@@ -145,19 +148,36 @@ class KubernetesCluster(ClusterWithHosts):
 
 
 async def _find_pods(space: Namespace, name: str) -> list[Pod]:
-    found: dict[str, Pod] = {}
-    try:
+    """The label ``instance`` of Operator v1 can differ from the cluster's name, and several clusters can share it."""
+
+    async def find(labels: str, more: str = "") -> list[Pod]:
+        found = []
         for role in _ROLES:
-            for selector in (each.format(name=name, role=role) for each in _SELECTORS):
-                pods = (Pod(each, role, selector) for each in await space.find("pods", labelSelector=selector))
-                found |= {pod.name: pod for pod in pods if pod.container}
+            selector = f"{labels}{role}{more}"
+            found += [Pod(each, role, selector) for each in await space.find("pods", labelSelector=selector)]
+        return [pod for pod in found if pod.container]
+
+    try:
+        pods = [pod for pod in await find(_V1) if _name_in_v1(pod) == name]
+        pods = pods or await find(_V1, f",app.kubernetes.io/instance={name}")
+        found = {pod.name: pod for pod in (*pods, *await find(_V2, f",pingcap.com/cluster={name}"))}
     finally:
         await space.close()
     for role in _ROLES:
         if not any(pod.role == role for pod in found.values()):
             where = f"the namespace {space.name}" + (f" of the context {space.context}" if space.context else "")
             raise UsageError(f"{where} has no pod that TiDB Operator has labelled as {role} of the cluster {name}")
+    if len(names := sorted(set(map(_name_in_v1, found.values())) - {""})) > 1:
+        raise UsageError(
+            f"the clusters {' and '.join(names)} share the label {name}: name one, as in k8s://{space.name}/{names[0]}"
+        )
     return [found[pod] for pod in sorted(found)]
+
+
+def _name_in_v1(pod: Pod) -> str:
+    """Return the name of a pod's TidbCluster, after which Operator v1 names its service; empty under v2."""
+    name, suffix, _ = pod.raw["spec"].get("subdomain", "").rpartition(f"-{pod.role}-peer")
+    return name if suffix and "pingcap.com/cluster" not in pod.raw["metadata"]["labels"] else ""
 
 
 def _listed(pod: Pod) -> ListedNode:
@@ -169,6 +189,6 @@ def _listed(pod: Pod) -> ListedNode:
     if not ports or not spec.get("subdomain") or "podIP" not in pod.raw["status"]:
         raise EnvironmentFailure(f"the cluster is degraded: the pod {pod.name} has no address, name or port")
     host = f"{spec.get('hostname', pod.name)}.{spec['subdomain']}.{pod.raw['metadata']['namespace']}"
-    host += ".svc" * (_SELECTORS[0].partition("=")[0] in pod.selector)
+    host += ".svc" * (_V1 in pod.selector)
     numbers = tuple(port["containerPort"] for port in ports)
     return ListedNode(pod.role, pod.raw["status"]["podIP"], numbers, "", container=pod.name, advertised=host)

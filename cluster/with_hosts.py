@@ -52,13 +52,13 @@ class ClusterWithHosts:
         self._cluster, self.hosts_file = cluster, file
         self.nodes = tuple(Node(name, node.role) for name, node in file.nodes.items())
         self._api = GuestApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
-        habits, of_pd, self.meter = None, [], None
+        habits, self._pd, self.meter = None, None, None
         if self._api is not None:
             open_api = partial(PdApi, cluster.pd_addresses, access=cluster.access)
             self.meter = StoreMeter(open_api, self._api.name_at, every_s=0)
-            habits, of_pd = _RestartedByOthers(self._api, self.meter), [PdFaults(self._api, self._api.name_at)]
+            habits, self._pd = _RestartedByOthers(self._api, self.meter), PdFaults(self._api, self._api.name_at)
         self.listed = self._nodes_of(file, habits)
-        self.faults = CombinedFaults(self.listed.servers, self.listed.networks, *of_pd)
+        self.faults = CombinedFaults(self.listed.servers, self.listed.networks, self._pd)
         self._needs: Collection[str] = ()
 
     def _nodes_of(self, file: HostsFile, habits: Habits | None) -> ListedNodes:
@@ -107,19 +107,20 @@ class ClusterWithHosts:
         """
         on_step("examining and reserving the nodes")
         await self.listed.prepare(self._needs)
-        if self._api is not None:
+        if self._api is not None and self._pd is not None:
             await self._api.require_sound()
             if self._needs and self._api.keys[0]:
                 on_step("splitting off the regions of this run")
-                await self._api.separate(split_keys)
+                self._pd.keep_borders(await self._api.separate(split_keys))
             await self.faults.look()
 
     async def _require_listed_cluster(self) -> None:
         if self._api is not None:
             await self._api.require_listed_cluster(self._path)
 
-    async def require_calm(self) -> None:
+    async def require_calm(self, targets: Collection[str]) -> None:
         """Raise an EnvironmentFailure unless all servers run, and this run still has them reserved."""
+        del targets
         await self.listed.reserve()
         await self.listed.require_running()
 
@@ -137,6 +138,8 @@ class ClusterWithHosts:
     async def stop(self) -> None:
         """Release the nodes, and disconnect."""
         try:
+            if self._pd is not None:
+                await self._pd.close()
             await self.listed.close()
             if self._api is not None:
                 await self._api.close()

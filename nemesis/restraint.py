@@ -117,8 +117,8 @@ class Restrained(Protocol):
 
     hosts_file: HostsFile
 
-    async def require_calm(self) -> None:
-        """Raise an EnvironmentFailure unless all its servers run."""
+    async def require_calm(self, targets: Sequence[str]) -> None:
+        """Raise an EnvironmentFailure unless all its servers run, and these can bear another fault."""
         ...
 
 
@@ -139,6 +139,6 @@ async def admit(kind: str, injection: Injection, cluster: Restrained) -> None:
     else:
         return
     try:
-        await cluster.require_calm()
+        await cluster.require_calm(injection.targets)
     except EnvironmentFailure as failure:
         raise NotApplicable(str(failure)) from None

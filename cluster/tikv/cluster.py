@@ -110,6 +110,7 @@ class TikvCluster(HostCluster):
             await split_at(self.api, split_keys)
             await wait_until_ready(self.api, stores, check)
             await spread_leaders(self.api, split_keys)
+            self.pd.keep_borders(split_keys)
         with contextlib.suppress(PdError):
             self.facts["pd_version"] = await self.api.version()
             self.facts["stores"] = {
@@ -122,6 +123,7 @@ class TikvCluster(HostCluster):
 
     async def stop(self) -> None:
         """Close the connections to PD, and those of the clients."""
+        await self.pd.close()
         await self.client_links.close()
         await self.api.close()
 

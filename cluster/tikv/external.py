@@ -111,7 +111,7 @@ class ExternalCluster:
         if self.proxy is not None:
             for address in (store["address"] for store in self._facts.get("stores", ())):
                 host, _, port = address.rpartition(":")
-                detour = await self.proxy.route((host.strip("[]"), int(port)))
+                detour = await self.proxy.route((self.access.address_of(host), int(port)))
                 self.routes.append(f"{address}={detour[0]}:{detour[1]}")
 
     async def stop(self) -> None:

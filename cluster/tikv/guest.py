@@ -27,7 +27,6 @@ class GuestApi(PdApi):
         super().__init__(addresses, timeout_s, access)
         self.keys: tuple[bytes, bytes] = (b"", b"")
         self._file = file
-        self._sees_neighbours = False
 
     def name_at(self, address: str) -> str:
         """Return the name of the node at ``HOST:PORT``, or the address if the file has none."""
@@ -50,42 +49,45 @@ class GuestApi(PdApi):
         await super().resign_leader()
 
     async def regions(self) -> list[Region]:
-        """Return the regions of the run. PD is not asked for all, of which it may have a million."""
+        """Return the regions that have only keys of the run."""
+        if not (found := await self.regions_and_neighbours()):
+            return []
+        start, end = map(self.encode, self.keys)
+        return [each for each in found if start <= each.start and b"" < each.end <= end]
+
+    async def regions_and_neighbours(self) -> list[Region]:
+        """Return the regions at the run's keys. PD is not asked for all, of which it may have a million."""
         if not self.keys[0]:
             return []
         await self.key_prefix()
         start, end = map(self.encode, self.keys)
         query = f"key={quote(start, safe='')}&end_key={quote(end + bytes(1), safe='')}&limit={_MOST_REGIONS}"
-        found = [region_from(entry) for entry in (await self._ask("GET", f"/regions/key?{query}")).get("regions") or ()]
-        own = [each for each in found if self._sees_neighbours or (start <= each.start and b"" < each.end <= end)]
-        return sorted(own, key=lambda region: region.start)
+        found = (await self._ask("GET", f"/regions/key?{query}")).get("regions") or ()
+        return sorted(map(region_from, found), key=lambda region: region.start)
 
-    async def separate(self, split_keys: Sequence[bytes]) -> None:
-        """Split at both ends of the run's keys; then split its own regions, and spread their leaders.
+    async def separate(self, split_keys: Sequence[bytes]) -> list[bytes]:
+        """Split at both ends of the run's keys, then its own regions, and spread their leaders; return all borders.
 
         Raises:
             EnvironmentFailure: PD does not split them in time.
         """
-        self._sees_neighbours = True
-        try:
-            await split_at(self, self.keys)
-        finally:
-            self._sees_neighbours = False
+        await split_at(self, self.keys)
         inside = [key for key in split_keys if self.keys[0] < key < self.keys[1]]
         await split_at(self, inside)
         await spread_leaders(self, inside)
+        return [*self.keys, *inside]
 
     async def servers(self) -> list[ListedNode]:
         """Return PD's members and the stores of TiKV. ``address`` is what they advertise, and ``reach`` is empty."""
         members = (await self._ask("GET", "/members")).get("members") or ()
         stores = [entry["store"] for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
         found = [
-            _server("pd", each, [urlsplit(each[key][0]).netloc for key in ("client_urls", "peer_urls")])
+            _server("pd", [urlsplit(each[key][0]).netloc for key in ("client_urls", "peer_urls")])
             for each in members
             if each.get("client_urls")
         ]
         found += [
-            _server("tikv", each, [each["address"], each.get("status_address", "")])
+            _server("tikv", [each["address"], each.get("status_address", "")])
             for each in stores
             if each.get("state_name") != "Tombstone" and not _is_other_engine(each)
         ]
@@ -134,9 +136,7 @@ def _is_other_engine(store: dict[str, Any]) -> bool:
     return any(each["key"] == "engine" and each["value"].startswith("tiflash") for each in store.get("labels") or ())
 
 
-def _server(role: str, entry: dict[str, Any], addresses: Sequence[str]) -> ListedNode:
-    """TiUP names the unit after role and port, and keeps the logs beside the folder bin."""
+def _server(role: str, addresses: Sequence[str]) -> ListedNode:
+    """TiUP names the unit after role and port."""
     ports = tuple(int(address.rpartition(":")[2]) for address in addresses if address)
-    folder, _, last = str(entry.get("deploy_path", "")).rpartition("/")
-    logs = (f"{folder}/log/{role}.log", f"{folder}/log/{role}_stderr.log") if last == "bin" else ()
-    return ListedNode(role, addresses[0].rpartition(":")[0], ports, "", f"{role}-{ports[0]}.service", logs=logs)
+    return ListedNode(role, addresses[0].rpartition(":")[0], ports, "", f"{role}-{ports[0]}.service")

@@ -195,6 +195,10 @@ class PdApi:
         found = await self._ask("GET", "/regions")
         return sorted((region_from(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
 
+    async def regions_and_neighbours(self) -> list[Region]:
+        """Return ``regions``, and those beside them. A subclass that hides regions shows them only here."""
+        return await self.regions()
+
     async def region_of(self, key: bytes) -> Region | None:
         """Return the region of a key."""
         return next((region for region in await self.regions() if region.contains(self.encode(key))), None)

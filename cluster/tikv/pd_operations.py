@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, StoreInfo, until
+from quorumquake.cluster.tikv.readiness import spread_leaders
 
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
 LEAD_S: Final = 30.0  # to move the leaders of all regions
+BORDERS_S: Final = 10.0  # between two looks for borders that PD has removed
 
 SCHEDULERS: Final[Mapping[str, str]] = {
     "leader": "shuffle-leader-scheduler",
@@ -33,6 +36,40 @@ class PdFaults:
         self._pd_leader: str | None = None
         self._regions: list[Region] = []
         self._stores: dict[int, str] = {}  # the names of the stores by id
+        self._borders: list[bytes] = []  # the keys at which regions must begin
+        self._keeper: asyncio.Task[None] | None = None
+        self._may_spread = True
+
+    def keep_borders(self, keys: Sequence[bytes]) -> None:
+        """Until ``close``, split again at each of these keys if PD, and not ``merge_region``, has merged there.
+
+        PD merges small regions an hour after their split, and a long run would go on in a single one.
+        """
+        self._borders = list(keys)
+        if keys and self._keeper is None:
+            self._keeper = asyncio.create_task(self._keep_borders(), name="border watch")
+
+    async def _keep_borders(self) -> None:
+        has_split = False
+        while True:
+            await asyncio.sleep(BORDERS_S)
+            with contextlib.suppress(PdError):  # the next look may be better
+                # A new leader of PD may list old regions, but without their leaders.
+                regions = [each for each in await self._api.regions_and_neighbours() if each.leader]
+                borders = ((key, self._api.encode(key)) for key in self._borders)
+                if lost := [key for key, at in borders if any(r.start != at and r.contains(at) for r in regions)]:
+                    has_split = True
+                    await self._api.split(lost)
+                elif has_split and self._may_spread:
+                    has_split = False
+                    await spread_leaders(self._api, self._borders)
+
+    async def close(self) -> None:
+        """Keep the borders no longer."""
+        keeper, self._keeper = self._keeper, None
+        if keeper is not None:
+            keeper.cancel()
+            await asyncio.wait([keeper])
 
     async def look(self) -> None:
         """Ask PD for the leaders. If PD does not answer, it has no known leader, and the regions stay as they were."""
@@ -84,6 +121,7 @@ class PdFaults:
 
     async def lead_from(self, replica: int) -> Evidence:
         """Transfer the leadership of each region to its replica with this number."""
+        self._may_spread = False
 
         async def led_by_others() -> int:
             regions = await self._api.regions()
@@ -146,6 +184,7 @@ class PdFaults:
             return Evidence(verified=False, measured={"regions": len(regions)})
         source, target = regions[at], regions[at - 1] if at else regions[at + 1]
         await self._api.merge(source.id, target.id)
+        self._borders = [key for key in self._borders if self._api.encode(key) != max(source.start, target.start)]
 
         async def merged() -> bool:
             return source.id not in {region.id for region in await self._api.regions()}

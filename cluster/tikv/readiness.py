@@ -109,7 +109,7 @@ async def split_at(api: PdApi, keys: Sequence[bytes]) -> None:
     """
 
     async def split_missing() -> int:
-        starts = {region.start for region in await api.regions() if region.leader}
+        starts = {region.start for region in await api.regions_and_neighbours() if region.leader}
         missing = [key for key in keys if api.encode(key) not in starts]
         if missing:
             await api.split(missing)

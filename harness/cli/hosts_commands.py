@@ -145,6 +145,7 @@ async def _examine(nodes: ListedNodes, name: str) -> list[Finding]:
     listed, file = nodes.file.nodes[name], nodes.file
     try:
         status, residue = (await nodes.servers[name].state()).status, await nodes.residue(name)
+        nodes.hosts[name].require_usable()
         if status != "running" or residue:
             return [
                 (name, "wrong", f"it has {residue}" if residue else f"{listed.unit or listed.container} is {status}")
@@ -162,6 +163,8 @@ async def _examine(nodes: ListedNodes, name: str) -> list[Finding]:
         (name, "missing", f"{', '.join(faults)}: {reason}") if reason else (name, "ok", f"{', '.join(faults)}{how}")
         for reason, faults in by_reason.items()
     ]
+    if logs := nodes.hosts[name].log_files():
+        findings.append((name, "ok", f"logs: {', '.join(logs)}"))
     if not await nodes.servers[name].answers():
         findings.append((name, "missing", f"this machine cannot connect to {nodes.servers[name].host_port}"))
     return findings

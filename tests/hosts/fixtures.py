@@ -37,6 +37,7 @@ def bed(tmp_path_factory):
 def small_servers(bed):
     for number in NUMBERS:
         bed.sh(number, "cat >/server.pl", input=SERVER)
+        bed.sh(number, """install -o tidb /dev/null "/tmp/it's a log" """)
         bed.add_unit(number, "db", "/usr/bin/perl /server.pl", "RestartSec=100ms", "StartLimitInterval=0")
     return bed
 

@@ -192,7 +192,7 @@ def test_tiflash_and_tombstones_are_no_nodes_and_a_store_that_is_down_degrades_t
     ]
     api = guest_of(monkeypatch, {"/stores": {"stores": [{"store": each} for each in stores]}})
     (found,) = asyncio.run(api.servers())
-    assert (found.unit, found.ports, found.logs[0]) == ("tikv-20160.service", (20160, 20180), "/d/log/tikv.log")
+    assert (found.unit, found.ports, found.logs) == ("tikv-20160.service", (20160, 20180), ())
     monkeypatch.setattr("quorumquake.cluster.tikv.guest.SETTLE_S", 0.01)
     with pytest.raises(EnvironmentFailure, match="degraded: the store a:20160 is Down"):
         asyncio.run(api.require_sound())

@@ -11,11 +11,13 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.helper import HOST_PATHS
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
 from quorumquake.cluster.hosts.listed.container import JOB
+from quorumquake.cluster.hosts.listed.file import DOCKER, HostsFile, ListedNode
+from quorumquake.cluster.hosts.listed.nodes import ListedNodes
 from quorumquake.harness.core.errors import ExitCode
 from tests.cluster.docker.shell import LANE, Shell
 from tests.hosts import contract
 from tests.hosts.bed import wait_for
-from tests.hosts.compose import PD, project, tikv_services
+from tests.hosts.compose import project, tikv_services
 from tests.hosts.fixtures import OWN, SERVER, verified_kinds
 
 pytestmark = pytest.mark.xdist_group("compose")
@@ -66,11 +68,38 @@ def test_each_fault_is_verified_and_undoes_itself_if_the_harness_is_killed(small
     wait_for(lambda: state_of(docker_engine, containers) == before)
 
 
+def test_a_panic_is_found_in_the_log_file_of_a_container(docker_engine, tmp_path):
+    with contextlib.closing(Engine()) as engine:
+        ensure_pause_image(engine)
+    script = "trap 'echo panic: planted >>tikv.log; exit 1' USR2; echo panic: old >tikv.log; echo up; sleep 600 & wait"
+    volumes = [f"{path}:{path}:ro" for path in HOST_PATHS if tmp_path.joinpath(path).exists()]
+    options = {"entrypoint": ["/bin/sh", "-c", script, "--log-file", "tikv.log"], "working_dir": "/work"}
+    container = docker_engine.containers.run(PAUSE_IMAGE, volumes=volumes, network_mode="none", detach=True, **options)
+    file = HostsFile(nodes={"kv1": ListedNode("tikv", "127.0.0.1", (1,), DOCKER, container=container.name)})
+
+    async def main():
+        nodes = ListedNodes(file, tmp_path)
+        try:
+            await nodes.servers["kv1"].state()
+            container.kill("SIGUSR2")
+            container.wait()
+            await nodes.servers.watch()
+            return nodes.servers.exits.found(0)
+        finally:
+            await nodes.close()
+
+    try:
+        wait_for(container.logs)
+        assert [(each.cause, each.lines) for each in asyncio.run(main())] == [("crash", ["panic: planted"])]
+    finally:
+        container.remove(force=True)
+
+
 def test_the_bank_is_valid_over_tls_on_servers_with_names_of_their_own_network(standin_images, tmp_path):
     pd_image, kv_image, tag = standin_images
     images = f"{pd_image}:{tag}", f"{kv_image}:{tag}"
     services, tls = tikv_services(tmp_path, *images, lambda _: ["--raft-tick=300ms"])
-    shell, url = Shell(tmp_path, standin_images), f"pd://{PD}:2379"
+    shell, url = Shell(tmp_path, standin_images), "pd://pd:2379"
     with project(tmp_path, f"tikv{LANE}", services):
 
         def draft():
@@ -78,6 +107,8 @@ def test_the_bank_is_valid_over_tls_on_servers_with_names_of_their_own_network(s
             return "[nodes.kv3]" in text and text
 
         (tmp_path / "hosts.toml").write_text(wait_for(draft))
+        examined = shell.run("doctor", "--cluster", url, *tls, "--hosts", "hosts.toml")
+        assert "client-go has read a key by TLS" in examined.stdout, examined.stdout + examined.stderr
         options = ("--nemesis", "partition,kill,pause", "--time-limit", "60", "--rate", "40", "--concurrency", "6")
         done = shell.run_until_known(
             "run", "bank", "--cluster", url, *tls, "--hosts", "hosts.toml", *options, "--seed", "1"

@@ -27,7 +27,6 @@ def test_the_bank_is_valid_under_verified_faults_and_other_clusters_are_refused(
 ):
     url, shell, file = bed.add_tikv(standin_binaries), Shell(tmp_path, standin_images), tmp_path / "hosts.toml"
     drafted = wait_for(lambda: (text := shell.run("hosts", url, "--ssh", "tidb").stdout).count("[nodes.") == 6 and text)
-    assert '"/tidb-deploy/pd-2379/log/pd.log"' in drafted
     run = ("run", "bank", "--cluster", url, "--hosts", file, "--rate", "40", "--concurrency", "6", "--seed", "1")
     run += ("--nemesis", "partition,kill,pause", "--time-limit", "60")
 
@@ -43,6 +42,7 @@ def test_the_bank_is_valid_under_verified_faults_and_other_clusters_are_refused(
     folder = shell.newest()
     assert verified_kinds(folder) == {"partition", "kill", "pause"}
     assert {log.stem for log in folder.logs.glob("*.log")} >= {"pd1", "pd2", "pd3", "kv1", "kv2", "kv3"}
+    assert "[INFO]" in (folder.logs / "pd1.log").read_text()  # from a file that the draft does not list
     assert "ssh://" not in folder.spec.read_text()
     again = shell.run("replay", folder.path)
     assert (again.returncode, "give --hosts again" in again.stderr) == (ExitCode.USAGE, True)

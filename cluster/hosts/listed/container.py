@@ -10,8 +10,12 @@ import asyncio
 import contextlib
 import json
 import os
+import posixpath
+import re
 import secrets
 import shlex
+import tarfile
+import tempfile
 from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
@@ -28,12 +32,14 @@ from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_im
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.listed.file import ListedNode
 from quorumquake.cluster.hosts.listed.lease import APPLY_S, Job, JobExists, Lease
+from quorumquake.cluster.hosts.listed.log_files import FOUND_FOR, merge_logs
 from quorumquake.cluster.hosts.listed.node import LOG_BYTES, UNKNOWN_EXIT, Life, ListedHost
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 JOB: Final = "quorumquake.job"  # the label of a helper; its value is the server's container
 _LOG_LINES: Final = LOG_BYTES // 100  # the log of a day may not fit into memory
+_LOG_FILE: Final = re.compile(r"""--log-file[= ]["']?([^\s"';-][^\s"';]*)""")
 _CURL: Final = f"curl -fsS --max-time {APPLY_S:g} --unix-socket /engine.sock"
 _PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -48,6 +54,7 @@ class ContainerHost(ListedHost):
         self._url = f"http://engine/containers/{listed.container}"
         self._inspected: dict[str, Any] = {}
         self._log_time = 0.0
+        self._log_sizes: dict[str, int] = {}
         self._tools: tuple[Lease, str] | None = None  # a helper for commands, and the start whose network it has
         self._finding_tools = asyncio.Lock()
 
@@ -76,10 +83,28 @@ class ContainerHost(ListedHost):
         """All times are the engine's, whose clock may differ from ours."""
         until = _seconds((await self._call("info"))["SystemTime"])
         since, self._log_time = self._log_time, until
+        files = [await self._engine().call(self._new_text, path) for path in self.log_files()]
         if skip:
             return b""
         log = await self._call("logs", self._container, timestamps=True, since=since, until=until, tail=_LOG_LINES)
-        return log[-LOG_BYTES:]
+        return log[-LOG_BYTES:] + merge_logs(files, until)
+
+    def log_files(self) -> list[str]:
+        """Return the file that the server's command line names."""
+        named = _LOG_FILE.findall(" ".join(self._inspected["Args"])) if self.role in FOUND_FOR else []
+        return [posixpath.join(self._inspected["Config"]["WorkingDir"] or "/", path) for path in named[-1:]]
+
+    def _new_text(self, path: str) -> str:
+        """Return what a file has gained. The engine gives only whole files, but also those of a stopped container."""
+        with contextlib.suppress(docker.errors.NotFound), tempfile.TemporaryFile() as copy:
+            copy.writelines(self._engine().api.get_archive(self._container, path)[0])
+            copy.seek(0)
+            with tarfile.open(fileobj=copy) as archive:
+                if (member := archive.next()) and member.isfile() and (file := archive.extractfile(member)):
+                    known, self._log_sizes[path] = self._log_sizes.get(path, 0), member.size
+                    file.seek(max(known if known <= member.size else 0, member.size - LOG_BYTES))  # smaller: rotated
+                    return file.read().decode(errors="replace")
+        return ""
 
     async def _earlier_exit_code(self, log: bytes) -> int:
         del log

@@ -76,6 +76,13 @@ class ListedHost(ABC):
         """Whether the server was running at the last call of ``state``."""
         return self._last is not None and self._last.state.status == "running"
 
+    def require_usable(self) -> None:  # noqa: B027 (most nodes always are)
+        """Raise an EnvironmentFailure if the first call of ``state`` has found that no run can use this node."""
+
+    def log_files(self) -> list[str]:
+        """Return the files that are read besides the log of systemd or of an engine. Call ``state`` first."""
+        return []
+
     async def _note_exit(self, at: int, ended: Life | None) -> None:
         log = await self._keep_log()
         code = ended.state.exit_code if ended else await self._earlier_exit_code(log)

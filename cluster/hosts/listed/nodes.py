@@ -84,6 +84,8 @@ class ListedNodes:
             EnvironmentFailure: the cluster is in use or degraded, or a node lacks something.
         """
         await all_of(server.state() for server in self.servers)
+        for host in self.hosts.values():
+            host.require_usable()
         await self.reserve()
         await self.require_running()
         for name, residue in zip(self.hosts, await all_of(map(self.residue, self.hosts)), strict=True):

@@ -6,22 +6,22 @@ it ends. The folder stays only if that fails.
 
 from __future__ import annotations
 
-import contextlib
 import re
 import shlex
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from typing import Final
 
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.listed.file import ListedNode
 from quorumquake.cluster.hosts.listed.lease import APPLY_S, Job, JobExists
+from quorumquake.cluster.hosts.listed.log_files import FOUND_FOR, merge_logs
 from quorumquake.cluster.hosts.listed.node import LOG_BYTES, UNKNOWN_EXIT, Life, ListedHost
 from quorumquake.cluster.hosts.listed.ssh import COMMAND_S, Ssh
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 _EXISTS: Final = 73
+_OLDEST: Final = 236  # the first systemd whose transient units can have ExecStopPost
 # Asked every second, so without sudo where that works: sudo logs each use.
 _STATE: Final = """
 show() { "$@" systemctl show -p LoadState,MainPID,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic -- "$0"; }
@@ -44,8 +44,18 @@ while [ "$#" -gt 0 ]; do
     shift 2
 done
 """
-_IN_JOURNAL: Final = re.compile(r"(\d+\.\d+) \S+ \S+: (.*)")
-_OF_TIKV: Final = re.compile(r'(?:\[|\{"time":")(\d{4})/(\d\d)/(\d\d) ([\d:.]+) ([+-]\d\d:\d\d)')
+# The arguments: the unit, whether to look for logs, and the listed ones. A server's logs are its standard error and its
+# open files *.log; those with a number as their name belong to its database.
+_SURVEY: Final = r"""
+systemctl --version | sed -n '1s/^systemd \([0-9]*\).*/version \1/p'
+pid=$(systemctl show -p MainPID -- "$0"); look=$1; shift
+for log; do [ -f "$log" ] || printf 'absent %s\n' "$log"; done
+[ -z "$look" ] || QUOTING_STYLE=literal ls -l "/proc/${pid#*=}/fd" 2>/dev/null |
+    sed -n '/\/[0-9]*\.log$/d; s/.* [12] -> //p; s/.* -> \(.*\.log\)$/\1/p' | while IFS= read -r file; do
+    for log; do [ ! "$file" -ef "$log" ] || continue 2; done
+    [ ! -f "$file" ] || printf 'open %s\n' "$file"
+done
+"""
 _EXITED: Final = re.compile(rb"Main process exited, code=(\w+), status=(\d+)")
 
 
@@ -59,6 +69,7 @@ class SystemdHost(ListedHost):
         self._sudo: tuple[str, ...] | None = None
         self._log_time = ""
         self._log_sizes = dict.fromkeys(listed.logs, "")
+        self._problem = ""
 
     async def run(self, command: Sequence[str], stdin: str = "", limit_s: float = COMMAND_S) -> CommandResult:
         """Run a program as root."""
@@ -88,15 +99,39 @@ class SystemdHost(ListedHost):
             began = self._last.began
         return Life(ServerState(status, pid, code + 128 * (shown["ExecMainCode"] in ("2", "3"))), began)
 
+    async def _survey(self) -> None:
+        """Find the server's log files, and what keeps a run from this host."""
+        out = await self._script(_SURVEY, self._unit, "yes" * (self.role in FOUND_FOR), *self.listed.logs)
+        version, absent, found = (re.findall(rf"(?m)^{word} (.+)", out) for word in ("version", "absent", "open"))
+        self._log_sizes |= dict.fromkeys(found, "")
+        if version and int(version[0]) < _OLDEST:
+            self._problem = (
+                f"{self.name} has systemd {version[0]}, and faults need {_OLDEST} or newer to undo themselves"
+            )
+        elif absent:
+            self._problem = (
+                f"{self.name} has no file {absent[0]}, so a crash could go unseen: "
+                "correct or remove it under `logs` in the hosts file, or create the file"
+            )
+
+    def require_usable(self) -> None:
+        """Refuse an old systemd, and a listed log that does not exist."""
+        if self._problem:
+            raise EnvironmentFailure(self._problem)
+
+    def log_files(self) -> list[str]:
+        """Return the listed ones, and those that the server had open."""
+        return list(self._log_sizes)
+
     async def _new_log(self, *, skip: bool) -> bytes:
+        if skip:
+            await self._survey()
         marks = [word for path, size in self._log_sizes.items() for word in (path, "" if skip else size)]
         out = await self._script(_LOGS, self._unit, "" if skip else self._log_time, *marks, limit_s=2 * COMMAND_S)
         journal, *files = (part.partition("\n") for part in re.split(r"\0(?=\d+\n)", out))
         self._log_time = journal[0]
         self._log_sizes = dict(zip(self._log_sizes, (size for size, _, _ in files), strict=False))
-        now = float(self._log_time)
-        lines = [line for _, _, text in (*files, journal) for line in _timed(text, now)]
-        return "".join(f"{at.isoformat()} {text}\n" for at, text in sorted(lines, key=lambda line: line[0])).encode()
+        return merge_logs((text for _, _, text in (*files, journal)), float(self._log_time))
 
     async def _earlier_exit_code(self, log: bytes) -> int:
         found = _EXITED.search(log)
@@ -178,17 +213,3 @@ sh "/run/$0/undo" || { tail -n 1 "/run/$0/out" >&2; exit 1; }
         """Also close the connection, which other nodes of this host share."""
         await super().close()
         await self._ssh.close()
-
-
-def _timed(log: str, now: float) -> list[tuple[datetime, str]]:
-    """Give each line of a journal or a file its time; one without gets that of the line before, or else ``now``."""
-    at, lines = datetime.fromtimestamp(now, UTC), []
-    for line in log.splitlines():
-        text = line
-        if found := _IN_JOURNAL.match(line):
-            at, text = datetime.fromtimestamp(float(found[1]), UTC), found[2]
-        elif found := _OF_TIKV.match(line):
-            with contextlib.suppress(ValueError):
-                at = datetime.fromisoformat(found.expand(r"\1-\2-\3T\4\5"))
-        lines.append((at, text))
-    return lines
