@@ -17,7 +17,7 @@ import httpx
 from quorumquake.cluster.hosts.host import Order
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, StoreInfo
 from quorumquake.cluster.tikv.series import MetricsPage, per_event
-from quorumquake.harness.core.reach import ROWS, Reach, sum_known
+from quorumquake.harness.core.reach import LONG_VALUES, ROWS, Reach, sum_known
 
 EVERY_S: Final = 15.0  # as Prometheus does it; a server that crashes loses what it has counted since
 READ_S: Final = 3.0  # for a page
@@ -45,6 +45,8 @@ class _Store:
         is_paused: whether a fault has frozen it, so that it cannot answer.
         has_left: whether PD no longer lists it.
         is_late: whether it did not answer at the start.
+        held: the result of ``long_values_held`` on its last page that had one.
+        gained: by how much that has risen. It outlasts a process, and garbage collection lowers it.
     """
 
     status_address: str
@@ -53,6 +55,8 @@ class _Store:
     is_paused: bool = False
     has_left: bool = False
     is_late: bool = False
+    held: int | None = None
+    gained: int | None = None
 
     def note(self, page: MetricsPage) -> _Process:
         """Take the counts of a page; return its process."""
@@ -60,12 +64,16 @@ class _Store:
         process = self.processes.setdefault(page.started, _Process({} if self.from_zero else counts))
         process.counts |= {row: max(number, process.counts.get(row, 0)) for row, number in counts.items()}
         self.from_zero = True
+        if (held := page.long_values_held()) is not None:
+            self.gained = (self.gained or 0) + (0 if self.held is None else max(held - self.held, 0))
+            self.held = held
         return process
 
     def count(self, row: str) -> int | None:
         """Return the number of a row since the start of the main phase."""
         found = (each for each in self.processes.values() if row in each.counts)
-        return sum_known(each.counts[row] - each.before.get(row, 0) for each in found)
+        numbers = [each.counts[row] - each.before.get(row, 0) for each in found]
+        return sum_known([*numbers, self.gained if row == LONG_VALUES else None])
 
     def has_gap(self, just_read: _Process | None) -> bool:
         """Return whether a part of its work may be missing."""

@@ -54,6 +54,11 @@ class MetricsPage:
         }
         return {row: number for row, number in found.items() if number is not None}
 
+    def long_values_held(self) -> int | None:
+        """Return how many long values the store holds, if it does not count their writes, as before TiKV 8."""
+        counts_writes = "tikv_raftstore_apply_value_size_count" in self._series
+        return None if counts_writes else self._sum("tikv_engine_estimate_num_keys", db="kv", cf="default")
+
     def _snapshots(self) -> int | None:
         """Count the snapshots that the store has built, without the lowest bucket, which has the empty ones."""
         return self._late("tikv_snapshot_size_count") and self._above("tikv_snapshot_size", 1024)

@@ -144,6 +144,24 @@ async def test_the_counts_begin_with_the_main_phase_and_survive_the_ends_of_serv
 
 
 @on_cluster
+async def test_before_version_8_long_values_are_the_rises_of_what_the_stores_hold(cluster, *stores):
+    async def read(held):
+        old = changed(
+            DEEP.replace("apply_value_size", "other"), 'tikv_engine_estimate_num_keys{cf="default",db="kv"}', held
+        )
+        for each in stores:
+            each.answer = lambda _, each=each: changed(old, "process_start_time_seconds", each.starts)
+        return await (cluster.meter.begin() if held == 500 else cluster.meter.read())
+
+    await read(500)
+    assert (await read(530)).counts["long-values"] == 30
+    await cluster.faults.kill("kv1")
+    await cluster.servers["kv1"].order("start")
+    await read(100)  # after garbage collection
+    assert (await read(107)).counts["long-values"] == 37
+
+
+@on_cluster
 async def test_a_crash_keeps_the_last_reading_and_is_a_gap(cluster, kv1, *_):
     await cluster.meter.begin()
     kv1.flushes += 5
