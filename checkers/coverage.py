@@ -89,6 +89,7 @@ class Coverage:
         limit_ns: float = math.inf,
         *,
         overlap: Literal["", "operations", "transactions"] = "",
+        counts_modes: bool = False,
     ) -> None:
         """Set the minimum.
 
@@ -99,11 +100,13 @@ class Coverage:
             modes: the requested ways to commit and to read; each of them must have happened.
             limit_ns: the time limit of the main phase. If it went on, it needs no more operations.
             overlap: two of these must have overlapped; see ``checkers.overlap``.
+            counts_modes: count the ways to commit and to read even if none is required.
         """
         self._main = main
         self._final = final
         self._faults = faults or {}
         self._modes = modes
+        self._counts_modes = counts_modes or bool(modes)
         self._limit_ns = limit_ns
         self._overlap = overlap
 
@@ -125,7 +128,7 @@ class Coverage:
             operations=counts["ok"] + counts["fail"] + counts["info"],
             info=counts["info"],
             span=[int(times[0]), int(times[-1])] if len(times) else [],
-            modes=modes_used(history) if self._modes else {},
+            modes=modes_used(history) if self._counts_modes else {},
             overlapped=bool(main) and self._has_overlap(history, begin),
             unfinished=_unfinished(history, begin) if final >= self._final > 0 else "",
             mistake=_first_error(history, _is_mistake),
@@ -134,7 +137,7 @@ class Coverage:
 
     def judge(self, shown: Shown, injected: Sequence[InjectedFault]) -> Verdict:
         """Judge what the clients did, and the faults."""
-        main, final, modes, mistake = shown.main, shown.final, shown.modes if self._modes else {}, shown.mistake
+        main, final, modes, mistake = shown.main, shown.final, shown.modes, shown.mistake
         length_ns = min(shown.span[1] - shown.span[0], self._limit_ns) if shown.span else 0
         least_main = max(self._main, int(length_ns) * LEAST_PER_S // SECOND) if self._main else 0
         share = round(shown.info / shown.operations, 6) if shown.operations else 0.0

@@ -204,7 +204,7 @@ def judge_epoch(
     history = check.load(epoch.open())
     if history is None:
         raise UsageError(f"{epoch.path} has no operations")
-    return check.diagnose(history), history
+    return check.diagnose(history, epoch.run), history
 
 
 def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:

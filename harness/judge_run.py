@@ -61,7 +61,7 @@ def judge_run(
     )
     if reach := read_reach(folder.reach):
         results.reach = reach
-    return diagnose_run(results, history, spec, report), history
+    return diagnose_run(results, history, spec, report, folder=folder), history
 
 
 def judge_recorded(folder: RunFolder, *, interrupted: bool) -> tuple[Results, History]:

@@ -36,12 +36,14 @@ from quorumquake.harness.database import (
     unasked_locks,
 )
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.judge import Report, accepting, ignore, merged, names_of, require_whole, run_checkers
 from quorumquake.harness.judge_depth import depth_warnings, required_modes, value_checkers
 from quorumquake.harness.known import accept
 from quorumquake.harness.plan import make_spec
 from quorumquake.harness.registry import make_workload
+from quorumquake.harness.stored_run import read_description
 from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
 from quorumquake.reports.incidents.diagnosis import with_incidents
 from quorumquake.reports.text import listed
@@ -49,13 +51,15 @@ from quorumquake.reports.text import listed
 P = ParamSpec("P")
 
 
-def diagnose_run(results: Results, history: History, spec: RunSpec, report: Report = ignore) -> Results:
+def diagnose_run(
+    results: Results, history: History, spec: RunSpec, report: Report = ignore, *, folder: RunFolder | None = None
+) -> Results:
     """Add the incidents to the results of ``judge``, which leaves them out because searches call it often."""
     if results.valid is not False:
         return results
     report(results)  # the verdict stands if the check is stopped now
     kind = getattr(make_workload(spec.workload, spec.workload_options, "check"), "kind", None)
-    return with_incidents(results, history, kind.name if kind else "")
+    return with_incidents(results, history, kind.name if kind else "", folder and read_description(folder))
 
 
 def _takes_names(judge: Callable[P, Results]) -> Callable[P, Results]:
@@ -164,8 +168,12 @@ def coverage_of(spec: RunSpec, workload: Workload, minimums: Mapping[str, int]) 
     if spec.operations is None:
         modes = (*getattr(workload, "own_modes", ()), *required_modes(spec))
         overlap = "" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations"
-        return Coverage(**minimums, faults=faults, modes=modes, limit_ns=spec.time_limit_ns, overlap=overlap)
-    return Coverage(main=0, faults=faults)  # the author of the scenario decides how many operations are enough
+        limit_ns = spec.time_limit_ns
+        return Coverage(
+            **minimums, faults=faults, modes=modes, limit_ns=limit_ns, overlap=overlap, counts_modes=spec.deep
+        )
+    # The author of the scenario decides how many operations are enough.
+    return Coverage(main=0, faults=faults, counts_modes=spec.deep)
 
 
 def _checkers_of(spec: RunSpec, workload: Workload, models: Sequence[str]) -> list[Checker]:

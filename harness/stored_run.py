@@ -49,6 +49,14 @@ def _refuse_newer(content: Mapping[str, Any], path: Path) -> None:
         raise UsageError(f"{path} has the format {number!r}, and this quorumquake {known}: use a newer version")
 
 
+def read_description(folder: RunFolder) -> Any:
+    """Read what the cluster of a run has said of itself; None if the spec is missing or damaged."""
+    try:
+        return msgspec.json.decode(read_regular(folder.spec), type=dict[str, Any]).get("description")
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        return None
+
+
 def read_results(folder: RunFolder) -> Results:
     """Read the results of a run. If they are missing, damaged or in a newer format, the run counts as not judged."""
     try:

@@ -41,6 +41,7 @@ from quorumquake.reports.long_run import (
     slowest_faults,
 )
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
+from quorumquake.reports.node_names import node_names
 from quorumquake.reports.plots import performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import reach_section
@@ -137,7 +138,8 @@ def render_report(
     windows = LogWindows(logs)
     traces = Traces.of_run(spec)
     evidence = show_anomalies(history, results, windows, traces)
-    explorer = build_explorer(history, results, threads=threads, leaders=leaders, logs=logs, traces=traces)
+    names = node_names(spec.get("description"), history)
+    explorer = build_explorer(history, results, threads=threads, leaders=leaders, logs=logs, traces=traces, names=names)
     involved = evidence[0].ops if evidence else []
     window = window_around(history, involved, seen.longest_outage)
     timed = bool(seen.operations and seen.duration_ns)  # some formats record no times

@@ -23,7 +23,10 @@ _HEADS: Final = (
     "recovery",
     "leaders",
 )
-_COLUMNS: Final = ("node", "began", "took", "latency", "before", "outage", "left", "")  # on a terminal
+_COLUMNS: Final = (  # on a terminal, in two lines
+    ("node", "began", "took", "latency", "latency", "longest", "leaders", "result"),
+    ("", "at", "", "during", "before", "outage", "left", ""),
+)
 COST_HEADS: Final = ("node", "upgrades", "took", "latency before", "latency during", "longest outage")
 _NAME: Final = 40  # characters of a node or a release
 _ERROR: Final = 300
@@ -105,7 +108,7 @@ def upgrade_lines(results: Results) -> list[str]:
     steps = steps_in(results)
     if not steps:
         return []
-    rows = [_COLUMNS, *map(_columns, steps)]
+    rows = [*_COLUMNS, *map(_columns, steps)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     table = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
     return [_words(steps), *table, *_errors(steps)]

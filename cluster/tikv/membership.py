@@ -27,7 +27,8 @@ async def wait_for_store(api: PdApi, address: str) -> Evidence:
     store = await until(find, lambda found: found is not None and found.regions > 0, JOIN_S)
     if store is None:
         return Evidence(verified=False, measured={"state": "PD does not answer"})
-    return Evidence(store.regions > 0, {"store": store.id, "state": store.state, "regions": store.regions})
+    measured = {"store": store.id, "address": address, "state": store.state, "regions": store.regions}
+    return Evidence(store.regions > 0, measured)
 
 
 async def drain_store(api: PdApi, address: str) -> Evidence:

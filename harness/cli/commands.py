@@ -190,7 +190,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
         spec = read_spec(folder)
         history = history_of(folder, spec)
         if before.valid is False and not before.incidents and not folder.is_long:  # an earlier release has judged it
-            folder.write_json(folder.results, diagnose_run(before, history, spec))
+            folder.write_json(folder.results, diagnose_run(before, history, spec, folder=folder))
     else:
         results, history = judge_again(folder, interrupted=before.interrupted)
         folder.write_json(folder.results, results)

@@ -11,7 +11,6 @@ from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
-from quorumquake.checkers.coverage import modes_used
 from quorumquake.checkers.outline import LongHistory, Outline, Summary, summarise
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.known import KnownAnomaly
@@ -70,16 +69,15 @@ class EpochCheck(NamedTuple):
         """Measure an epoch."""
         workload = make_workload(self.spec.workload, self.spec.workload_options, "check")
         shown = coverage_of(self.spec, workload, {"main": 0}).measure(history)
-        shown.modes = shown.modes or (modes_used(history) if self.spec.deep else {})
         return summarise(history, shown, self.spec.concurrency)
 
-    def diagnose(self, history: History) -> Results:
+    def diagnose(self, history: History, run: RunFolder) -> Results:
         """Judge an epoch, and add the incidents."""
-        return diagnose_run(self.results_of(history), history, self.spec)
+        return diagnose_run(self.results_of(history), history, self.spec, folder=run)
 
-    def judge(self, history: History) -> Judged:
+    def judge(self, history: History, run: RunFolder) -> Judged:
         """Judge and measure an epoch."""
-        return Judged(self.diagnose(history), self.summary_of(history))
+        return Judged(self.diagnose(history, run), self.summary_of(history))
 
 
 def load_common(folder: RunFolder) -> History | None:

@@ -141,7 +141,7 @@ def _do(folder: RunFolder, job: Job) -> Outcome:
         return Outcome()
     if not job.is_sealed:
         return _outcome(check.results_of(history), history.n)
-    judged = check.judge(history)
+    judged = check.judge(history, folder)
     with contextlib.suppress(EnvironmentFailure):  # a full disk must not hide an anomaly
         epoch.compress()
         judged.save(epoch)

@@ -102,7 +102,7 @@ class _Run:
             if history is None:
                 return
             state = LastState.in_history(self._workload.kind_name, history) if is_reread else None
-            judged = self._check.judge(history)
+            judged = self._check.judge(history, self._folder)
             on_epoch(epoch, judged)
         if state is not None:
             self._old_data.compare(epoch.number, state)

@@ -7,7 +7,7 @@ import functools
 import graphlib
 import hashlib
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -54,6 +54,7 @@ def build_explorer(
     leaders: Sequence[LeaderChange] = (),
     logs: NodeLogs | None = None,
     traces: Traces = NO_TRACES,
+    names: Mapping[str, str] | None = None,
 ) -> Explorer:
     """Return the timeline of a history.
 
@@ -64,8 +65,9 @@ def build_explorer(
         leaders: the changes of leaders, if they were recorded.
         logs: the logs of the nodes, if there are any.
         traces: the traces of the run.
+        names: the name of the node at each address.
     """
-    payload = build_payload(history, results, Extras(threads, leaders, logs, traces))
+    payload = build_payload(history, results, Extras(threads, leaders, logs, traces, names or {}))
     script, script_hash = inline_script(_join_modules())
     return Explorer(
         markup=_read("explorer.html")

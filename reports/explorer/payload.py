@@ -5,7 +5,7 @@ Each line is one compressed block of JSON. The browser unpacks the first one, th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -44,6 +44,7 @@ class Extras(msgspec.Struct, frozen=True):
     leaders: Sequence[LeaderChange]
     logs: NodeLogs | None
     traces: Traces
+    names: Mapping[str, str] = {}
 
 
 def build_payload(history: History, results: Results, extras: Extras) -> str:
@@ -113,7 +114,8 @@ def _describe(
             last, trace = completion or invocation, extras.traces.find(invocation, completion)
             keys = accesses.add(len(indices), invocation, completion)
             indices.append(history.number(invocation.index))
-            store_of.append(stores.setdefault(stores_of(invocation, last), len(stores)))
+            nodes = tuple(sorted({extras.names.get(store, store) for store in stores_of(invocation, last)}))
+            store_of.append(stores.setdefault(nodes, len(stores)))
             exact = _exact_times(scene, invocation, completion) if scene.timed else {}
             entries.append(Entry(invocation, last, indices[-1], keys, trace.id if trace else "", exact))
         details.add(entries)

@@ -1,10 +1,10 @@
-"""Finds the incidents of a history that the checkers have judged. It reads nothing but the history and the verdicts."""
+"""Finds the incidents of a history that the checkers have judged, from nothing but the history and the verdicts."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
 
 import numpy as np
 from msgspec.structs import replace
@@ -22,6 +22,7 @@ from quorumquake.reports.incidents.sentences import Narrator, has_times, keys_of
 from quorumquake.reports.incidents.sources import calls_at, read_versions
 from quorumquake.reports.incidents.symptoms import NEAR_NS, Group, find_groups
 from quorumquake.reports.incidents.versions import Versions
+from quorumquake.reports.node_names import node_names
 
 MOST_WEIGHT: Final = 120_000  # of the operations that are read: each weighs 4, and 1 more for each of its rows
 MOST_INCIDENTS: Final = 20
@@ -33,18 +34,19 @@ _RANK_OF_LOSSES: Final = 2
 _CAUSES: Final = (symptoms.TIMESTAMPS, symptoms.FAILED_WRITE, symptoms.LOST_UPDATE)
 
 
-def with_incidents(results: Results, history: History, kind: str) -> Results:
+def with_incidents(results: Results, history: History, kind: str, cluster: Any = None) -> Results:
     """Return the results with their incidents. Nothing else changes; if the diagnosis fails, a warning says so.
 
     Args:
         results: the final results, without the anomalies that are accepted.
         history: loaded with the encoder of its workload or kind.
         kind: the name of the kind of the history; empty if it is of none.
+        cluster: the description of the cluster of a run, which names its nodes.
     """
     if results.valid is not False:
         return results
     try:
-        return replace(results, incidents=_Diagnosis(results, history, kind).incidents())
+        return replace(results, incidents=_Diagnosis(results, history, kind).incidents(node_names(cluster, history)))
     except Exception as error:  # noqa: BLE001 (the verdict stands without it)
         warning = f"the anomalies were not grouped into incidents: {type(error).__name__}: {error}"
         return replace(results, incidents=[], warnings=[*results.warnings, warning])
@@ -57,8 +59,11 @@ class _Diagnosis:
         self._faults = faults_of(history) if has_times(history.time) else []
         self._places = {at: self._invocations(self._anomalies[at]) for at in _counting(results)}
 
-    def incidents(self) -> list[Incident]:
+    def incidents(self, names: Mapping[str, str]) -> list[Incident]:
         versions, whole = self._read()
+        for txn in versions.txns if names else ():
+            txn.stores = tuple(dict.fromkeys(names.get(store, store) for store in txn.stores))
+            txn.store_of = {key: names.get(store, store) for key, store in txn.store_of.items()}
         groups = self._proved(find_groups(versions, self._history.time))
         scans = list(scan_incidents(self._history, {at: self._anomalies[at] for at in self._places}, self._faults))
         if scans:  # these say more exactly what the reads got wrong

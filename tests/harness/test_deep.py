@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
 
 import pytest
@@ -18,6 +19,7 @@ from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.judge_run import judge
 from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.reports.wording import modes_used
 from tests.harness.test_options import parse
 
 DOCKER = {"cluster": "docker", "client": "client-go", "nemesis": "none"}
@@ -103,6 +105,7 @@ def test_a_deep_gate_has_the_workload_scans_once(workloads):
 def test_a_short_deep_run_is_valid_and_names_what_it_missed():
     results, _ = simulate_and_judge(make_spec("register", deep=True, **CALM))
     assert (results.valid, results.warnings) == (True, ["this deep run had no stale reads or garbage collection"])
+    assert re.fullmatch(r"commits: \d+ two-phase, .*; reads: \d+ leader, \d+ follower", modes_used(results))
     results, _ = simulate_and_judge(make_spec("register", read_from="mixed", **CALM))
     assert results.valid == "unknown"
 

@@ -15,6 +15,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.reports.explorer import payload
 from quorumquake.reports.explorer.embed import build_explorer
 from quorumquake.reports.explorer.lives import Order, Place
+from quorumquake.reports.html import render_report
 from tests.reports import made
 
 ORDERED, TIED, UNKNOWN, NO_VERSION = Place
@@ -64,6 +65,14 @@ def serial(*calls):
         ops.append(Op(0, len(ops) * 1000, process, "invoke", f, value))
         ops.append(Op(0, len(ops) * 1000, process, outcome, f, value, ext=ext))
     return History.from_ops(ops)
+
+
+def test_the_timeline_calls_a_store_as_the_faults_do():
+    sources = {"read_sources": [["10.0.0.5:20160", "leader"], ["10.0.0.9:20160", "leader"]]}
+    spec = made.spec(description={"nodes": {"kv1": "10.0.0.5:20160"}})
+    page = render_report(made.results(), serial(("read", None, "ok", sources)), spec)
+    index = re.findall(r'explorer-data">([^<\n]*)', page)[0]
+    assert json.loads(zlib.decompress(base64.b64decode(index)))["stores"] == [["10.0.0.9:20160", "kv1"]]
 
 
 def append(element, outcome="ok"):

@@ -133,7 +133,13 @@ def test_the_steps_are_no_faults_and_are_in_all_formats(monkeypatch):
     assert "1 verified fault (1 partition)" in text
     assert "upgrade:    3 nodes from v8.5.3 to v8.5.4 in 22 s" in text
     assert re.search(r" kv1 +15 s +5 s +\S+ ms +\S+ ms +2 s +- +verified\n", text)
-    assert max(map(len, text.partition("upgrade:")[2].splitlines()[1:5])) <= 80
+    table = text.partition("upgrade:")[2].splitlines()[1:6]
+    assert max(map(len, table)) <= 80
+    starts = [cell.start() for cell in re.finditer(r"(?<=  )\S", table[2])]
+    heads = [" ".join(filter(None, (line[at:].partition(" ")[0] for line in table[:2]))) for at in starts]
+    assert (
+        ", ".join(heads) == "node, began at, took, latency during, latency before, longest outage, leaders left, result"
+    )
     assert "3 nodes from v8.5.3 to v8.5.4 in 22 s." in page
     assert page.count("&#10003; verified") == 4
     (verdict,) = (each for each in json.loads(results_json(results))["verdicts"] if each["checker"] == "upgrade")
