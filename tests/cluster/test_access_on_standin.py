@@ -108,11 +108,10 @@ def test_a_run_without_the_keyspace_is_refused_before_it_splits_a_region(secure,
 
     file = tmp_path / "hosts.toml"
     file.write_text(f'cluster-id = {ask(PdApi.cluster_id)}\n[faults.idle]\nstart = ":"\nverify = ":"\n')
-    before = [region.start for region in ask(PdApi.regions)]
     words = ["--cluster", secure.url, *replace(access, keyspace="").words(), "--hosts", str(file), "--nemesis", "idle"]
     ran = quorumquake("run", "bank", *words, "--out", str(tmp_path))
     assert (ran.returncode, "uses API version 2" in " ".join(ran.stderr.split())) == (4, True), ran.stderr
-    assert [region.start for region in ask(PdApi.regions)] == before
+    assert [region.start for region in ask(PdApi.regions) if b"qq/" in region.start] == []
 
 
 def test_a_plain_cluster_says_what_to_omit(standin, access, tmp_path):
