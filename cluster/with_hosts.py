@@ -149,4 +149,7 @@ class ClusterWithHosts:
     def describe(self) -> dict[str, Any]:
         """Add the addresses of the nodes, but neither how they are reached nor any command."""
         described = {name: value for name, value in self._cluster.describe().items() if name != "note"}
-        return described | {"nodes": {server.name: server.host_port for server in self.listed.servers}}
+        described["nodes"] = {server.name: server.host_port for server in self.listed.servers}
+        nodes = self.hosts_file.nodes.items()
+        advertised = {name: f"{node.advertised}:{node.ports[0]}" for name, node in nodes if node.advertised}
+        return described | ({"advertised": advertised} if advertised else {})
