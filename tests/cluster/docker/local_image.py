@@ -38,6 +38,8 @@ def _archive() -> bytes:
     files |= {f"/bin/{name}": programs[f"/usr/bin/{name}"] for name in ("sh", "bash")}
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", dereference=True) as archive:
+        for folder in sorted({parent for name in files for parent in Path(name).parents[:-1]}):
+            archive.add("/usr", str(folder).lstrip("/"), recursive=False)  # a rootless engine would make it unreadable
         for name, source in files.items():
             archive.add(source, name.lstrip("/"))
     return buffer.getvalue()

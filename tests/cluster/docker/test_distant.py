@@ -20,6 +20,7 @@ from quorumquake.cluster.hosts.docker.objects import create_network, find_cluste
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER
 from quorumquake.cluster.hosts.docker.tunnel import Tunnel
 from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from tests.cluster.docker.distant_engine import distant_engine
@@ -89,6 +90,7 @@ def test_the_engine_is_distant_and_the_local_one_is_not(engine, monkeypatch):
 
 
 @one_engine
+@pytest.mark.usefixtures("refusing_proxy")
 def test_the_bank_is_valid_under_verified_faults(engine, shell):
     (shell.folder / "faults.toml").write_text(SCENARIO)
     done = shell.run_until_known("run", "--scenario", "faults.toml", "--cluster", "docker", *SMALLEST, *shell.images)
@@ -167,13 +169,19 @@ def test_the_tunnel_carries_much_data_and_comes_back(engine):
                     await asyncio.sleep(0.1)
                 assert not await tunnels.knock(address, 8)
                 assert await answer_to(f"{address}:7", data := os.urandom(5_000_000)) == data
+                proxy = Proxy()  # that of connection-cut
+                reader, writer = await asyncio.open_connection(*await proxy.route((address, 7)))
+                with contextlib.closing(writer):
+                    writer.write(b"hello")
+                    assert await reader.readexactly(5) == b"hello"
+                await proxy.close()
                 assert await answer_to("echo:7", b"x") == b""  # only addresses of the subnet, no names
                 api.remove_container("qq.echo.tunnel", force=True)
                 while not await tunnels.knock(address, 7):  # noqa: ASYNC110
                     await asyncio.sleep(0.1)
 
     asyncio.run(use())
-    assert tunnels.go_environment(f"{address}:7") == dict(os.environ)
+    assert "HTTPS_PROXY" not in tunnels.go_environment(f"{address}:7")
 
 
 @one_engine
@@ -188,10 +196,22 @@ def test_the_engine_builds_the_image_of_the_helpers_or_says_why_not(engine, tmp_
 
 
 @one_engine
+@pytest.mark.usefixtures("refusing_proxy")
+def test_a_build_uses_the_proxy_of_the_user(engine, tmp_path, monkeypatch):
+    monkeypatch.delenv(helper_image.VARIABLE)
+    monkeypatch.setattr(helper_image, "DOCKERFILE", recipe := tmp_path / "Dockerfile")
+    recipe.write_text(f'FROM {IMAGE}\nRUN test -n "$https_proxy"\n')
+    with contextlib.closing(Engine()) as behind_proxy:
+        assert engine.api.inspect_image(helper_image.ensure_helper_image(behind_proxy))
+
+
+@one_engine
 def test_doctor_and_run_name_what_works_there(shell):
     found = {each["subject"]: each for each in json.loads(shell.run("doctor", "--format", "json").stdout)}
     assert "through a tunnel" in found["docker"]["text"]
     assert [found[f"fault: {name}"]["state"] for name in ("partition", "clock", "delay")] == ["ok", *["missing"] * 2]
+    assert [found[f"nemesis: {name}"]["state"] for name in ("pause", "clock", "delay")] == ["ok", *["missing"] * 2]
+    assert re.match(r"/run/data, [\d.]+ of [\d.]+ GB free", found["docker's disk"]["text"])
     for fault in ("clock", "network", "power-loss"):
         refused = shell.run("run", "bank", "--cluster", "docker", "--nemesis", fault, *SMALLEST, *shell.images)
         assert refused.returncode == ExitCode.ENVIRONMENT

@@ -9,10 +9,11 @@ from typing import Any, cast
 import msgspec
 import pytest
 
-from quorumquake.cluster.api import CombinedFaults
+from quorumquake.cluster.api import CUT_CONNECTIONS, Capability, CombinedFaults
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv import client_links
 from quorumquake.cluster.tikv.client_links import ClientLinks
+from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.run_folder import JournalEntry
 from quorumquake.harness.plan import make_spec, plan_run
@@ -107,11 +108,26 @@ def test_nothing_is_left_to_undo_after_the_harness_has_died():
 @pytest.mark.parametrize(
     ("nemesis", "options", "reason"),
     [
-        ("commit-deadline", {}, "a real TiKV with --client client-go"),
-        ("commit-deadline", {"cluster": "pd://127.0.0.1:1", "client": "tikv-client"}, "--client client-go"),
+        ("commit-deadline", {}, "a real TiKV with --client client-go, and no --target"),
+        ("commit-deadline", {"cluster": "pd://127.0.0.1:1", "client": "tikv-client"}, "--client client-go.*"),
         ("client-partition", {"cluster": "pd://127.0.0.1:1", "client": "client-go"}, "--cluster docker"),
     ],
 )
 def test_other_clusters_say_what_the_faults_need(nemesis, options, reason):
-    with pytest.raises(EnvironmentFailure, match=f"is not available here: it needs .*{reason}"):
+    with pytest.raises(EnvironmentFailure, match=f"is not available here: it needs .*{reason}$"):
         plan_run(make_spec("bank", nemesis=nemesis, **options))
+
+
+@pytest.mark.parametrize(
+    ("client", "proxy", "lacking"),
+    [
+        ("client-go", None, "--nemesis connection-cut"),
+        ("tikv-client", Proxy(), "--client client-go"),
+        ("tikv-client", None, "--client client-go and --nemesis connection-cut"),
+    ],
+)
+def test_a_cut_of_connections_asks_only_for_what_the_run_lacks(client, proxy, lacking):
+    links = ClientLinks()
+    links.proxy = proxy
+    for found in (links.capabilities(client), ExternalCluster("pd://127.0.0.1:1", client, proxy).capabilities()):
+        assert found[CUT_CONNECTIONS] == Capability(False, f"it needs {lacking}")
