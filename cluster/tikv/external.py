@@ -83,7 +83,7 @@ class ExternalCluster:
         names = (*INJECTIONS, *ASPECTS, *ABILITIES)
         unsupported = {name: Capability(available=False, reason=REASON) for name in names}
         readable = library.abilities(self._client)[READ_REPLICAS]
-        possible = dict.fromkeys((KILL_CLIENT, TIMESTAMPS), Capability(available=True))
+        possible: dict[str, Capability] = dict.fromkeys((KILL_CLIENT, TIMESTAMPS), Capability(available=True))
         if self._client == library.CLIENT_GO:
             possible[HURRY_COMMITS] = Capability(available=True)
             unsupported[CUT_OFF_CLIENTS] = Capability(available=False, reason="it needs --cluster docker")
