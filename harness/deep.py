@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from quorumquake.cluster.api import COLLECT_GARBAGE
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Workload
@@ -56,6 +57,12 @@ def elections_of(spec: RunSpec) -> Elections | None:
     if not spec.deep:
         return None
     return _USUAL if keeps_settings(spec) else _QUICK
+
+
+def others_may_collect(spec: RunSpec, workload: Workload) -> bool:
+    """Return whether the cluster was there before the run, and the run leaves garbage collection to others."""
+    choice, collects = spec.cluster_choice, spec.deep or COLLECT_GARBAGE in getattr(workload, "needs", ())
+    return choice.real_tikv and not choice.new_servers and not collects
 
 
 def follow_safe_point(spec: RunSpec, workload: Workload) -> SafePoint | None:

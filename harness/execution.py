@@ -38,7 +38,7 @@ from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.core.watcher import Watcher
-from quorumquake.harness.deep import follow_safe_point
+from quorumquake.harness.deep import follow_safe_point, others_may_collect
 from quorumquake.harness.give_up import HEAL_S, GiveUp
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder
@@ -163,6 +163,7 @@ class LiveRun:
                 client=spec.client,
                 value_size=spec.padded_to,
                 bounds_of=self._bounds_of,
+                guards_old_reads=others_may_collect(spec, plan.workload),
             )
         self._nemesis = None
         if plan.selection.kinds or plan.schedule.upgrade or plan.spec.deep or isinstance(plan.workload, Inspects):

@@ -18,6 +18,7 @@ from quorumquake.checkers.evidence import merge, run_checks
 from quorumquake.checkers.kind_detection import detect_kind
 from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, Kind, kind_of
 from quorumquake.checkers.models import CAUSAL, TRANSACTIONAL_CAUSAL, together
+from quorumquake.checkers.old_reads import UnconfirmedReads
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.untimed import Untimed, judgeable
 from quorumquake.harness.core.errors import UsageError
@@ -194,6 +195,19 @@ def run_checkers(
     checkers: Sequence[Checker], history: History, context: CheckContext, about: Results, report: Report
 ) -> list[Verdict]:
     """Run the checkers. After each verdict, report ``about`` with all verdicts so far."""
+    unconfirmed = UnconfirmedReads(history)
+
+    def report_certain(results: Results) -> None:
+        if report is not ignore and not unconfirmed.matter(results.verdicts):
+            report(results)
+
+    verdicts = _run_once(checkers, history, context, about, report_certain)
+    return unconfirmed.settle(verdicts, lambda other: _run_once(checkers, other, context, about, ignore))
+
+
+def _run_once(
+    checkers: Sequence[Checker], history: History, context: CheckContext, about: Results, report: Report
+) -> list[Verdict]:
     excused = isinstance(checkers[0], DroppedWrites)  # it is the first, so that intermediate results are excused, too
     verdicts: dict[str, Verdict] = {}
 

@@ -9,7 +9,7 @@ from quorumquake.checkers.coverage import modes_missed, modes_used
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.stored_values import NAME, failed_at_values, find_wrong_values
 from quorumquake.harness.core.interfaces import Checker, Workload
-from quorumquake.harness.core.op import COLLECT, READBACK, Op
+from quorumquake.harness.core.op import COLLECT, READBACK, SAFE_POINT, UNCONFIRMED_TS, Op
 from quorumquake.harness.core.option_types import MIXED
 from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.deep import keeps_settings
@@ -29,7 +29,9 @@ def value_checkers(spec: RunSpec, workload: Workload, history: History) -> list[
 def _may_be_collected(spec: RunSpec, workload: Workload, history: History, op: Op) -> bool:
     if spec.deep:  # see ``harness.safe_point``
         return False
-    if op.f == READBACK and not spec.cluster_choice.owned:  # others may collect garbage there, and the commit is old
+    if {SAFE_POINT, UNCONFIRMED_TS} & (op.ext or {}).keys():  # see ``checkers.old_reads``
+        return False
+    if op.f == READBACK and not spec.cluster_choice.owned:  # older versions did not ask for the safe point
         return True
     ask = getattr(workload, "may_be_collected", None)
     return ask is not None and ask(history, op)

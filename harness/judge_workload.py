@@ -14,6 +14,7 @@ from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.dropped_writes import DroppedWrites
 from quorumquake.checkers.false_failures import FalseFailures
 from quorumquake.checkers.kinds import BANK
+from quorumquake.checkers.old_reads import count_dropped, dropped_warnings
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.checkers.snapshots import Snapshots
@@ -138,6 +139,9 @@ def judge(
     )
     verdicts = run_checkers(checkers, history, context, about, report)
     about.warnings += [] if is_part else depth_warnings(spec, history)
+    if spec.uses_library:
+        count_dropped(history, verdicts)
+        about.warnings += [] if is_part else dropped_warnings(verdicts)
     if spec.uses_library and blame_client(context)[1]:
         note_origin(verdicts)
     elif spec.uses_library:

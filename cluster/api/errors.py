@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
+from quorumquake.harness.core.op import BELOW_SAFE_POINT
+
 
 class StoreError(Exception):
     """An operation on the store failed.
@@ -77,6 +79,12 @@ class TooOld(Aborted):
     """The harness has refused a snapshot, because garbage collection may pass its timestamp."""
 
     word = "too-old"
+
+
+class BelowSafePoint(TooOld):
+    """Garbage collection has passed the timestamp of a read, so its result may be wrong; see ``cluster.old_reads``."""
+
+    word = BELOW_SAFE_POINT
 
 
 class LostValue(StoreError):

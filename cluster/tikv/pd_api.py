@@ -28,6 +28,7 @@ T = TypeVar("T")
 
 _PAUSE_S: Final = 0.1
 _GROUP: Final = 8
+_OWN_SAFE_POINT: Final = ("keyspace_level", "keyspace_level_gc", "v2")  # in a keyspace's config, by version of PD
 _EVICT: Final = "evict-leader-scheduler"
 
 
@@ -153,6 +154,23 @@ class PdApi:
         if self._key_prefix is None:
             self._key_prefix = b"x" + int((await self.keyspace()).get("id", 0)).to_bytes(3)
         return self._key_prefix
+
+    async def safe_point(self) -> int | None:
+        """Return the safe point below which stores may remove versions; None if PD does not reveal it. Never raises.
+
+        TiKV goes by the GC safe point of the cluster, also in a keyspace; the transaction safe point only makes clients
+        refuse reads. If the keyspace has its own, which only recent PDs report, the higher one counts.
+        """
+        try:
+            found = [(await self._ask("GET", "/gc/safepoint"))["gc_safe_point"]]
+            keyspace = await self.keyspace() if self.access.keyspace else {}
+            config = keyspace.get("config") or {}
+            if config.get("gc_management_type", config.get("safe_point_version")) in _OWN_SAFE_POINT:
+                own = await self._ask("GET", f"/gc/safepoint/{keyspace.get('id', 0)}", version=2)
+                found.append(own["safe_point"])
+            return max(map(int, found))
+        except (PdError, LookupError, TypeError, ValueError, AttributeError):
+            return None
 
     async def leader(self) -> str | None:
         """Return the name of the leading member, or None if there is none or PD does not answer.

@@ -9,6 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
+from quorumquake.checkers.old_reads import DROPPED, dropped_warnings
 from quorumquake.checkers.stats import Stats
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, Verdict, exit_code, worst
 from quorumquake.reports.incidents.diagnosis import MOST_INCIDENTS
@@ -16,7 +17,7 @@ from quorumquake.reports.incidents.diagnosis import MOST_INCIDENTS
 _WARNINGS: Final = 20
 _COUNTED: Final = frozenset(  # the details of checkers that add up
     ("acknowledged", "read_back", "whole", "half", "denied", "shown", "stuck", "reads", "complete_reads",
-     "transactions", "with_read_timestamp")
+     "transactions", "with_read_timestamp", DROPPED)
 )  # fmt: skip
 _ONCE_IS_ENOUGH: Final = "replicas"  # this checker asks whether the run has shown something
 _WEIGHT: Final[Mapping[Validity, int]] = {True: 0, "unknown": 1, False: 2}
@@ -86,6 +87,7 @@ class Merger:
             valid=valid,
             exit_code=int(exit_code(valid, interrupted=self._about.interrupted)),
             verdicts=verdicts,
+            warnings=[*self._about.warnings, *dropped_warnings(verdicts)],
             models={name: it if is_final or it is False else "unknown" for name, it in (self._models or {}).items()},
         )
         places = {id(anomaly): at for at, anomaly in enumerate(results.anomalies())}

@@ -34,6 +34,7 @@ class Job(msgspec.Struct, frozen=True):
         session: how to use an SQL database instead.
         value_size: the size to which values are padded; see ``cluster.padding``.
         access: the paths of the certificates, and the keyspace.
+        guards_old_reads: whether other programs may collect garbage; see ``cluster.old_reads``.
     """
 
     workload: str
@@ -46,6 +47,7 @@ class Job(msgspec.Struct, frozen=True):
     session: Session | None = None
     value_size: str = ""
     access: Access = PLAIN
+    guards_old_reads: bool = False
 
 
 # From the harness to a client process.

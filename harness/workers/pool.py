@@ -75,6 +75,7 @@ class WorkerPool:
         client: the name of the client library.
         value_size: the size to which values are padded.
         bounds_of: returns the bounds of the operation that a logical process begins; None: it has none.
+        guards_old_reads: whether other programs may collect garbage.
     """
 
     def __init__(
@@ -88,11 +89,12 @@ class WorkerPool:
         client: str = DEFAULT,
         value_size: str = "",
         bounds_of: Callable[[int], Bounds | None] = lambda _: None,
+        guards_old_reads: bool = False,
     ) -> None:
         class_ = type(workload)
         options = {option.name: cast("Any", workload).options[option.name] for option in class_.OPTIONS}
         self._job = Job(f"{class_.__module__}:{class_.__qualname__}", options, run_id, (), deadline_ns, client)
-        self._job = msgspec.structs.replace(self._job, value_size=value_size)
+        self._job = msgspec.structs.replace(self._job, value_size=value_size, guards_old_reads=guards_old_reads)
         self.bounds_of = bounds_of
         self._log = log
         self._host: Host | None = None

@@ -23,9 +23,11 @@ from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
 from quorumquake.cluster.bounds import Bounds, bounded
+from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.padding import padded
 from quorumquake.cluster.sql.store import SqlStore
 from quorumquake.cluster.tikv.clients.library import OpenStore, store_opener
+from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.probe import probe
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
 from quorumquake.harness.core.frames import Frames, frame
@@ -38,6 +40,7 @@ from quorumquake.harness.workers import messages
 
 HEARTBEAT_S: Final = 0.04  # between two reports while operations are running
 SPARE_S: Final = 1.0  # of an operation's time, for what it does outside its transaction
+PD_S: Final = 2.0  # for a member of PD to report the safe point
 
 
 def load_workload(job: messages.Job) -> Workload:
@@ -70,12 +73,13 @@ async def _serve(job: messages.Job, sock: socket.socket) -> None:
 class _LogicalProcess:
     """Carries out one operation at a time."""
 
-    __slots__ = ("bounds", "client", "number", "started", "task")
+    __slots__ = ("bounds", "client", "guard", "number", "started", "task")
 
     def __init__(self, number: int, client: GuardedClient) -> None:
         self.number = number
         self.client = client
         self.bounds: Bounds | None = None  # of its operation
+        self.guard: GuardedStore | None = None
         self.task: asyncio.Task[None] | None = None
         self.started = 0  # when the running operation started; 0: none is running
 
@@ -93,8 +97,11 @@ class ClientProcess(asyncio.Protocol):
         self._done: list[messages.Done] = []  # for the next report
         self._report_is_planned = False
         self._announces_commits = False
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[object]] = set()
         self._collector: Store | None = None  # the client of garbage collection
+        self._safe_point: SafePointWatch | None = None
+        if job.guards_old_reads:
+            self._safe_point = SafePointWatch(PdApi(job.addresses, PD_S, job.access).safe_point)
         self._frames = Frames()
         self._transport = cast("asyncio.Transport", None)
 
@@ -105,6 +112,8 @@ class ClientProcess(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
         self._send(messages.Hello(os.getpid()))
         self._beat()
+        if self._safe_point is not None:
+            self._start_task(self._safe_point.current())  # the first request is slow: it imports modules
 
     def data_received(self, data: bytes) -> None:
         """Obey the commands in ``data``."""
@@ -146,8 +155,11 @@ class ClientProcess(asyncio.Protocol):
         return process
 
     async def _open_client(self, process: int) -> Client:
-        store = padded(self._open_store(partial(self._before_commit, process)), self._job.value_size)
-        owner = self._processes[process]
+        store, owner = self._open_store(partial(self._before_commit, process)), self._processes[process]
+        if self._safe_point is not None:
+            owner.guard = GuardedStore(store, self._safe_point)
+            store = cast("Store", owner.guard)
+        store = padded(store, self._job.value_size)
         client = self._workload.client(bounded(store, lambda: owner.bounds or Bounds()) if owner.bounds else store)
         if hasattr(client, "writer_suffix"):  # if this process is killed, its idle logical processes go on in the next
             cast("Any", client).writer_suffix = f"@{os.getpid()}"
@@ -157,7 +169,7 @@ class ClientProcess(asyncio.Protocol):
         if self._announces_commits:
             self._send(messages.Committing(process, time.monotonic_ns()))
 
-    def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
+    def _start_task(self, work: Coroutine[Any, Any, object]) -> None:
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -215,6 +227,8 @@ class ClientProcess(asyncio.Protocol):
         completion = await process.client.invoke(op)
         process.started, process.task = 0, None
         ended = time.monotonic_ns()
+        if process.guard is not None and (notes := process.guard.end_operation()):
+            completion = completion.replace(ext={**(completion.ext or {}), **notes})
         try:
             messages.encode(completion)
         except UNRECORDABLE as error:

@@ -16,10 +16,18 @@ from typing import Any, cast
 import pytest
 
 from quorumquake.cluster.api import LOGICAL_BITS
-from quorumquake.cluster.api.errors import Aborted, RefusedByServer, UnavailableBeforeCommit, Undetermined
+from quorumquake.cluster.api.errors import (
+    Aborted,
+    BelowSafePoint,
+    RefusedByServer,
+    UnavailableBeforeCommit,
+    Undetermined,
+)
+from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.pd_api import PdApi
 from tests.cluster.test_tikv_standin import (
     read_when_it_works,
     write,
@@ -120,6 +128,13 @@ def test_the_stand_in_accepts_a_safe_point_but_cannot_compact(standin):
         assert await store.count_old_versions([b"versions"], now) == 2
         safe_point = now - (60_000 << LOGICAL_BITS)
         assert await store.collect_garbage(safe_point) == safe_point
+        api = PdApi(cluster.pd_addresses, 20)
+        assert await api.safe_point() == safe_point
+        guarded = GuardedStore(store, SafePointWatch(api.safe_point))
+        with pytest.raises(BelowSafePoint):
+            await (await guarded.snapshot(safe_point - 1)).get(b"versions")
+        assert await (await guarded.snapshot(now)).get(b"versions") == b"3"
+        await api.close()
         with pytest.raises(RefusedByServer, match=r"the store at 127\.0\.0\.1:\d+ cannot compact on request"):
             await store.compact()
 

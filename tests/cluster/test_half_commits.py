@@ -6,6 +6,7 @@ The fake store is correct, unless an option makes it miss write conflicts. These
 from __future__ import annotations
 
 import json
+import shutil
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.harness.history.history import History
 from tests import forked
 from tests.needs import GO_ENVIRONMENT, need_go, need_tikv_client
 
@@ -131,3 +133,50 @@ def test_other_workloads_blame_the_client_for_dropped_writes(workload, fake_clus
     assert code == 0, summary
     details = verdict(json.loads((Path(summary["run"]) / "results.json").read_text()), "client-anomaly")["details"]
     assert details["read_back"] == details["whole"] > 50
+
+
+COLLECTS = ("-collect", "10")  # another program moves the safe point to the tenth commit
+
+
+def beside_collector(workload: str, url: str, out: Path, *more: str) -> tuple[int, dict, dict]:
+    """Return the exit code, the summary, and the details of the verdict on the readbacks."""
+    words = ["run", workload, "--cluster", url, "--client", "tikv-client", "--nemesis", "none", "--time-limit", "4"]
+    code, summary = quorumquake(*words, "--rate", "100", "--readback", "1", "--out", str(out), *more)
+    results = json.loads((Path(summary["run"]) / "results.json").read_text())
+    return code, summary | {"warnings": results["warnings"]}, verdict(results, "client-anomaly")["details"]
+
+
+@pytest.mark.parametrize(("workload", "more"), [("append", ()), ("bank", ()), ("append", ("--epoch-size", "100"))])
+def test_readbacks_below_the_safe_point_of_another_program_are_dropped(workload, more, fake_cluster, tmp_path):
+    url = fake_cluster(*COLLECTS)
+    _, summary, details = beside_collector(workload, url, tmp_path, "--client-anomalies", "fail", *more)
+    assert summary["anomalies"] == []
+    assert {each["checker"] for each in summary["verdicts"] if each["valid"] is not True} <= {"coverage"}
+    assert details["read_back"] == details["whole"]
+    (warning,) = (text for text in summary["warnings"] if "dropped" in text)
+    assert warning.startswith(f"{details['below_safe_point']} reads of old snapshots were dropped")
+
+
+def test_a_write_that_is_dropped_above_the_safe_point_is_still_found(fake_cluster, tmp_path):
+    url = fake_cluster("-collect", "3", "-drop-commits", "3")
+    code, summary, details = beside_collector("append", url, tmp_path, "--client-anomalies", "fail")
+    assert code == 1, summary
+    assert details["half"] > 0 < details["below_safe_point"]
+    history = History.load(summary["run"])
+    for anomaly in summary["anomalies"]:
+        if anomaly["name"] == "half-commit":
+            readback = history.op(int(history.pair[anomaly["ops"][1]]))
+            assert 0 < readback.ext["safe_point"] < readback.value["commits"][0]["ts"]
+
+
+def test_dropped_readbacks_excuse_no_lost_update(fake_cluster, tmp_path):
+    code, summary, details = beside_collector("append", fake_cluster(*COLLECTS, "-miss-conflicts", "1"), tmp_path)
+    assert (code, details["half"]) == (1, 0), summary
+
+
+def test_anomalies_of_readbacks_are_unknown_if_pd_hides_the_safe_point(fake_cluster, tmp_path):
+    url = fake_cluster(*COLLECTS, "-hide-safe-point")
+    code, summary, _ = beside_collector("bank", url, tmp_path, "--client-anomalies", "fail")
+    assert (code, summary["anomalies"]) == (3, [])
+    assert "PD did not reveal the safe point" in verdict(summary, "strict-serializability")["note"]
+    assert quorumquake("check", str(shutil.copy(Path(summary["run"]) / "history.jsonl", tmp_path)))[0] == 3

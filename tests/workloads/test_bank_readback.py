@@ -85,6 +85,17 @@ def test_successful_readbacks_are_not_repeated(recorded):
     assert len(asked(ops)) == 45
 
 
+def test_readbacks_below_the_safe_point_are_not_repeated_and_come_last(recorded):
+    def complete(op):
+        return MILLISECOND, op.replace(type=FAIL, error="below-safe-point") if op.value["ts"] < 205 else op.replace(
+            type=OK
+        )
+
+    named = [Anomaly("lost-update", [4, 60], "")]
+    ops = asked(done(recorded, 0.0, named, complete=complete, concurrency=1))
+    assert [op.value["of"] for op in ops] == [3, 31, *(of for of in range(40, 0, -1) if of not in (3, 31))]
+
+
 def test_the_phase_judges_once_and_has_a_time_limit(recorded):
     spec = make_spec("bank", cluster="pd://127.0.0.1:2379", nemesis="none", seed=1)
     judged = []

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
-from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, READBACK, Op
+from quorumquake.harness.core.op import BELOW_SAFE_POINT, INVOKE, NEMESIS, OK, READBACK, Op
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
@@ -30,6 +30,8 @@ class _Due(NamedTuple):
 
 class ReadbackGenerator:
     """Reads back a share of the commits; if there are anomalies, all of them, beginning with those in anomalies.
+
+    If a readback was below the safe point, the newest commits come next: the time may not suffice for all.
 
     Args:
         history: what was recorded, a ``harness.history.history.History``.
@@ -54,6 +56,8 @@ class ReadbackGenerator:
         self._anomalies = anomalies
         self._left: deque[_Due] | None = None
         self._open: dict[int | str, _Due] = {}  # by process
+        self._named: set[int] = set()  # the commits in anomalies
+        self._is_newest_first = False
 
     def next(self, ctx: Context) -> Op | Pending | None:
         """Return a readback for the thread that has been free the longest."""
@@ -74,11 +78,17 @@ class ReadbackGenerator:
         return PENDING if self._open else None
 
     def update(self, op: Op) -> None:
-        """Repeat a readback that failed, after all others."""
+        """Repeat a readback that failed, after all others, unless it was below the safe point."""
         if op.type == INVOKE or op.process not in self._open or self._left is None:
             return
         due = self._open.pop(op.process)
-        if op.type != OK and due.attempt < ATTEMPTS:
+        if op.error_word == BELOW_SAFE_POINT:
+            if not self._is_newest_first:
+                self._is_newest_first = True
+                self._left = deque(
+                    sorted(self._left, key=lambda it: (it.attempt, it.position not in self._named, -it.position))
+                )
+        elif op.type != OK and due.attempt < ATTEMPTS:
             self._left.append(_Due(due.position, due.attempt + 1, op.time + RETRY_NS))
 
     def _choose(self, ctx: Context) -> list[int]:
@@ -87,4 +97,5 @@ class ReadbackGenerator:
             return [position for position in self._committed if stream.below(_MILLION) < share]
         known = set(self._committed)
         named = [int(self._history.pair[index]) for anomaly in self._anomalies for index in anomaly.ops]
+        self._named = set(named)
         return list(dict.fromkeys([*(position for position in named if position in known), *self._committed]))

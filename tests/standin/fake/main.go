@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"net/http"
 
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/pingcap/kvproto/pkg/tikvpb"
@@ -20,6 +21,8 @@ func main() {
 	prewrites := flag.Int("drop-prewrites", 0, "every how-manieth prewrite beside the primary's meets a failing lookup; 0: none")
 	commits := flag.Int("drop-commits", 0, "the same for the commit of a primary")
 	conflicts := flag.Int("miss-conflicts", 0, "every how-manieth write conflict is missed, a lost update; 0: none")
+	collected := flag.Int("collect", 0, "another program collects the garbage of so many commits")
+	hidden := flag.Bool("hide-safe-point", false, "PD does not report the safe point")
 	flag.Parse()
 
 	listener, err := net.Listen("tcp", *address)
@@ -27,16 +30,27 @@ func main() {
 		log.Fatal(err)
 	}
 	regions := &regions{}
+	garbage := &garbage{n: *collected, commits: map[uint64]bool{}}
 	server := grpc.NewServer()
 	pdpb.RegisterPDServer(server, &pd{address: *address, regions: regions})
 	tikvpb.RegisterTikvServer(server, &store{
 		regions:   regions,
+		garbage:   garbage,
 		data:      mvcc{keys: map[string]*entry{}, conflicts: every{n: *conflicts}},
 		prewrites: every{n: *prewrites},
 		commits:   every{n: *commits},
 	})
 	fmt.Println("ready")
-	log.Fatal(server.Serve(listener))
+	api := http.NewServeMux()
+	api.Handle("/", server)
+	api.Handle("/pd/", http.NotFoundHandler())
+	if !*hidden {
+		api.Handle("GET /pd/api/v1/gc/safepoint", garbage)
+	}
+	both := &http.Server{Handler: api, Protocols: new(http.Protocols)}
+	both.Protocols.SetHTTP1(true)
+	both.Protocols.SetUnencryptedHTTP2(true)
+	log.Fatal(both.Serve(listener))
 }
 
 // every is true once in n times, never where n is 0.

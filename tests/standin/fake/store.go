@@ -14,6 +14,7 @@ import (
 type store struct {
 	tikvpb.UnimplementedTikvServer
 	regions *regions
+	garbage *garbage
 
 	mutex     sync.Mutex
 	data      mvcc
@@ -30,7 +31,7 @@ func (s *store) deposed(id uint64) *errorpb.Error {
 func (s *store) KvGet(_ context.Context, request *kvrpcpb.GetRequest) (*kvrpcpb.GetResponse, error) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	value, there, locked := s.data.at(request.Key).read(request.Key, request.Version)
+	value, there, locked := s.read(request.Key, request.Version)
 	return &kvrpcpb.GetResponse{Value: value, NotFound: !there, Error: locked}, nil
 }
 
@@ -55,10 +56,15 @@ func (s *store) KvScan(_ context.Context, request *kvrpcpb.ScanRequest) (*kvrpcp
 	return &kvrpcpb.ScanResponse{Pairs: pairs[:min(len(pairs), int(request.Limit))]}, nil
 }
 
+func (s *store) read(key []byte, ts uint64) ([]byte, bool, *kvrpcpb.KeyError) {
+	e := s.data.at(key)
+	return e.compacted(s.garbage.collect(ts)).read(key, ts)
+}
+
 func (s *store) pairs(keys [][]byte, ts uint64) []*kvrpcpb.KvPair {
 	var pairs []*kvrpcpb.KvPair
 	for _, key := range keys {
-		if value, there, locked := s.data.at(key).read(key, ts); there || locked != nil {
+		if value, there, locked := s.read(key, ts); there || locked != nil {
 			pairs = append(pairs, &kvrpcpb.KvPair{Key: key, Value: value, Error: locked})
 		}
 	}
@@ -98,6 +104,7 @@ func (s *store) KvCommit(_ context.Context, request *kvrpcpb.CommitRequest) (*kv
 			return &kvrpcpb.CommitResponse{Error: found}, nil
 		}
 	}
+	s.garbage.noteCommit(request.CommitVersion)
 	return &kvrpcpb.CommitResponse{CommitVersion: request.CommitVersion}, nil
 }
 
