@@ -32,20 +32,18 @@ def choose_left_out(
 ) -> tuple[str, ...]:
     """Return the optional ones of these nemeses for which a run has no time. ``stream`` draws their order.
 
-    One fault of each disruptive nemesis that stays takes at most a third of the run, and all together at most half of
-    it. One of them stays in any case.
+    One fault of each disruptive nemesis that stays may take half of the run in all. The quick ones come first, and one
+    of them stays in any case.
     """
     needs = {name: _need_ns(name, election_ns) for name in names}
     candidates = [name for name in stream.shuffle(list(NEMESES)) if name in optional and name in needs]
     kept = [name for name in names if name not in candidates]
-    disruptive = [name for name in candidates if needs[name]]
-    if disruptive and not any(needs[name] for name in kept):
-        kept.append(min(disruptive, key=lambda name: needs[name] * (3 * needs[name] > limit_ns)))
-    for name in sorted(candidates, key=lambda name: not needs[name]):
-        together = {*kept, name}
-        serves = 3 * needs[name] <= limit_ns and 2 * sum(needs[each] for each in together) <= limit_ns
-        kinds = sum(len(NEMESES[each].kinds) for each in together)
-        if (serves or not needs[name]) and kinds * KIND_NS <= limit_ns - calm_end_ns(limit_ns):
+    for name in sorted(candidates, key=lambda name: (not needs[name], name in SLOW_NS)):
+        taken = sum(needs[each] for each in kept)
+        kinds = sum(len(NEMESES[each].kinds) for each in (*kept, name))
+        has_slots = kinds * KIND_NS <= limit_ns - calm_end_ns(limit_ns)
+        has_time = not needs[name] or 2 * (taken + needs[name]) <= limit_ns
+        if (has_slots and has_time) or (needs[name] and not taken):
             kept.append(name)
     return tuple(name for name in names if name not in kept)
 

@@ -40,8 +40,12 @@ def test_a_minute_has_any_two_of_the_three_quick_disruptions_and_all_that_disrup
 
 def test_longer_runs_have_more():
     assert all(kept(seed, 120) == set(IN_DOCKER) - {"stop", "membership"} for seed in SEEDS)
-    assert set().union(*(kept(seed, 240) for seed in SEEDS)) == set(IN_DOCKER)
-    assert all(kept(seed, 360) == set(IN_DOCKER) for seed in SEEDS)
+    assert all(kept(seed, 190) == set(IN_DOCKER) - {"membership"} for seed in SEEDS)
+    assert {frozenset(set(IN_DOCKER) - kept(seed, 250)) for seed in SEEDS} == {
+        frozenset({"stop"}),
+        frozenset({"membership"}),
+    }
+    assert all(kept(seed, 350) == set(IN_DOCKER) for seed in SEEDS)
 
 
 def test_the_shortest_run_has_one_quick_disruption():
@@ -53,7 +57,7 @@ def test_a_named_fault_stays_and_takes_the_time_of_the_others(limit_s):
     assert all(kept(seed, limit_s, ["stop", "pd"]) & {*DISRUPTIVE, "pd"} == {"stop", "pd"} for seed in SEEDS)
 
 
-@pytest.mark.parametrize("limit_s", [10, 30, 60, 120, 180, 300])
+@pytest.mark.parametrize("limit_s", [10, 30, 60, 120, 190, 300])
 def test_each_nemesis_that_stays_begins_in_time_and_no_stop_outlasts_the_run(limit_s):
     limit = limit_s * SECOND
     for seed in SEEDS:
