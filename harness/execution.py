@@ -207,7 +207,7 @@ class LiveRun:
                     record=record,
                     streams=Streams(self._spec.seed).below("test"),
                     deadline_ns=DEADLINE_NS if pool is None else pool.patience_ns,
-                    should_stop=self._should_stop,
+                    should_stop=partial(self._should_stop, clock),
                     observe=self._watcher.observe,
                 )
         finally:
@@ -232,7 +232,9 @@ class LiveRun:
         """Why the run must end now, such as a danger for the cluster; empty if it need not."""
         return getattr(self._cluster, "alarm", "") or (self._give_up.reason if self._give_up else "")
 
-    def _should_stop(self) -> bool:
+    def _should_stop(self, clock: Clock | None = None) -> bool:
+        if clock is not None and self.pool is None:  # without a sequencer, each entry is recorded at once
+            self.recording.fail_fast.recorded_until(clock.now())
         self._watcher.tick()
         self.recording.tick()
         if self._give_up is not None:
@@ -289,7 +291,7 @@ class LiveRun:
         """The function that records an operation. Client processes report late, so a sequencer sorts theirs by time."""
         if self.pool is None:
             return contextlib.nullcontext(self.recorder.record)
-        return sequenced(self.recorder, self.pool.complete_until)
+        return sequenced(self.recorder, self.pool.complete_until, self.recording.fail_fast.recorded_until)
 
     async def _open_client(self, process: int) -> Client:
         store = padded(self._cluster.store(f"client-{process}"), self._spec.padded_to)
@@ -323,6 +325,7 @@ class LiveRun:
             main = WithCollection(
                 main, self._safe_point, collects=COLLECT_GARBAGE not in getattr(workload, "needs", ())
             )
+        main = self.recording.fail_fast.paced(main)
         main = main if self._give_up is None else self._give_up.after(main)
         whole = phases(main, *healing, deferred(lambda: chain.ending() if chain and chain.is_long else final))
         whole = chain.watching(whole) if chain else whole

@@ -345,6 +345,8 @@ class Inspects(Protocol):
 class Streaming(Protocol):
     """A checker that follows a history while it is recorded. Its memory does not grow with the history.
 
+    If it collects entries to check them together, it also needs a method ``settle()``, which checks them now.
+
     Attributes:
         violation: the first anomaly, or None.
     """

@@ -27,9 +27,13 @@ class Sequencer:
         recorder: writes the history.
         complete_until: returns the time before which every completion has been passed to ``record``, and the time of
             every invocation is final.
+        on_written: receives that time whenever the history has all entries before it.
     """
 
-    def __init__(self, recorder: Records, complete_until: Callable[[], int]) -> None:
+    def __init__(
+        self, recorder: Records, complete_until: Callable[[], int], on_written: Callable[[int], None] = lambda _: None
+    ) -> None:
+        self._on_written = on_written
         self._recorder = recorder
         self._complete_until = complete_until
         self._open: dict[int | str, Prepared] = {}  # invocations whose time may still change, by process
@@ -67,6 +71,7 @@ class Sequencer:
                 self._add(self._open.pop(process))
         try:
             self._write_until(until)
+            self._on_written(until)
         except Exception as failure:  # noqa: BLE001 (``record`` and ``finish`` raise it)
             self._failure = failure
 
@@ -101,9 +106,11 @@ class Sequencer:
 
 
 @contextlib.asynccontextmanager
-async def sequenced(recorder: Records, complete_until: Callable[[], int]) -> AsyncIterator[Callable[[Op], Op]]:
+async def sequenced(
+    recorder: Records, complete_until: Callable[[], int], on_written: Callable[[int], None] = lambda _: None
+) -> AsyncIterator[Callable[[Op], Op]]:
     """Give the interpreter the ``record`` method of a new sequencer, and write the history regularly."""
-    sequencer = Sequencer(recorder, complete_until)
+    sequencer = Sequencer(recorder, complete_until, on_written)
 
     async def write() -> None:
         while True:

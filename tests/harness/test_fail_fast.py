@@ -6,9 +6,21 @@ import pytest
 
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.generators import is_taken, repeat
+from quorumquake.harness.core.interfaces import Context
+from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.fail_fast import FailFast
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.recorder import MemoryRecorder
+from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.harness.workers.sequencer import Sequencer
+from tests.epochs.runs import Listener, Run
+from tests.workloads.saboteurs import DropsWrites
 
 
 def run(tmp_path, capsys, *options):
@@ -57,3 +69,58 @@ def test_a_crashing_checker_does_not_stop_the_run():
         observe(Op(index, 0, 0, "invoke", "read"))
     assert not follower.found()
     assert follower.reason == "--fail-fast gave up: KeyError: 0"
+
+
+def proved_at(history, workload):
+    """Return the time of the first entry after which the streaming checker can see an anomaly."""
+    checker = workload.streaming()
+    for op in history.ops():
+        checker.observe(op)
+        if checker.finish().valid is False:
+            return op.time
+    raise AssertionError("the history has no anomaly")
+
+
+class DropsWritesInEpochOne(Listener):
+    async def commit(self, txn, keys):
+        return await self.commit_without(txn, keys if self.epoch and self.strikes < 3 else [])
+
+
+@pytest.mark.parametrize(
+    ("workload", "rate", "epoch"),
+    [("bank", 0.3, 0), ("register", 2, 0), pytest.param("bank", 5, 1, marks=pytest.mark.long)],
+)
+def test_a_slow_run_starts_nothing_five_seconds_after_the_proof(tmp_path, workload, rate, epoch):
+    options = {"fail_fast": True, "time_limit": 100, "rate": rate, "epoch_size": 100 if epoch else None}
+    slow = Run(tmp_path, workload, DropsWritesInEpochOne() if epoch else DropsWrites(), **options)
+    assert slow.results.valid is False
+    assert slow.recorded.warnings[0].startswith(f"--fail-fast stopped the run{' in epoch 1' * epoch}:")
+    own = History.load(EpochFolder(slow.folder, epoch).path) if epoch else slow.history
+    last = max(op.time for op in History.load(slow.folder.path).ops() if op.type == INVOKE)
+    assert last <= proved_at(own, plan_run(make_spec(workload)).workload) + 5 * SECOND
+
+
+class Blockwise(Broken):
+    """Reports an anomaly, but only when it is asked to settle."""
+
+    def observe(self, op):
+        pass
+
+    def settle(self):
+        self.violation = Anomaly("wrong-total", [], "it is wrong")
+
+
+def test_while_a_frozen_client_holds_the_history_back_no_operation_starts():
+    follower, complete_until, started = FailFast(Blockwise), 0, []
+    recorder = MemoryRecorder(PlainEncoder(), follower.observer())
+    sequencer = Sequencer(recorder, lambda: complete_until, follower.recorded_until)
+    generator = follower.paced(repeat("read"))
+    for op in (Op(0, 1, 0, INVOKE, "read"), Op(0, 2, 1, INVOKE, "read"), Op(0, 3, 1, OK, "read")):
+        sequencer.record(op)
+    for second in range(1, 30):
+        context = Context(second * SECOND, (1,), {1: 1}, Streams(1))
+        complete_until = context.time if second >= 22 else 0  # then the pool has killed the process
+        sequencer.write()
+        assert follower.found() is (second >= 22)
+        started += [second] * is_taken(generator.next(context), context)
+    assert started == [1, 2, 3, 4]
