@@ -42,7 +42,8 @@ class Engine:
         except (docker.errors.DockerException, requests.exceptions.RequestException, OSError) as error:
             raise EnvironmentFailure(_no_engine(error)) from None
         self.version, self.kernel = str(about.get("Version", "")), str(about.get("KernelVersion", ""))
-        self.api.create_container = partial(self.api.create_container, use_config_proxy=False)
+        without_proxy: Any = partial(self.api.create_container, use_config_proxy=False)
+        self.api.create_container = without_proxy
 
     @cached_property
     def info(self) -> dict[str, Any]:
