@@ -135,6 +135,7 @@ def test_keyspaces_are_apart_and_pd_gets_their_prefix(secure, access):
             with pytest.raises(qq.WriteConflict, match="has written apart"):
                 await second.commit()
             assert [await (await each.begin("optimistic")).get(b"apart") for each in (ours, other)] == [b"1", None]
+            assert await api.safe_point() == 0
             await split_at(api, [b"m"])
             return await api.region_of(b"n")
         finally:
