@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
@@ -11,7 +11,7 @@ import msgspec
 
 from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.errors import UsageError, describe
-from quorumquake.harness.core.reach import ELECTIONS, Reach
+from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
 from quorumquake.harness.history.run_folder import RunFolder, read_regular
 
 
@@ -38,8 +38,13 @@ class Meter(Protocol):
 
 
 @contextlib.asynccontextmanager
-async def watching_reach(cluster: object, folder: RunFolder | None, warn: Callable[[str], None]) -> AsyncIterator[None]:
-    """Count while the block runs, and write the table into the folder. ``warn`` receives what goes wrong."""
+async def watching_reach(
+    cluster: object, folder: RunFolder | None, warn: Callable[[str], None], verified: Mapping[str, int] | None = None
+) -> AsyncIterator[None]:
+    """Count while the block runs, and write the table into the folder. ``warn`` receives what goes wrong.
+
+    ``verified`` counts the verified faults of each kind meanwhile.
+    """
     import asyncio  # noqa: PLC0415 (slow, and a check only needs the records)
 
     meter: Meter | None = getattr(cluster, "meter", None)
@@ -51,7 +56,7 @@ async def watching_reach(cluster: object, folder: RunFolder | None, warn: Callab
 
     async def record() -> None:
         try:
-            folder.write_json(folder.reach, elections.complete(await meter.read()))
+            folder.write_json(folder.reach, _with_faults(elections.complete(await meter.read()), verified or {}))
         except Exception as error:  # noqa: BLE001 (no verdict of a run depends on the table)
             errors.append(describe(error)[0])
 
@@ -73,6 +78,13 @@ async def watching_reach(cluster: object, folder: RunFolder | None, warn: Callab
             await record()
     if errors:
         warn(f"{folder.reach.name} may be incomplete: {errors[0]}")
+
+
+def _with_faults(reach: Reach, verified: Mapping[str, int]) -> Reach:
+    """Count at least the splits and merges that the nemesis has seen: a store that is killed may lose its count."""
+    least = {SPLITS: verified.get("split", 0), MERGES: verified.get("merge", 0)}
+    counts = {row: None if found is None else max(found, least.get(row, 0)) for row, found in reach.counts.items()}
+    return msgspec.structs.replace(reach, counts=counts)
 
 
 class _Elections:

@@ -192,8 +192,9 @@ class LiveRun:
             if self._schedule.upgrade and (warning := cluster.describe()["upgrade"]["warning"]):
                 self._watcher.say(warning)
                 self.warnings.append(warning)
+            verified = self._nemesis.verified if self._nemesis else None
             async with (
-                watching_reach(cluster, self._folder, self.warnings.append),  # first: it waits for the servers
+                watching_reach(cluster, self._folder, self.warnings.append, verified),  # first: it waits for servers
                 self._watching(clock := Since(cluster.clock) if pool is None else pool.start_clock()),
                 self._recording() as record,
             ):

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import math
+from collections import Counter
 from collections.abc import Awaitable, Mapping, Sequence
 from typing import Any, Final, cast
 
@@ -69,6 +70,7 @@ class NemesisClient:
 
     Attributes:
         upgrade: the state of the rolling upgrade; None if the schedule has none.
+        verified: how many instant faults of each kind were verified.
     """
 
     def __init__(
@@ -91,6 +93,7 @@ class NemesisClient:
         self._clients = clients
         self._proxy = getattr(cluster, "proxy", None)
         self._hosts = cast("Restrained", cluster) if hasattr(cluster, "hosts_file") else None
+        self.verified: Counter[str] = Counter()
         self._real = not cluster.deterministic
         self._timeout_factor = REAL_TIMEOUT_FACTOR if self._real else 1.0
         self._active = ActiveFaults(cluster.faults)
@@ -263,6 +266,7 @@ class NemesisClient:
             raise
         if not evidence.verified:
             await self._undo_leftovers(active)
+        self.verified[fault.kind] += evidence.verified
         return targets, evidence
 
     async def _restart(self, active: ActiveFault, node: str, *, graceful: bool = False) -> Evidence:

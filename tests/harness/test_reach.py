@@ -42,13 +42,13 @@ def test_the_table_fits_a_terminal_and_says_how_far_to_trust_it():
     assert reach_lines(Results(reach=NOTHING)) == ["not measured: no store answered"]
 
 
-def watch(folder: RunFolder, read) -> list[str]:
+def watch(folder: RunFolder, read, verified=None) -> list[str]:
     async def nothing():
         pass
 
     async def main():
         meter = SimpleNamespace(every_s=60.0, begin=nothing, close=nothing, read=read)
-        async with watching_reach(SimpleNamespace(meter=meter), folder, warnings.append):
+        async with watching_reach(SimpleNamespace(meter=meter), folder, warnings.append, verified):
             pass
 
     warnings = []
@@ -62,6 +62,13 @@ def test_without_metrics_the_elections_are_the_changes_of_leaders_of_regions(tmp
     folder.leaders.write_text("".join(json.dumps({"time": 0, "what": a, "node": b}) + "\n" for a, b in terms))
     assert watch(folder, lambda: asyncio.sleep(0, NOTHING)) == []
     assert read_reach(folder.reach).counts == {**NOTHING.counts, "elections": 2}
+
+
+@pytest.mark.parametrize(("counted", "shown"), [(0, 1), (3, 3), (None, None)])
+def test_a_verified_split_counts_although_its_store_was_killed_before_it_was_read(tmp_path, counted, shown):
+    folder = RunFolder(tmp_path)
+    watch(folder, lambda: asyncio.sleep(0, table(splits=counted, merges=0)), {"split": 1, "pd-transfer": 5})
+    assert read_reach(folder.reach).counts == table(splits=shown, merges=0).counts
 
 
 def test_each_change_of_leaders_is_read_once(tmp_path):
