@@ -35,7 +35,13 @@ class ServerClocks:
         self._clocks = ProcessClocks()
         self.traceable: Callable[[str], AbstractAsyncContextManager[None]] = lambda _: nullcontext()
         self.capability = self._clocks.capability
-        servers.on_end = self._clocks.forget  # the next process has true time
+        self._steps: dict[str, tuple[int, int]] = {}  # by node: the process that was stepped, and by how many ns
+        servers.on_end = self._forget
+
+    def _forget(self, pid: int) -> None:
+        """The next process has true time."""
+        self._clocks.forget(pid)
+        self._steps = {node: steps for node, steps in self._steps.items() if steps[0] != pid}
 
     async def skew(self, node: str, offset_ns: int) -> Evidence:
         """Skew the wall clock of the server; verified by its own reading."""
@@ -52,9 +58,17 @@ class ServerClocks:
         return await self._change(node, lambda pid: self._clocks.drift(pid, ppm), undone=ppm == 0)
 
     async def step_monotonic(self, node: str, offset_ns: int) -> Evidence:
-        """Step the monotonic clocks of the server."""
+        """Step the monotonic clocks of the server.
+
+        A step may crash it. The next process has true time, so the step that undoes the first one leaves it alone.
+        """
 
         async def step(pid: int) -> Evidence:
+            stepped, total_ns = self._steps.get(node, (pid, 0))
+            if stepped != pid and total_ns * offset_ns < 0:
+                self._steps[node] = (stepped, total_ns + offset_ns)
+                return Evidence(verified=True, measured={"restarted": "the server has ended, and has true time again"})
+            self._steps[node] = (pid, offset_ns + (total_ns if stepped == pid else 0))
             if offset_ns < 0 and self._clocks.needs_restart(pid):
                 evidence = await self._restart(node)
                 evidence.measured["restarted"] = "a monotonic clock that was ahead is undone by a restart"

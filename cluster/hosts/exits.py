@@ -172,7 +172,7 @@ class ExitWatch:
         self._last_exit[node] = at
 
     def _count_failed_start(self, latest: ServerExit) -> None:
-        """Count failed starts in a row as one entry, with the log of the latest, or of the latest that found damage."""
+        """Count failed starts in a row as one entry, with the latest log that names damage, or else any cause."""
         entry = self.failing.setdefault(latest.node, latest)
         entry.last_attempt = self._last_start.get(latest.node)
         if entry is latest:
@@ -181,6 +181,8 @@ class ExitWatch:
             entry.failed_starts += 1
             if entry.names_damage and not latest.names_damage:
                 return  # this start has ended before it came to the damage, for instance for lack of a quorum
+            if entry.cause_line and not latest.cause_line:
+                return  # TiKV often exits before its log has the last line
             entry.exit_code, entry.cause, entry.lines = latest.exit_code, latest.cause, latest.lines
 
     def _log(self, event: Event) -> list[str]:

@@ -45,7 +45,8 @@ _OUTSIDE: Final = re.compile(
     re.IGNORECASE,
 )
 _NOT_BY_ITSELF: Final = (0, 125, 126, 127, KILLED, 143)  # exit codes: it was told to end, or could not be executed
-_SHOWN: Final = 5
+_SHOWN: Final = 5  # lines of a log that names no cause
+_ALIKE: Final = 300  # characters; a longer message goes on with a dump of the server's state
 _GO: Final = ("panic: ", "fatal error: ", "SIG")
 _GO_PLACE: Final = re.compile(r"\s+(?!(?:\S*/)?runtime/)(\S+\.go:\d+)")  # not in Go's own runtime
 _LOCATION: Final = re.compile(r" \[location=[^]]+\]")
@@ -139,7 +140,8 @@ class ServerExit(msgspec.Struct):
     @property
     def likeness(self) -> tuple[object, ...]:
         """What equal failures share, also those of different servers. Times and other numbers do not count."""
-        return self.cause, self.exit_code, self.failed_starts > 0, self.recovered, without_numbers(self.cause_line)
+        message, _, place = without_numbers(self.cause_line).partition(" [location=")
+        return self.cause, self.exit_code, self.failed_starts > 0, self.recovered, message[:_ALIKE], place
 
     @property
     def names_damage(self) -> bool:

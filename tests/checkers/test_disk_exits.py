@@ -206,3 +206,8 @@ def test_a_server_whose_starts_are_in_vain_is_started_less_often(line, starts, a
     watch = watched(*[line.replace("[server.rs", "run server failed [server.rs")] * starts)
     monkeypatch.setattr("time.time_ns", lambda: 2 * SECOND)
     assert bool(watch.given_up()) == again
+
+
+def test_a_failed_start_whose_log_lacks_its_last_line_does_not_hide_the_cause():
+    (entry,) = watched(NO_QUORUM, f'{TIME} [INFO] ["run server failed soon"]').found(0)
+    assert (entry.failed_starts, entry.reason, entry.is_hopeless) == (2, NO_QUORUM, False)

@@ -137,8 +137,8 @@ TRIALS = {
         f"quorumquake run append {_IN_DOCKER} --deep --epoch-size 250 --nemesis partition,kill --time-limit 50",
         also=several_epochs,
     ),
-    "stale-lease": Run(
-        f"quorumquake run register {_IN_DOCKER} --nemesis stale-lease --time-limit 120 --fail-fast",
+    "stale-lease": Run(  # five attempts, because a step of the clock may crash the store instead
+        f"quorumquake run register {_IN_DOCKER} --nemesis stale-lease --time-limit 220 --fail-fast",
         ExitCode.ANOMALY,
         "stale-read",
         needs=(clocks,),

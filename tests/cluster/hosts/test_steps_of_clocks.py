@@ -1,0 +1,50 @@
+"""A step of the monotonic clock is undone also if it has crashed the server."""
+
+import asyncio
+import os
+import signal
+import sys
+
+import pytest
+
+from quorumquake.cluster.hosts.clocks import ServerClocks
+from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.servers import Servers
+from quorumquake.harness.core.time import SECOND
+from tests.cluster.hosts.process_host import ProcessHost
+from tests.needs import need_root
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("crashes", [False, True])
+def test_the_server_has_true_time_after_the_fault(crashes, tmp_path):
+    need_root()
+    program = f"import os, time; open('{tmp_path}/%d' % os.getpid(), 'w'); time.sleep(600)"
+    host = ProcessHost(
+        "db", "db", "127.0.0.1", 1, namespace="/proc/self/ns/net", server=[sys.executable, "-c", program]
+    )
+    servers = Servers([host], Habits(), None)
+    clocks = ServerClocks(servers)
+
+    async def start():
+        pid = (await servers["db"].order("start")).pid
+        while not (tmp_path / str(pid)).exists():  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+        return pid
+
+    async def main():
+        try:
+            pid = await start()
+            assert (await clocks.step_monotonic("db", -5 * SECOND)).verified
+            assert await clocks.errors(pid, 100) == {"monotonic": pytest.approx(-5000, abs=100)}
+            if crashes:
+                os.kill(pid, signal.SIGKILL)
+                while (await host.state()).status != "dead":  # noqa: ASYNC110
+                    await asyncio.sleep(0.05)
+                pid = await start()
+            assert (await clocks.step_monotonic("db", 5 * SECOND)).verified
+            assert await clocks.errors(pid, 100) == {}
+        finally:
+            await servers.kill("db")
+
+    asyncio.run(main())
