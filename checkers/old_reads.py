@@ -7,7 +7,7 @@ right or wrong. The history is then judged with and without such reads, and only
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Final
 
@@ -19,6 +19,7 @@ from quorumquake.checkers.readings import in_words, withheld
 from quorumquake.harness.core.op import BELOW_SAFE_POINT, OK, SAFE_POINT, UNCONFIRMED_TS, Op, transactions_in
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, TYPES
+from quorumquake.harness.history.derived import Derived
 from quorumquake.harness.history.history import History
 
 DROPPED: Final = "below_safe_point"  # in the details of the checker of readbacks
@@ -95,24 +96,19 @@ def _in_words(verdict: Verdict) -> str:
     return in_words(replace(verdict, valid=False) if verdict.counts and verdict.valid is not True else verdict)
 
 
-class _Without(History):
+class _Without(Derived):
     """A history in which some operations have returned nothing: they failed, or are open if they have committed."""
 
     def __init__(self, original: History, completions: Sequence[int]) -> None:
-        vars(self).update(vars(original))
-        self._original, self._emptied = original, frozenset(completions)
+        at = np.arange(original.n)
+        at[completions] = original.pair[completions]
+        super().__init__(original, at)
+        self._emptied = frozenset(completions)
         self.type = original.type.copy()
         for position in completions:
             op = original.op(position)
             if op.type == OK:
                 self.type[position] = INFO_CODE if any("commit_ts" in it for it in transactions_in(op)) else FAIL_CODE
-        at = np.arange(self.n)
-        at[completions] = original.pair[completions]
-        self.fields = {name: column[at] for name, column in original.fields.items()}
-        counts = np.diff(original.row_start)[at]
-        self.row_start = np.append(0, np.cumsum(counts))
-        rows = np.repeat(original.row_start[at] - self.row_start[:-1], counts) + np.arange(self.row_start[-1])
-        self.rows = {name: column[rows] for name, column in original.rows.items()}
 
     def op(self, index: int) -> Op:
         """See ``History``."""
@@ -120,10 +116,6 @@ class _Without(History):
             return self._original.op(index)
         invocation, time = self._original.op(int(self.pair[index])), int(self.time[index])
         return invocation.replace(index=index, time=time, type=TYPES[self.type[index]], error=BELOW_SAFE_POINT)
-
-    def ops(self, kind: int | None = None) -> Iterator[Op]:
-        """See ``History``."""
-        return (self.op(index) for index in range(self.n) if kind is None or self.type[index] == kind)
 
 
 def _mentions(history: History, word: str) -> bool:

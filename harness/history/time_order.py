@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
@@ -11,6 +10,7 @@ from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import INVOKE_CODE, NEMESIS_CODE
+from quorumquake.harness.history.derived import Derived
 from quorumquake.harness.history.history import History
 
 
@@ -77,33 +77,24 @@ def differences(history: History, order: TimeOrder) -> tuple[bool, bool]:
     return bool((ends & (begun > place)).any()), bool((begins & (ended > place)).any())
 
 
-class Reordered(History):
+class Reordered(Derived):
     """The entries of a history in another order. Messages still name them by their indices in the file."""
 
     def __init__(self, original: History, order: TimeOrder, *, invoked: bool = False) -> None:
         """If ``invoked``, the file says when the invocations were that it implies."""
-        vars(self).update(vars(original))
         at = order.positions
-        self._original, self._at, self._place = original, at, np.argsort(at)
+        super().__init__(original, at)
+        self._at, self._place = at, np.argsort(at)
         self.type, self.f, self.process = original.type[at], original.f[at], order.process[at]
         self.time = np.maximum.accumulate(
             np.maximum((original.time if original.times is None else original.times)[at], 0)
         )
         self.pair = np.where(original.pair[at] >= 0, self._place[original.pair[at]], -1)
         self.implied = original.implied[at] & (not invoked)
-        self.fields = {name: column[at] for name, column in original.fields.items()}
-        counts = np.diff(original.row_start)[at]
-        self.row_start = np.append(0, np.cumsum(counts))
-        rows = np.repeat(original.row_start[at] - self.row_start[:-1], counts) + np.arange(self.row_start[-1])
-        self.rows = {name: column[rows] for name, column in original.rows.items()}
 
     def op(self, index: int) -> Op:
         """See ``History``."""
         return self._original.op(int(self._at[index])).replace(index=index)
-
-    def ops(self, kind: int | None = None) -> Iterator[Op]:
-        """See ``History``."""
-        return (self.op(index) for index in range(self.n) if kind is None or self.type[index] == kind)
 
     def number(self, position: int) -> int:
         """See ``History``."""

@@ -1,0 +1,28 @@
+"""The base of histories that show the entries of another one differently."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.history import History
+
+
+class Derived(History):
+    """Has at each position the values of the entry that ``at`` names. A subclass changes the rest, and ``op``."""
+
+    def __init__(self, original: History, at: Longs) -> None:
+        vars(self).update(vars(original))
+        self._original = original
+        self.fields = {name: column[at] for name, column in original.fields.items()}
+        counts = np.diff(original.row_start)[at]
+        self.row_start = np.append(0, np.cumsum(counts))
+        rows = np.repeat(original.row_start[at] - self.row_start[:-1], counts) + np.arange(self.row_start[-1])
+        self.rows = {name: column[rows] for name, column in original.rows.items()}
+
+    def ops(self, kind: int | None = None) -> Iterator[Op]:
+        """See ``History``."""
+        return (self.op(index) for index in range(self.n) if kind is None or self.type[index] == kind)
