@@ -66,3 +66,9 @@ def test_the_table():
         "| 8.5.4    | disks  | not run: needs root |            |      |",
         "|          | all    |                     |            | 1:36 |",
     ]
+
+
+def test_the_table_in_the_docs_has_every_trial():
+    page = (ROOT / "docs/real-clusters.md").read_text()
+    rows = page[page.index("| versions ") :].partition("\n\n")[0].splitlines()[2:]
+    assert [row.split("|")[2].strip() for row in rows] == [*TRIALS, "all"]
