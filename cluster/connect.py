@@ -45,5 +45,6 @@ def connect(
     addresses = parse_pd_url(url)
     if simulated := SIMULATED.get():
         return simulated()
-    access = Access(*(os.fspath(each or "") for each in (cacert, cert, key, keyspace)))
+    cacert, cert, key = (os.fspath(each or "") for each in (cacert, cert, key))
+    access = Access(cacert, cert, key, keyspace or "")
     return library.store_opener(client or library.choose_library().name, addresses, access=access)()

@@ -29,6 +29,16 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize(fixture, worlds, indirect=True, ids=_name)
 
 
+def pytest_collection_modifyitems(items):
+    """The simulation has no pipelined commits, and nothing would enable them."""
+    items[:] = [item for item in items if not _is_simulated_pipeline(item)]
+
+
+def _is_simulated_pipeline(item):
+    given = item.callspec.params if hasattr(item, "callspec") else {}
+    return given.get("world_with_modes") == ("sim", "") and given["commit"] == "pipelined"
+
+
 def _name(world):
     return "-".join(filter(None, world))
 
