@@ -163,10 +163,12 @@ def test_a_write_that_is_dropped_above_the_safe_point_is_still_found(fake_cluste
     assert code == 1, summary
     assert details["half"] > 0 < details["below_safe_point"]
     history = History.load(summary["run"])
+    safe_point = max((op.ext or {}).get("safe_point", 0) for op in history.ops())  # the first readbacks may precede it
     for anomaly in summary["anomalies"]:
         if anomaly["name"] == "half-commit":
             readback = history.op(int(history.pair[anomaly["ops"][1]]))
-            assert 0 < readback.ext["safe_point"] < readback.value["commits"][0]["ts"]
+            assert readback.ext["safe_point"] <= safe_point
+            assert 0 < safe_point < max(commit["ts"] for commit in readback.value["commits"])
 
 
 def test_dropped_readbacks_excuse_no_lost_update(fake_cluster, tmp_path):

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 import warnings
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,7 @@ LANE = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 SUBNET, OTHER_SUBNET = (f"198.18.{90 + 2 * LANE + more}.0/24" for more in (0, 1))
 SMALL = ("--subnet", SUBNET, "--rate", "40", "--concurrency", "6")
 SMALLEST = ("--pd", "1", *SMALL)  # where PD is not the subject
+REMOVAL_S = 20  # an interrupted start may create containers after its network is gone, and then removes them
 # `cluster clean` removes what a dead process has left in any lane. Tests that call it or leave something take turns.
 cleaning = pytest.mark.xdist_group("cluster-clean")
 
@@ -70,9 +72,18 @@ class Shell:
         return json.loads(self.newest().results.read_text())
 
     def clusters(self) -> list[str]:
-        """The clusters of the tests, not those of other lanes or of other users of this machine."""
-        found = subnets().items() & subnets().items()  # one that is just being removed seems to lack its network
-        return [name for name, subnet in found if name not in self._others and subnet in (SUBNET, OTHER_SUBNET, None)]
+        """The clusters of the tests, not those of other lanes or of other users of this machine.
+
+        One without a network may be of any lane, so it counts only if it stays. It does not if it is being removed.
+        """
+        deadline, found = time.monotonic() + REMOVAL_S, subnets()
+        while (unclear := {name for name in found.keys() - self._others if not found[name]}) and (
+            time.monotonic() < deadline
+        ):
+            time.sleep(0.2)
+            found = {name: subnet for name, subnet in subnets().items() if subnet or name in unclear}
+        ours = (SUBNET, OTHER_SUBNET, None)
+        return [name for name, subnet in found.items() if name not in self._others and subnet in ours]
 
 
 def subnets() -> dict[str, str | None]:
