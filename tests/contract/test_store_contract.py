@@ -10,7 +10,14 @@ import asyncio
 
 import pytest
 
-from quorumquake.cluster.api.errors import Aborted, KeyExists, LockTimeout, StoreError, WriteConflict
+from quorumquake.cluster.api.errors import (
+    Aborted,
+    KeyExists,
+    LockTimeout,
+    StoreError,
+    UnavailableBeforeCommit,
+    WriteConflict,
+)
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.sim.clients import in_latest, read_now, write
 from tests.contract.differences import expected
@@ -302,7 +309,8 @@ def test_meeting_a_lasting_lock_is_a_definite_error(world):
         holder = await first.begin("pessimistic")
         await holder.get_for_update(a)
         waiter = await second.begin("pessimistic")
-        with pytest.raises(LockTimeout):
+        # tikv-client tries for about 13 s, so our own time limit of 15 s may come first. That error is definite, too.
+        with pytest.raises((LockTimeout, UnavailableBeforeCommit) if world.kind == "tikv-client" else LockTimeout):
             await waiter.get_for_update(a)
         await waiter.rollback()
         with pytest.raises(expected("an optimistic write meets a live lock", world.kind)) as raised:

@@ -113,6 +113,13 @@ _IN_DOCKER = "--cluster docker --seed 1"
 TRIALS = {
     "contract": Contract(),
     "readme": Run("quorumquake run bank --cluster docker"),
+    "stale-lease": Run(  # five attempts, because one can meet a lock, or crash the store instead
+        f"quorumquake run register {_IN_DOCKER} --nemesis stale-lease --workload-opt read_share=90 --fail-fast "
+        "--time-limit 220",
+        ExitCode.ANOMALY,
+        "stale-read",
+        needs=(clocks,),
+    ),
     "deep": Run(f"quorumquake run bank {_IN_DOCKER} --deep --time-limit 120", also=every_row_reached),
     "disks": Run(
         f"quorumquake run bank {_IN_DOCKER} --deep --nemesis store-power-loss,disk-stall,disk-slow,disk-full "
@@ -136,12 +143,6 @@ TRIALS = {
     "epochs": Run(
         f"quorumquake run append {_IN_DOCKER} --deep --epoch-size 250 --nemesis partition,kill --time-limit 50",
         also=several_epochs,
-    ),
-    "stale-lease": Run(  # five attempts, because a step of the clock may crash the store instead
-        f"quorumquake run register {_IN_DOCKER} --nemesis stale-lease --time-limit 220 --fail-fast",
-        ExitCode.ANOMALY,
-        "stale-read",
-        needs=(clocks,),
     ),
     "pd-power-loss": Run(
         "quorumquake run register --cluster docker --nemesis power-loss --seed 95 --time-limit 30",
