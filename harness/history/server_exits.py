@@ -44,7 +44,8 @@ _OUTSIDE: Final = re.compile(
     rf"|{NO_RESOURCES.pattern}",
     re.IGNORECASE,
 )
-_NOT_BY_ITSELF: Final = (0, 125, 126, 127, KILLED, 143)  # exit codes: it was told to end, or could not be executed
+# Exit codes of an orderly stop, of SIGKILL and SIGTERM, and of a program that could not be executed.
+_NOT_BY_ITSELF: Final = (0, 125, 126, 127, KILLED, 143)
 _SHOWN: Final = 5  # lines of a log that names no cause
 _ALIKE: Final = 300  # characters; a longer message goes on with a dump of the server's state
 _GO: Final = ("panic: ", "fatal error: ", "SIG")
