@@ -44,3 +44,23 @@ def test_a_workload_under_all_faults_is_valid_and_has_its_digest(judged, workloa
 def test_the_demo_is_valid_and_has_its_digest(judged):
     results, _ = judged(seed=7)
     assert (results.valid, results.history_sha256[:16]) == (True, "e13f4b3c04e53abf")
+
+
+WITH_FEATURES = {
+    "deep": ({"deep": True, "nemesis": "kill,partition", "time_limit": 25}, "79973cadef8dc82c"),
+    "deep, reading far back": ({"workload": "time-travel", "deep": True, "nemesis": "none"}, "f78f3a915f24bfc3"),
+    "epochs": ({"workload": "append", "epoch_size": 100, "nemesis": "kill,partition"}, "28b7d0f57155f0ab"),
+    "deep epochs": ({"workload": "register", "epoch_size": 100, "deep": True, "nemesis": "pause"}, "c03b40b73a6ea925"),
+    "zones": (
+        {"workload": "rw-register", "zones": "a,b,c", "read_from": "mixed", "nemesis": "partition"},
+        "d94b256dacf9058a",
+    ),
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", WITH_FEATURES)
+def test_a_run_with_features_is_valid_and_has_its_digest(judged, name):
+    options, digest = WITH_FEATURES[name]
+    results, _ = judged(**{"seed": 2, "time_limit": 20, "rate": 20, **options})
+    assert (results.valid, results.history_sha256[:16]) == (True, digest)
