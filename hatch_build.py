@@ -64,7 +64,7 @@ class ClientGoHook(BuildHookInterface):
         if name not in PLATFORMS:
             raise SystemExit(f"{VARIABLE} must be one of {', '.join(PLATFORMS)}, not {name!r}")
         build, platform = self._import_build(), PLATFORMS[name]
-        from quorumquake.harness.core import go_program  # noqa: PLC0415 (found by the line above)
+        from quorumquake.harness.system import go_program  # noqa: PLC0415 (found by the line above)
 
         self._folder = Path(tempfile.mkdtemp())
         oldest = ""

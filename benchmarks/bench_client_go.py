@@ -7,7 +7,7 @@ three PD members and three stores. Goal: the harness keeps at least 95 % of the 
 clients, no faults, no rate and no reading back.
 
 The bare loop (bare_append/main.go) makes the same calls in the same shares, with as many connections, in one process.
-The stand-in (tests/standin) says nothing about TiKV, and leaves the clients another share of the machine.
+The stand-in (tests/support/standin) says nothing about TiKV, and leaves the clients another share of the machine.
 """
 
 from __future__ import annotations

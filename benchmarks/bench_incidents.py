@@ -12,8 +12,8 @@ from pathlib import Path
 
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
-from quorumquake.harness.judge_run import diagnose_run
-from quorumquake.harness.plan import make_spec
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.run.stored import diagnose_run
 
 CLASSES = tomllib.loads(Path(__file__).with_name("bug_classes.toml").read_text())
 

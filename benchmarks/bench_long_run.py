@@ -24,14 +24,14 @@ from pathlib import Path
 import bench_check
 import msgspec
 
-from quorumquake.harness.core.epoch_sizes import MOST, WORKLOADS
+from quorumquake.harness.check.stored_run import write_spec
+from quorumquake.harness.config.epoch_sizes import MOST, WORKLOADS
 from quorumquake.harness.core.planned import LONG_RUN
-from quorumquake.harness.execution import record_run
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history
 from quorumquake.harness.history.run_folder import HISTORY, RunFolder
-from quorumquake.harness.judge_run import judge_recorded
-from quorumquake.harness.plan import make_spec, plan_run
-from quorumquake.harness.stored_run import write_spec
+from quorumquake.harness.run.live import record_run
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import judge_recorded
 
 STEP_NS = 50_000  # between two entries
 BALANCE = LONG_RUN * bench_check.LARGEST_AMOUNT

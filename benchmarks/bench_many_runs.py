@@ -11,9 +11,9 @@ import time
 
 from verdicts import require
 
-from quorumquake.harness.execution import simulate_run
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.harness.run.live import simulate_run
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import judge
 
 RUNS = {
     "append": {},

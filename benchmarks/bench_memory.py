@@ -1,4 +1,4 @@
-"""The peak memory of `check` and `report`, beside the estimate of `harness/memory_estimate.py`.
+"""The peak memory of `check` and `report`, beside the estimate of `harness/check/memory_estimate.py`.
 
     python benchmarks/bench_memory.py [OPERATIONS [NAME ...]]        (default: 200000, all kinds)
 
@@ -27,10 +27,10 @@ import bench_registers
 import bench_transactions
 import msgspec
 
-from quorumquake.harness.core.memory import MB
+from quorumquake.harness.check.memory_estimate import REPORT, need_of_file, need_of_run
 from quorumquake.harness.history.run_folder import COLUMNS, HISTORY
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.memory_estimate import REPORT, need_of_file, need_of_run
+from quorumquake.harness.system.memory import MB
 
 Calls = Iterator[tuple[str, Any, Any]]  # f, the value of the invocation, and that of the completion
 SMALLEST = 200  # operations

@@ -28,10 +28,10 @@ from quorumquake.cluster.sql.connection import Connection, SqlError
 from quorumquake.cluster.sql.dialects import Begin, Dialect
 from quorumquake.cluster.sql.drivers import connect
 from quorumquake.cluster.sql.store import dialect_of
-from quorumquake.harness.core.database_url import take_password
+from quorumquake.harness.config.database_url import take_password
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.registry import workload_options
 from quorumquake.workloads.append import Append
+from quorumquake.workloads.parts.registry import workload_options
 
 LEVEL = "read-committed"
 OPERATIONS = {"transfer": ("bank", 0), "read": ("bank", 100), "append": ("append", 0)}  # with the share of reads
@@ -113,7 +113,7 @@ def compare(url: str, folder: str) -> None:
 
 def main(urls: list[str]) -> None:
     sys.path.append(str(Path(__file__).parents[1]))
-    from tests.sql.servers import SERVERS  # noqa: PLC0415 (not a part of the package)
+    from tests.support.sql.servers import SERVERS  # noqa: PLC0415 (not a part of the package)
 
     with contextlib.ExitStack() as stack:
         try:

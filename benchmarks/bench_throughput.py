@@ -14,7 +14,7 @@ alternate, since no machine is quiet for minutes. Clients, harness and six serve
 harness spends the cluster does not get; but the harness and its clients let the servers go first (SCHED_BATCH), which
 the bare loops do not.
 
-The stand-in (tests/standin) says nothing about TiKV, and leaves the clients another share of the machine.
+The stand-in (tests/support/standin) says nothing about TiKV, and leaves the clients another share of the machine.
 """
 
 from __future__ import annotations

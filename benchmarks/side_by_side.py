@@ -23,18 +23,18 @@ import msgspec
 import numpy as np
 
 from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.cli import cluster_commands
-from quorumquake.harness.core.database_url import is_database
+from quorumquake.harness.config.database_url import is_database
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.watcher import Watcher
-from quorumquake.harness.execution import record_run
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.plan import make_spec, plan_run
-from quorumquake.harness.stored_run import write_spec
+from quorumquake.harness.run.live import record_run
+from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.workloads.parts.base import READER_EVERY
 
 PROCESSES = 12
@@ -80,7 +80,7 @@ def run_benchmark(script: str, candidates: Mapping[str, Candidate], goal: str) -
         try:
             url = arguments[1] if arguments[1:] else stack.enter_context(standin())
         except EnvironmentFailure as failure:
-            print(f"skipped: {failure}; tests/standin/images.sh makes the images")
+            print(f"skipped: {failure}; tests/support/standin/images.sh makes the images")
             return 0
         whole = compare(list(candidates), max(1, seconds // SLICE_S), partial(measure, script, url, folder))
     print(f"the goal is {GOAL:.0%} of {goal}")

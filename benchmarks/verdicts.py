@@ -15,7 +15,7 @@ def confirm(file: Path, *, valid: bool = True, models: Sequence[str] = (), deadl
 
     Call it in the measured process, after the measurement: a new process inherits the peak memory of its parent.
     """
-    from quorumquake.harness.judge import judge_file  # noqa: PLC0415 (its import must not count in a measurement)
+    from quorumquake.harness.check.files import judge_file  # noqa: PLC0415 (its import must not count in a measurement)
 
     results, _ = judge_file(file, models=models, deadline=deadline)
     require(results, file.name, valid=valid)

@@ -1,6 +1,6 @@
 """Keeps each operation above the safe point of garbage collection, whatever its workload does.
 
-``harness.safe_point`` chooses the bounds, and says why they are safe.
+``harness.features.deep.safe_point`` chooses the bounds, and says why they are safe.
 """
 
 from __future__ import annotations

@@ -47,8 +47,8 @@ from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags
 from quorumquake.cluster.tikv.zones import ZonedCluster
+from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.options import DockerOptions
 
 T = TypeVar("T")
 Origin = Literal["for a run", "to stay", "existing"]

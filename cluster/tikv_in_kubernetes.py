@@ -28,8 +28,8 @@ from quorumquake.cluster.tikv.access import MOUNTED, Access
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.pd_api import PdError
 from quorumquake.cluster.with_hosts import ClusterWithHosts
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.options import RunSpec
 
 _LOOK_S: Final = 5.0
 _ROLES: Final = ("pd", "tikv")

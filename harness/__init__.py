@@ -1,1 +1,1 @@
-"""The kernel of a test (operations, generator, interpreter, recorder) and, above all else, its composition."""
+"""The harness: what carries out a run and checks a history. ARCHITECTURE.md describes its folders."""

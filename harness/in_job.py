@@ -16,12 +16,12 @@ import msgspec
 
 from quorumquake.cluster.hosts.pods.job import ARCHIVE, ENDED, ORDER, WORK
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe
-from quorumquake.harness.core.signals import handle_signals
-from quorumquake.harness.core.version import own_version
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.kubernetes import FAILURE, Order
-from quorumquake.harness.plan import plan_run
-from quorumquake.harness.run import run_here
+from quorumquake.harness.run.kubernetes import FAILURE, Order
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.run import run_here
+from quorumquake.harness.system.signals import handle_signals
+from quorumquake.harness.system.version import own_version
 from quorumquake.reports.progress import LiveLine
 
 KEPT_S: Final = 3600  # if the machine that has started the Job is gone

@@ -8,11 +8,11 @@ from functools import partial
 from quorumquake.checkers.coverage import modes_missed, modes_used
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.stored_values import NAME, failed_at_values, find_wrong_values
+from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.op import COLLECT, READBACK, SAFE_POINT, UNCONFIRMED_TS, Op
-from quorumquake.harness.core.option_types import MIXED
-from quorumquake.harness.core.options import RunSpec
-from quorumquake.harness.deep import keeps_settings
+from quorumquake.harness.features.deep.feature import keeps_settings
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.reports.text import either
@@ -27,7 +27,7 @@ def value_checkers(spec: RunSpec, workload: Workload, history: History) -> list[
 
 
 def _may_be_collected(spec: RunSpec, workload: Workload, history: History, op: Op) -> bool:
-    if spec.deep:  # see ``harness.safe_point``
+    if spec.deep:  # see ``harness.features.deep.safe_point``
         return False
     if {SAFE_POINT, UNCONFIRMED_TS} & (op.ext or {}).keys():  # see ``checkers.old_reads``
         return False

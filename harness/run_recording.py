@@ -6,19 +6,19 @@ import contextlib
 import math
 from collections.abc import Callable
 
-from quorumquake.harness.core.epoch_sizes import is_planned_long, why_no_epochs
+from quorumquake.harness.config.epoch_sizes import is_planned_long, why_no_epochs
 from quorumquake.harness.core.errors import ENDED_EARLY, UsageError
 from quorumquake.harness.core.interfaces import StreamsChecks
 from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
 from quorumquake.harness.core.watcher import Watcher
-from quorumquake.harness.disk_watch import DiskWatch
-from quorumquake.harness.epochs.live import LiveEpochs
-from quorumquake.harness.fail_fast import FailFast
+from quorumquake.harness.features.disk_watch import DiskWatch
+from quorumquake.harness.features.epochs.feature import LiveEpochs
+from quorumquake.harness.features.fail_fast import FailFast
+from quorumquake.harness.features.memory_watch import MemoryWatch
+from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.memory_watch import MemoryWatch
-from quorumquake.harness.plan import Plan
-from quorumquake.harness.pruning import Pruning
+from quorumquake.harness.run.plan import Plan
 from quorumquake.nemesis.upgrade import UPGRADE, describe_step
 from quorumquake.workloads.parts.epochs import InEpochs
 

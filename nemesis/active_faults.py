@@ -13,8 +13,8 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults
-from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
+from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.effects import (
     CLOCKS,
     DISKS,

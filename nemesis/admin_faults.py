@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.harness.core.option_types import choice
+from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Shuffling
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault, Parameter

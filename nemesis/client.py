@@ -16,12 +16,13 @@ from typing import Any, Final, cast
 import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence
-from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.features.upgrade.steps import UpgradeGenerator
 from quorumquake.harness.history.run_folder import Journal
+from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
 from quorumquake.nemesis.effects import Dead, Effect, merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
@@ -33,7 +34,6 @@ from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import PD, TIKV, ClientProcesses, NotApplicable, Situation, Topology
 from quorumquake.nemesis.upgrade import UPGRADE, RollingUpgrade, Upgrades
-from quorumquake.nemesis.upgrade_generator import UpgradeGenerator
 
 HEAL_ATTEMPTS: Final = 3
 PD_ELECTION_S: Final = 10.0

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import ClassVar, Final
 
 from quorumquake.cluster.api import Cut
-from quorumquake.harness.core.option_types import choice, whole_number
+from quorumquake.harness.config.option_types import choice, whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.effects import Drifting, Severed, Skewed, Stepped

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorumquake.harness.core.option_types import whole_number
+from quorumquake.harness.config.option_types import whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Dead, Filled, Slowed, Stalled

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from quorumquake.cluster.api import QUEUED_DELAY, Cut, Degradation
-from quorumquake.harness.core.option_types import choice, text, whole_number
+from quorumquake.harness.config.option_types import choice, text, whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Dead, Degraded, Severed

@@ -13,8 +13,8 @@ from typing import Any, ClassVar, Final
 import msgspec
 
 from quorumquake.cluster.api import Evidence
+from quorumquake.harness.config.option_types import OptionType
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.option_types import OptionType
 from quorumquake.harness.core.replaced import Replaced, warn_replaced
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND

@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from quorumquake.cluster.api import ASPECTS, Cut, Degradation
+from quorumquake.harness.config.option_types import choice, whole_number
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.option_types import choice, whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Degraded, Severed

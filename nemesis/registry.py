@@ -8,8 +8,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, WHY_UNLISTED, Capability, Node
+from quorumquake.harness.config.option_types import NONE
 from quorumquake.harness.core.errors import EnvironmentFailure, unknown_name
-from quorumquake.harness.core.option_types import NONE
 from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, RegionTransfer, Shuffle, Split
 from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, Literal, TypeVar, get_args
 
+from quorumquake.harness.config.option_types import whole_number
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.option_types import whole_number
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
 

@@ -33,7 +33,9 @@ from quorumquake.cluster.sim.bugs.bug import Bug as Bug
 from quorumquake.cluster.sim.bugs.catalogue import BUGS as BUGS
 from quorumquake.cluster.sim.cluster import SimCluster as SimCluster
 from quorumquake.cluster.tikv.external import ExternalCluster as ExternalCluster
-from quorumquake.harness.assertions import assert_valid as assert_valid
+from quorumquake.harness.check.dependency_graph import dependency_graph as dependency_graph
+from quorumquake.harness.check.files import judge_file as judge_file
+from quorumquake.harness.config.options import RunSpec as RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure as EnvironmentFailure
 from quorumquake.harness.core.errors import ExitCode as ExitCode
 from quorumquake.harness.core.errors import QuorumquakeError as QuorumquakeError
@@ -78,7 +80,6 @@ from quorumquake.harness.core.op import INVOKE as INVOKE
 from quorumquake.harness.core.op import NEMESIS as NEMESIS
 from quorumquake.harness.core.op import OK as OK
 from quorumquake.harness.core.op import Op as Op
-from quorumquake.harness.core.options import RunSpec as RunSpec
 from quorumquake.harness.core.rng import Stream as Stream
 from quorumquake.harness.core.rng import Streams as Streams
 from quorumquake.harness.core.time import MICROSECOND as MICROSECOND
@@ -91,22 +92,20 @@ from quorumquake.harness.core.verdict import Incident as Incident
 from quorumquake.harness.core.verdict import Results as Results
 from quorumquake.harness.core.verdict import Validity as Validity
 from quorumquake.harness.core.verdict import Verdict as Verdict
-from quorumquake.harness.dependency_graph import dependency_graph as dependency_graph
 from quorumquake.harness.history.columns import PlainEncoder as PlainEncoder
 from quorumquake.harness.history.history import History as History
 from quorumquake.harness.history.recorder import Recorder as Recorder
 from quorumquake.harness.history.recording import Recording as Recording
 from quorumquake.harness.history.recording import record as record
 from quorumquake.harness.history.run_folder import RunFolder as RunFolder
-from quorumquake.harness.judge import judge_file as judge_file
-from quorumquake.harness.judge_run import judge as judge
-from quorumquake.harness.judge_run import judge_run as judge_run
-from quorumquake.harness.plan import Plan as Plan
-from quorumquake.harness.plan import make_spec as make_spec
-from quorumquake.harness.plan import plan_run as plan_run
-from quorumquake.harness.registry import WORKLOADS as WORKLOADS
-from quorumquake.harness.run import Finished as Finished
-from quorumquake.harness.run import run as run
+from quorumquake.harness.run.assertions import assert_valid as assert_valid
+from quorumquake.harness.run.plan import Plan as Plan
+from quorumquake.harness.run.plan import make_spec as make_spec
+from quorumquake.harness.run.plan import plan_run as plan_run
+from quorumquake.harness.run.run import Finished as Finished
+from quorumquake.harness.run.run import run as run
+from quorumquake.harness.run.stored import judge as judge
+from quorumquake.harness.run.stored import judge_run as judge_run
 from quorumquake.nemesis.fault import Fault as Fault
 from quorumquake.nemesis.fault import Injection as Injection
 from quorumquake.nemesis.fault import InstantFault as InstantFault
@@ -126,6 +125,7 @@ from quorumquake.workloads.parts.base import TxnWorkload as TxnWorkload
 from quorumquake.workloads.parts.client import Reads as Reads
 from quorumquake.workloads.parts.client import Refused as Refused
 from quorumquake.workloads.parts.client import Transaction as Transaction
+from quorumquake.workloads.parts.registry import WORKLOADS as WORKLOADS
 
 # Replaced names: they go on working, and warn.
 Scene = Situation

@@ -19,13 +19,13 @@ from quorumquake.checkers.client_blame import CLIENT_CHECKERS
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.outline import LongHistory
 from quorumquake.checkers.stats import by_kind
-from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.core.cluster_choice import parse_cluster
+from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.reports import fault_wording, model_table, wording

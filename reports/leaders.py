@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.leader_watch import EVERY_NS, LeaderChange
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.leaders import EVERY_NS, LeaderChange
 from quorumquake.harness.history.run_folder import open_regular
 
 _BYTES: Final = 32_000_000  # of the file that are read, about 500,000 changes

@@ -12,7 +12,7 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
-from quorumquake.harness.core.epoch_sizes import LONG_S
+from quorumquake.harness.config.epoch_sizes import LONG_S
 from quorumquake.harness.core.op import (
     EPOCH,
     FAIL,

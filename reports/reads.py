@@ -18,8 +18,8 @@ from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.stats import clients_work
 from quorumquake.cluster.api import ReadFrom
 from quorumquake.cluster.api.zones import Zones
+from quorumquake.harness.config.option_types import ROUND_TRIPS, ZONES
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.option_types import ROUND_TRIPS, ZONES
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import OK_CODE

@@ -6,8 +6,8 @@ import shlex
 from collections.abc import Mapping
 from typing import Any, Final
 
-from quorumquake.harness.core.cluster_choice import SIMULATED, parse_cluster
-from quorumquake.harness.core.options import RUN, SERVERS
+from quorumquake.harness.config.cluster_choice import SIMULATED, parse_cluster
+from quorumquake.harness.config.options import RUN, SERVERS
 from quorumquake.reports.text import printable
 
 _NAME, _VALUE = 60, 220  # characters

@@ -14,9 +14,9 @@ from rich.text import Text
 
 from quorumquake.checkers.models import VISIBLE, weakest_broken
 from quorumquake.checkers.stats import NOTABLE_NS
-from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, code_of
+from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.reports.epoch_words import epoch_lines
 from quorumquake.reports.fault_wording import in_force_words, outage_faults

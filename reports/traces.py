@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from quorumquake.harness.config.option_types import is_trace_url
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.core.option_types import is_trace_url
 from quorumquake.harness.core.traces import PLACEHOLDER, TRACE_SEED, trace_id
 
 

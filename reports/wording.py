@@ -10,7 +10,7 @@ from quorumquake.checkers.client_blame import CLIENT_CHECKERS, FALSE_FAILURE, NO
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.cluster.api import CommitMode, ReadFrom
-from quorumquake.harness.core.cluster_choice import parse_cluster
+from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.known import known_labels

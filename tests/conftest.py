@@ -8,19 +8,19 @@ import pytest
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, LibraryChoice
-from quorumquake.harness.core.signals import STOPPING
-from quorumquake.harness.execution import record_run
+from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.judge_run import judge_run
-from quorumquake.harness.plan import make_spec, plan_run
-from quorumquake.harness.stored_run import write_spec
+from quorumquake.harness.run.live import record_run
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import judge_run
+from quorumquake.harness.system.signals import STOPPING
 
 pytest_plugins = [
-    "tests.needs",
-    "tests.properties",
-    "tests.standin.fixtures",
-    "tests.sql.fixtures",
-    "tests.hosts.fixtures",
+    "tests.support.needs",
+    "tests.support.properties",
+    "tests.support.standin.fixtures",
+    "tests.support.sql.fixtures",
+    "tests.support.hosts.fixtures",
 ]
 
 # Shells start background jobs with SIGINT ignored, and the programs that the tests interrupt would inherit this.
@@ -59,7 +59,7 @@ def pytest_collection_finish():
 def _client_library(request, monkeypatch):
     """A test without servers only plans runs on real clusters, so it needs no client library on this machine."""
     if not request.node.get_closest_marker("servers"):
-        monkeypatch.setattr("quorumquake.harness.plan.choose_library", lambda: LibraryChoice(CLIENT_GO))
+        monkeypatch.setattr("quorumquake.harness.run.plan.choose_library", lambda: LibraryChoice(CLIENT_GO))
 
 
 @pytest.fixture(autouse=True)

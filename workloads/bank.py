@@ -19,11 +19,11 @@ from quorumquake.checkers.kinds import BANK
 from quorumquake.checkers.stats import Stats
 from quorumquake.checkers.streaming.bank import StreamingBank
 from quorumquake.cluster.api import Store
+from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Pending, WorkloadOption
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op
-from quorumquake.harness.core.option_types import MIXED
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.core.verdict import Anomaly

@@ -10,8 +10,8 @@ from typing import Final
 import msgspec
 
 from quorumquake.cluster.api.cluster import Node
+from quorumquake.harness.config.option_types import round_trips_ms
 from quorumquake.harness.core.errors import UsageError, unknown_name
-from quorumquake.harness.core.option_types import round_trips_ms
 
 USUAL_ROUND_TRIP_MS: Final = 60
 

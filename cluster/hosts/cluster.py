@@ -24,10 +24,10 @@ from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.linux.network import NodeNetworks, TryCommands
-from quorumquake.harness.core.aio import run_in_real_time
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import RealClock
 from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.system.aio import run_in_real_time
 
 T = TypeVar("T")
 

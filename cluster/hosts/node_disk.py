@@ -16,8 +16,8 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.loop_disk import BLOCK, PROBE_BLOCKS, LoopDisk, NotOurDisk
 from quorumquake.cluster.linux.write_limit import WriteLimit
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import shield
 
 T = TypeVar("T")
 

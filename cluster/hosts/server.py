@@ -12,8 +12,8 @@ from quorumquake.cluster.hosts.exits import OrderedStops
 from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Host, Order, ServerState, Status
 from quorumquake.cluster.hosts.tunnels import knock
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import shield
 
 T = TypeVar("T")
 

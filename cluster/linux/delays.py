@@ -21,9 +21,9 @@ from quorumquake.cluster.linux.delay_queue import OTHERS, DelayProcess, read_tab
 from quorumquake.cluster.linux.links import Link
 from quorumquake.cluster.linux.machine import Machine, SharesSockets
 from quorumquake.cluster.linux.network import PEERS, NodeNetworks
-from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.system.aio import all_of
 
 CLIENTS: Final = "clients"  # as the source of a link
 ATTEMPTS: Final = 3  # to measure a round trip; the fastest counts

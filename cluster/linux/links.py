@@ -26,7 +26,7 @@ from typing import Final, cast
 import msgspec
 
 from quorumquake.cluster.linux.machine import TIMED_OUT, Machine, SharesSockets
-from quorumquake.harness.core.aio import all_of
+from quorumquake.harness.system.aio import all_of
 
 Link = tuple[str, str]
 

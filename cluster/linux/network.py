@@ -18,8 +18,8 @@ from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability, Cut, Degr
 from quorumquake.cluster.linux import netfilter, shaping
 from quorumquake.cluster.linux.links import CUT_S, Link, LinkResult, flood_links, probe_links, share_sockets
 from quorumquake.cluster.linux.machine import NOT_INSTALLED, CommandResult, Machine
-from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import all_of
 
 TryCommands = Callable[[Sequence[Sequence[str]]], list[CommandResult]]
 

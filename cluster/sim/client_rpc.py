@@ -20,10 +20,10 @@ from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, Una
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.network import Network, RpcError
 from quorumquake.cluster.sim.node import SimNode
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.system.aio import shield
 
 T = TypeVar("T")
 

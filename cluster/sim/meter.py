@@ -19,7 +19,7 @@ def count_long_values(batch: Batch) -> int:
 
 
 class SimMeter:
-    """Implements ``cluster.reach_watch.Meter``. It never waits."""
+    """Implements ``harness.features.reach.Meter``. It never waits."""
 
     every_s = 0.0
 

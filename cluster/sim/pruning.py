@@ -1,7 +1,7 @@
 """Frees the memory of what a long run no longer needs: old versions, and the clients of retired processes.
 
 This is no part of the model, unlike garbage collection. It takes no time, sends no message and flushes nothing, and it
-sees all servers at once. ``harness.pruning`` decides when it happens.
+sees all servers at once. ``harness.features.pruning`` decides when it happens.
 
 It works in rounds, and each round removes only what was already old in the round before. The records of a transaction
 stay while it has a lock anywhere, because they decide whether that lock is committed. ``Network.pruned_ts`` guards the

@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from quorumquake.harness.config.option_types import ISOLATION_LEVELS
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.option_types import ISOLATION_LEVELS
 
 READ_UNCOMMITTED, READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE = ISOLATION_LEVELS
 POSTGRESQL, MYSQL, MARIADB, TIDB = "PostgreSQL", "MySQL", "MariaDB", "TiDB"

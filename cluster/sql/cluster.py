@@ -23,9 +23,9 @@ from quorumquake.cluster.sql.drivers import connect, tcp_addresses
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, SqlStore, dialect_of
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.core.aio import run_in_real_time
-from quorumquake.harness.core.database_url import MYSQL, DatabaseUrl
+from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.system.aio import run_in_real_time
 
 ANSWER_S: Final = 30.0  # for each step before a run
 LAG_S: Final = 60.0  # for a write to reach the replica

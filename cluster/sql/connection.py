@@ -8,9 +8,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Any, Final
 
-from quorumquake.harness.core.database_url import MYSQL, POSTGRESQL
+from quorumquake.harness.config.database_url import MYSQL, POSTGRESQL
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.install_hint import install_hint
+from quorumquake.harness.system.install_hint import install_hint
 
 Rows = Sequence[Sequence[Any]]
 

@@ -10,7 +10,7 @@ from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql import mysql, postgresql
 from quorumquake.cluster.sql.connection import Connection, SqlError
 from quorumquake.cluster.sql.parameters import parameters_of
-from quorumquake.harness.core.database_url import POSTGRESQL, DatabaseUrl
+from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl
 
 
 def tcp_addresses(url: str) -> list[Address]:

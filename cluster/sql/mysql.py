@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql.connection import Connection, Rows, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
-from quorumquake.harness.core.database_url import MYSQL, DatabaseUrl, password_of
+from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl, password_of
 from quorumquake.harness.core.errors import UsageError
 
 T = TypeVar("T")

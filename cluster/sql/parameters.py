@@ -12,7 +12,7 @@ import ssl
 from dataclasses import dataclass, field
 from typing import Final
 
-from quorumquake.harness.core.database_url import POSTGRESQL, DatabaseUrl
+from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 
 CONNECT_S: Final = 10.0

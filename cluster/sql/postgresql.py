@@ -14,7 +14,7 @@ from urllib.parse import quote, urlencode
 from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql.connection import Connection, Rows, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
-from quorumquake.harness.core.database_url import POSTGRESQL, DatabaseUrl, password_of
+from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl, password_of
 
 T = TypeVar("T")
 

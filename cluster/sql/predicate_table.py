@@ -17,7 +17,7 @@ from quorumquake.cluster.sql.connection import Rows
 from quorumquake.cluster.sql.predicates import ANOMALIES, Action, Step, Trial
 from quorumquake.cluster.sql.store import Session, SqlStore, dialect_of
 from quorumquake.cluster.sql.transactions import SqlTxn
-from quorumquake.harness.core.aio import run_in_real_time
+from quorumquake.harness.system.aio import run_in_real_time
 
 TABLE: Final = "quorumquake_predicates"
 INDEX: Final = f"{TABLE}_v"

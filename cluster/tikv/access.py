@@ -15,7 +15,7 @@ from quorumquake.cluster.hosts.tunnels import RoutedTransport
 from quorumquake.harness.core.errors import UsageError
 
 if TYPE_CHECKING:
-    from quorumquake.harness.core.options import RunSpec
+    from quorumquake.harness.config.options import RunSpec
 
 MOUNTED: Final = Path("/var/lib/quorumquake-tls")  # the client's secret, in the Job of a run on Kubernetes
 

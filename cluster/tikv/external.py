@@ -32,8 +32,8 @@ from quorumquake.cluster.tikv.client_links import cut_capability
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, parse_pd_url
-from quorumquake.harness.core.aio import run_in_real_time
 from quorumquake.harness.core.time import RealClock
+from quorumquake.harness.system.aio import run_in_real_time
 
 T = TypeVar("T")
 

@@ -12,10 +12,10 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.tikv.disk_size import with_reserve
+from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
-from quorumquake.harness.core.options import DockerOptions
-from quorumquake.harness.core.toml_file import parse_toml
 
 PD_CLIENT_PORT: Final = 2379
 PD_PEER_PORT: Final = 2380

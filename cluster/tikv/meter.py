@@ -82,7 +82,7 @@ class _Store:
 
 
 class StoreMeter:
-    """Implements ``cluster.reach_watch.Meter`` for the stores that PD lists.
+    """Implements ``harness.features.reach.Meter`` for the stores that PD lists.
 
     Args:
         open_api: returns a client of PD, which the meter closes.

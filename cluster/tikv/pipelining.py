@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.options import RunSpec
 
 PIPELINED: Final = "pipelined"
 FIRST_RELEASE: Final = 8  # of TiKV, with the requests Flush and BufferBatchGet

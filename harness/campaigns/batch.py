@@ -15,11 +15,11 @@ from typing import Final, TypeVar
 import msgspec
 
 from quorumquake.checkers.stats import Stats
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, describe
-from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.history.columns import INFO_CODE
-from quorumquake.harness.plan import plan_run
-from quorumquake.harness.run import Finished, run
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.run import Finished, run
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.reads import compares_reads, find_reads, measure_reads
 from quorumquake.reports.statistics import measure, overview

@@ -9,15 +9,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.checkers.upgrade_steps import Step
+from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
-from quorumquake.harness.judge_run import history_of, judge_run
-from quorumquake.harness.known_file import read_known
-from quorumquake.harness.registry import workload_class
-from quorumquake.harness.stored_run import read_results, read_spec
+from quorumquake.harness.run.stored import history_of, judge_run
 from quorumquake.nemesis.registry import expand
 from quorumquake.reports.comparison import AFTER, ComparedRun, Side, Upgrade, compare_sides
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
@@ -26,6 +25,7 @@ from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.statistics import measure, overview, recoveries
 from quorumquake.reports.text import as_json, listed, show
 from quorumquake.reports.upgrade import costs_of, steps_in
+from quorumquake.workloads.parts.registry import workload_class
 
 # Options that may differ: they name the release, or do not change what a run does.
 FREE: Final = frozenset(

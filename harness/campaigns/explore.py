@@ -17,13 +17,13 @@ from quorumquake.harness.campaigns.batch import each_done, outcome_of, run_one
 from quorumquake.harness.campaigns.processes import is_stopping, processes
 from quorumquake.harness.campaigns.search import GENERATION, Search, Trial, try_run
 from quorumquake.harness.campaigns.shrink import shrink
+from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.config.given_options import fields_of
+from quorumquake.harness.config.options import EXPLORE, RUN, ExploreOptions, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
-from quorumquake.harness.core.given_options import fields_of
-from quorumquake.harness.core.install_hint import install_hint
-from quorumquake.harness.core.options import EXPLORE, RUN, ExploreOptions, RunSpec
 from quorumquake.harness.history.run_folder import SCENARIO, RunFolder
-from quorumquake.harness.plan import plan_run, spec_of
-from quorumquake.harness.stored_run import read_results
+from quorumquake.harness.run.plan import plan_run, spec_of
+from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.search import Finding, LiveSearch, Summary, search_text

@@ -17,12 +17,12 @@ from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.requirements import Requirement, unmet
 from quorumquake.harness.campaigns.seeds import publish
+from quorumquake.harness.config.given_options import read_options
+from quorumquake.harness.config.option_types import DURATION, SEEDS
+from quorumquake.harness.config.options import ACCESS, KNOWN, RUN, SERVERS, RunSpec
+from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
-from quorumquake.harness.core.given_options import read_options
-from quorumquake.harness.core.option_types import DURATION, SEEDS
-from quorumquake.harness.core.options import ACCESS, KNOWN, RUN, SERVERS, RunSpec
-from quorumquake.harness.core.toml_file import read_toml
-from quorumquake.harness.plan import plan_run, spec_of, used_client
+from quorumquake.harness.run.plan import plan_run, spec_of, used_client
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
 from quorumquake.reports.reads import READ_MEASURES
 from quorumquake.reports.text import count, say

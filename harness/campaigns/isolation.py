@@ -18,6 +18,8 @@ from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.cluster.sql.predicate_table import try_predicates
 from quorumquake.cluster.sql.predicates import Trial
 from quorumquake.cluster.sql.store import Session
+from quorumquake.harness.config.given_options import fields_of
+from quorumquake.harness.config.options import ISOLATION, RUN, IsolationOptions
 from quorumquake.harness.core.errors import (
     EnvironmentFailure,
     ExitCode,
@@ -25,12 +27,10 @@ from quorumquake.harness.core.errors import (
     require_names,
     worst_code,
 )
-from quorumquake.harness.core.given_options import fields_of
-from quorumquake.harness.core.options import ISOLATION, RUN, IsolationOptions
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import plan_run, spec_of
-from quorumquake.harness.run import run
+from quorumquake.harness.run.plan import plan_run, spec_of
+from quorumquake.harness.run.run import run
+from quorumquake.harness.run.stored import judge
 from quorumquake.reports.isolation import CODES, LevelRun, Survey, level_row
 from quorumquake.reports.isolation_page import render_survey, survey_text
 from quorumquake.reports.isolation_predicates import EVIDENCE

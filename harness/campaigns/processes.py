@@ -24,9 +24,9 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any, Final, TypeVar
 
-from quorumquake.harness.core.children import Child
-from quorumquake.harness.core.frames import Frames, frame
-from quorumquake.harness.core.signals import STOPPING, handle_signals
+from quorumquake.harness.system.children import Child
+from quorumquake.harness.system.frames import Frames, frame
+from quorumquake.harness.system.signals import STOPPING, handle_signals
 from quorumquake.reports.text import say
 
 R = TypeVar("R")

@@ -15,20 +15,20 @@ import msgspec
 
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.evidence import merge
+from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, describe
 from quorumquake.harness.core.interfaces import WorkloadOption
 from quorumquake.harness.core.op import WORKLOAD_ERROR
-from quorumquake.harness.core.option_types import MIXED
-from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.verdict import code_of
-from quorumquake.harness.execution import simulate_run
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import plan_run
-from quorumquake.harness.registry import workload_class
+from quorumquake.harness.run.live import simulate_run
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.stored import judge
 from quorumquake.reports.wording import first_finding
+from quorumquake.workloads.parts.registry import workload_class
 
 GENERATION: Final = 50  # runs
 

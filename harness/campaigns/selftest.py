@@ -14,10 +14,10 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.batch import each_done
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.shrink import shrink, simulate_and_judge
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, describe, require_names, worst_code
-from quorumquake.harness.core.options import RunSpec
-from quorumquake.harness.plan import make_spec
-from quorumquake.harness.scenario import Scenario, write_scenario
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.reports.selftest import Row, selftest_text, write_table
 from quorumquake.reports.text import as_json, count, say, show
 

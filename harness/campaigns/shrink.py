@@ -14,22 +14,22 @@ from typing import Any, Final, TypeVar
 import msgspec
 import numpy as np
 
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Inspects
 from quorumquake.harness.core.op import FINAL, READBACK
-from quorumquake.harness.core.options import RunSpec
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.core.version import own_version
-from quorumquake.harness.execution import simulate_run
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import plan_run
-from quorumquake.harness.registry import make_workload
-from quorumquake.harness.scenario import Recorded, Scenario
+from quorumquake.harness.run.live import simulate_run
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.scenario import Recorded, Scenario
+from quorumquake.harness.run.stored import judge
+from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import FAULTS, names_of
+from quorumquake.workloads.parts.registry import make_workload
 
 T = TypeVar("T")
 

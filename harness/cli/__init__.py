@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Any, Final, TextIO
 
 from quorumquake.harness.core.errors import ExitCode, describe, without_commands, worst_code
-from quorumquake.harness.core.signals import handle_signals
+from quorumquake.harness.system.signals import handle_signals
 
 _OUTPUT_S: Final = 5  # for the output after SIGTERM
 _NEW_OBJECTS: Final = 100_000  # between two searches for garbage in a check; imports make many, and no garbage
@@ -73,7 +73,7 @@ def invoke(arguments: list[str]) -> ExitCode:
 
 def show_version() -> ExitCode:
     """Print the version."""
-    from quorumquake.harness.core.version import own_version  # noqa: PLC0415 (only needed here)
+    from quorumquake.harness.system.version import own_version  # noqa: PLC0415 (only needed here)
 
     print(f"quorumquake, version {own_version()}")  # noqa: T201
     return ExitCode.VALID

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import click
 
+from quorumquake.harness.config.option_types import FLAG, PAIRS
+from quorumquake.harness.config.options import Group, Option
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.option_types import FLAG, PAIRS
-from quorumquake.harness.core.options import Group, Option
 
 _NAME_WIDTH: Final = 23  # columns for an option in a grouped help; a longer one has its text on the next line
 

@@ -14,11 +14,11 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import FoundCluster, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned, layout_of
-from quorumquake.harness.core.cluster_choice import KEPT, parse_cluster
+from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster
+from quorumquake.harness.config.given_options import docker_options, read_file
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.harness.core.given_options import docker_options, read_file
 from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entries
-from quorumquake.harness.stored_run import read_spec
 from quorumquake.nemesis.journal_healing import heal_from_journal
 from quorumquake.reports.text import as_json, say, show
 

@@ -13,7 +13,11 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.seeds import run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
-from quorumquake.harness.check import (
+from quorumquake.harness.check.case import diagnose_run
+from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
+from quorumquake.harness.check.parts import EpochCheck, Judged
+from quorumquake.harness.check.stored_run import read_results, read_spec
+from quorumquake.harness.cli.check_command import (
     announce_run,
     in_run_folder,
     is_bare_history,
@@ -22,25 +26,20 @@ from quorumquake.harness.check import (
     run_output,
 )
 from quorumquake.harness.cli.history_commands import history_options
+from quorumquake.harness.config.given_options import read_file
+from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, HistoryOptions, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
-from quorumquake.harness.core.given_options import read_file
-from quorumquake.harness.core.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, HistoryOptions, RunSpec
 from quorumquake.harness.core.verdict import code_of
-from quorumquake.harness.core.version import own_version
-from quorumquake.harness.epochs.check import EpochCheck, Judged
+from quorumquake.harness.features.memory_watch import forecast
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
-from quorumquake.harness.judge_run import history_of, judge_again
-from quorumquake.harness.judge_workload import diagnose_run
-from quorumquake.harness.known_file import draft_entries, read_known, renewed
-from quorumquake.harness.memory_watch import forecast
-from quorumquake.harness.plan import Plan, plan_run, spec_of, used_client
-from quorumquake.harness.registry import WORKLOADS, judges_only_timestamps, mistakes, summary
-from quorumquake.harness.run import Finished
-from quorumquake.harness.run import run as run_plan
-from quorumquake.harness.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
-from quorumquake.harness.stored_run import read_results, read_spec
+from quorumquake.harness.run.plan import Plan, plan_run, spec_of, used_client
+from quorumquake.harness.run.run import Finished
+from quorumquake.harness.run.run import run as run_plan
+from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
+from quorumquake.harness.run.stored import history_of, judge_again
+from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.html import write_epoch_report, write_file_report, write_report
@@ -49,6 +48,7 @@ from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.progress import LiveLine
 from quorumquake.reports.text import as_json, say, show
 from quorumquake.reports.wording import left_out_words, tested_cluster
+from quorumquake.workloads.parts.registry import WORKLOADS, judges_only_timestamps, mistakes, summary
 
 
 def run(

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import msgspec
 
 from quorumquake.cluster.sql.connection import DRIVERS
+from quorumquake.harness.config.options import ACCESS, PD
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.harness.core.install_hint import install_hint
-from quorumquake.harness.core.options import ACCESS, PD
+from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.reports.text import as_json, show
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.pd_api import parse_pd_url
 from quorumquake.cluster.tikv.probe import probe
+from quorumquake.harness.config.options import ACCESS
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.options import ACCESS
 
 
 def try_cluster(typed: Mapping[str, Any]) -> tuple[bool, str]:

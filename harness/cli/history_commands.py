@@ -8,14 +8,14 @@ from typing import Any, TypeVar
 
 from quorumquake.checkers.kinds import kind_of
 from quorumquake.checkers.models import require_known
-from quorumquake.harness import check as checking
+from quorumquake.harness.check.memory_estimate import need_of_conversion, notice
+from quorumquake.harness.cli import check_command as checking
+from quorumquake.harness.config.given_options import fields_of
+from quorumquake.harness.config.options import CheckOptions, HistoryOptions, options_of
 from quorumquake.harness.core.errors import ExitCode, harmless
-from quorumquake.harness.core.given_options import fields_of
-from quorumquake.harness.core.options import CheckOptions, HistoryOptions, options_of
 from quorumquake.harness.history.convert import convert as convert_history
 from quorumquake.harness.history.convert import convert_run
 from quorumquake.harness.history.epoch_folder import long_run_at, open_history
-from quorumquake.harness.memory_estimate import need_of_conversion, notice
 from quorumquake.reports.text import say
 
 Options = TypeVar("Options", bound=HistoryOptions)

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from quorumquake.harness.core.cluster_choice import KUBERNETES_NAME
+from quorumquake.harness.config.cluster_choice import KUBERNETES_NAME
 from quorumquake.harness.core.errors import UsageError, require_names
-from quorumquake.harness.core.install_hint import install_hint
+from quorumquake.harness.system.install_hint import install_hint
 
 _EXAMPLES: Final = Path(__file__).parents[2] / "examples"  # a link in a checkout, a copy in a wheel
 

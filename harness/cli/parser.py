@@ -14,9 +14,8 @@ import click
 
 from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import GroupedCommand, GroupedOption, path_option, takes
-from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.core.option_types import DATABASE, SEEDS, text, whole_number
-from quorumquake.harness.core.options import (
+from quorumquake.harness.config.option_types import DATABASE, SEEDS, text, whole_number
+from quorumquake.harness.config.options import (
     ACCESS,
     CERTIFICATES,
     CHECK,
@@ -35,6 +34,7 @@ from quorumquake.harness.core.options import (
     TRACES,
     Group,
 )
+from quorumquake.harness.core.errors import ExitCode, UsageError
 
 _DRAWN: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
 # The options of a run that `explore` takes; it varies the others, and those of _DRAWN that are not given.

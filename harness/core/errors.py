@@ -10,7 +10,7 @@ from enum import IntEnum
 CI_COMMAND = r"#(?=#(?:vso)?\[)"  # begins ``##[error]``: GitHub Actions and Azure Pipelines obey it anywhere in a line
 _LINE_END = 1_000  # characters that stay at each end of a long line in a message
 ENDED_EARLY = "the run ended before its time limit"  # begins its failure, if the disk or the memory ran low
-GAVE_UP = "the run gave up its final reads"  # the same; see ``harness.give_up``
+GAVE_UP = "the run gave up its final reads"  # the same; see ``harness.features.give_up``
 
 
 class ExitCode(IntEnum):
@@ -89,7 +89,7 @@ def describe(error: BaseException) -> tuple[str, ExitCode]:
     if isinstance(error, MemoryError):
         return "out of memory", ExitCode.ENVIRONMENT
     if isinstance(error, ImportError):
-        from quorumquake.harness.core.install_hint import install_hint  # noqa: PLC0415 (slow, and rarely needed)
+        from quorumquake.harness.system.install_hint import install_hint  # noqa: PLC0415 (slow, and rarely needed)
 
         return f"cannot import a package: {error}; {install_hint()}", ExitCode.ENVIRONMENT
     if isinstance(error, OSError):

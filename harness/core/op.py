@@ -37,7 +37,7 @@ HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all fault
 # What the nemesis does for workloads after that; see ``nemesis.requests``.
 LEAD_FROM: Final = "lead-from"
 AWAIT_REPLICAS: Final = "await-replicas"
-COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.safe_point``
+COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.features.deep.safe_point``
 REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLLECT)
 
 

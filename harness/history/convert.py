@@ -17,11 +17,11 @@ from quorumquake.harness.history.compression import GzipWriter
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.epoch_folder import all_entries
 from quorumquake.harness.history.format import validated
+from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
 from quorumquake.harness.history.reader import format_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 
 STANDARD_OUTPUT: Final = "-"
 

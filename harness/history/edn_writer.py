@@ -6,7 +6,7 @@ import re
 from typing import Any, Final
 
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.entries import FIELDS
+from quorumquake.harness.history.importers.entries import FIELDS
 
 MICRO_OPERATIONS: Final = frozenset(("append", "r", "w"))
 _KEYWORD: Final = re.compile(r"[A-Za-z][A-Za-z0-9_*!?-]*+(?:/[A-Za-z][A-Za-z0-9_*!?-]*+)?")

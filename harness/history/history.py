@@ -17,14 +17,14 @@ from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.verdict import Reading
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, TYPES, Chunk, PlainEncoder
-from quorumquake.harness.history.entries import placed
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.format import Format, JsonLines, history_error
+from quorumquake.harness.history.importers.entries import placed
+from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
 from quorumquake.harness.history.reader import format_of, read
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import COLUMNS, is_in_run
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, as_json_lines
 
 if TYPE_CHECKING:
     import pandas as pd

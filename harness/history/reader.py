@@ -20,16 +20,16 @@ from quorumquake.harness.core.interfaces import EncodesMany, RowEncoder
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import Chunk, ChunkHeader, encode, make_chunk, read_chunks, split_columns
 from quorumquake.harness.history.dialect import Dialect
-from quorumquake.harness.history.entries import NO_INVOCATIONS
 from quorumquake.harness.history.format import Block, Format, history_error, ints, validated
-from quorumquake.harness.history.garbage import no_garbage_collection
-from quorumquake.harness.history.jepsen import Edn
-from quorumquake.harness.history.json_file import JsonFile
-from quorumquake.harness.history.native import read_natively
+from quorumquake.harness.history.importers.entries import NO_INVOCATIONS
+from quorumquake.harness.history.importers.jepsen import Edn
+from quorumquake.harness.history.importers.json_file import JsonFile
+from quorumquake.harness.history.importers.native import read_natively
+from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, SpreadsheetRows
+from quorumquake.harness.history.importers.text_log import TextLog
 from quorumquake.harness.history.run_folder import HISTORY
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.history.spreadsheet.reader import Spreadsheet, SpreadsheetRows
-from quorumquake.harness.history.text_log import TextLog
+from quorumquake.harness.system.garbage import no_garbage_collection
 
 _SAMPLE: Final = 1 << 16  # bytes from which the format is detected
 

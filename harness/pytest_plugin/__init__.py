@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 if TYPE_CHECKING:
-    from quorumquake.harness.run import Finished
+    from quorumquake.harness.run.run import Finished
 
 NAME: Final = "quorumquake"  # of the marker and the fixture
 KNOWN: Final = "known"  # the property of a test that had a known anomaly; reports in JUnit's format have it, too
@@ -46,8 +46,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def _read_seeds(marker: pytest.Mark) -> tuple[int, ...]:
+    from quorumquake.harness.config.option_types import SEEDS  # noqa: PLC0415
     from quorumquake.harness.core.errors import UsageError  # noqa: PLC0415 (as above)
-    from quorumquake.harness.core.option_types import SEEDS  # noqa: PLC0415
 
     if not (seeds := SEEDS.read(marker.kwargs["seeds"], "seeds")):
         raise UsageError("seeds is empty, so the test would run nothing")

@@ -9,10 +9,10 @@ import signal
 import socket
 from typing import TYPE_CHECKING, Final, cast
 
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.harness.core.frames import Frames, frame
 from quorumquake.harness.core.op import INFO, Op, TimedOp
+from quorumquake.harness.system.aio import shield
+from quorumquake.harness.system.frames import Frames, frame
 from quorumquake.harness.workers import messages
 
 if TYPE_CHECKING:

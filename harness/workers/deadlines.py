@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.op import READ, STALE_READ, Op
+from quorumquake.harness.system.aio import shield
 
 
 class CommitDeadlines:

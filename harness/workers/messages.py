@@ -1,6 +1,6 @@
 """The messages between the harness and its client processes: msgpack over a socket pair.
 
-A frame (``harness.core.frames``) holds a list of messages. Both sides send everything that is ready in one frame,
+A frame (``harness.system.frames``) holds a list of messages. Both sides send everything that is ready in one frame,
 because each wake-up of a process takes CPU time from the cluster under test. Times are in nanoseconds of
 CLOCK_MONOTONIC, which all processes of a machine share.
 """
@@ -32,7 +32,7 @@ class Job(msgspec.Struct, frozen=True):
         client: the name of the client library.
         routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
         session: how to use an SQL database instead.
-        value_size: the size to which values are padded; see ``cluster.padding``.
+        value_size: the size to which values are padded; see ``harness.features.deep.padding``.
         access: the paths of the certificates, and the keyspace.
         guards_old_reads: whether other programs may collect garbage; see ``cluster.old_reads``.
     """

@@ -23,10 +23,10 @@ from quorumquake.cluster.bounds import Bounds
 from quorumquake.cluster.sql.store import Session
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
+from quorumquake.harness.system.aio import shield
 from quorumquake.harness.workers.connection import (
     CLIENT_KILLED,
     HUNG,
@@ -36,7 +36,7 @@ from quorumquake.harness.workers.connection import (
     RemoteClient,
 )
 from quorumquake.harness.workers.deadlines import CommitDeadlines
-from quorumquake.harness.workers.host import Host
+from quorumquake.harness.workers.fork_server import Host
 from quorumquake.harness.workers.messages import Committing, Job, Stop
 
 PER_WORKER: Final = 3  # logical processes of a client process, at least

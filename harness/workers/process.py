@@ -24,18 +24,18 @@ from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
 from quorumquake.cluster.bounds import Bounds, bounded
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
-from quorumquake.cluster.padding import padded
 from quorumquake.cluster.sql.store import SqlStore
 from quorumquake.cluster.tikv.clients.library import OpenStore, store_opener
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.probe import probe
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
-from quorumquake.harness.core.frames import Frames, frame
 from quorumquake.harness.core.interfaces import Client, Workload
 from quorumquake.harness.core.interpreter import UNRECORDABLE, GuardedClient, unrecordable
 from quorumquake.harness.core.op import Op, TimedOp
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
+from quorumquake.harness.features.deep.padding import padded
+from quorumquake.harness.system.frames import Frames, frame
 from quorumquake.harness.workers import messages
 
 HEARTBEAT_S: Final = 0.04  # between two reports while operations are running

@@ -14,9 +14,9 @@ from typing import Final
 import msgspec
 from markupsafe import Markup
 
-from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.reports.explorer.payload import Extras, build_payload
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.traces import NO_TRACES, Traces

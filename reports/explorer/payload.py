@@ -11,14 +11,14 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.traces import PLACEHOLDER
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import INFO_CODE
-from quorumquake.harness.history.garbage import no_garbage_collection
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.leaders import LeaderChange
+from quorumquake.harness.system.garbage import no_garbage_collection
 from quorumquake.reports.explorer.accesses import Accesses, Call, stores_of
 from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, OperationBlocks, pack, pack_lives, pack_logs
 from quorumquake.reports.explorer.scene import Scene

@@ -9,13 +9,13 @@ from typing import Any, Final
 import numpy as np
 
 from quorumquake.checkers.upgrade_steps import UPGRADE
-from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.reports import wording
 from quorumquake.reports.explorer.lives import describe, identity
 from quorumquake.reports.explorer.selection import find_invocations

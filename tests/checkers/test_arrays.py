@@ -22,7 +22,7 @@ from quorumquake.checkers.arrays import (
     sorted_with_order,
     starts_of,
 )
-from tests.properties import examples
+from tests.support.properties import examples
 
 SMALL = st.lists(st.integers(-3, 3), max_size=12)
 FLAGS = st.lists(st.booleans(), max_size=12)

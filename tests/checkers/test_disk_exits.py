@@ -6,9 +6,11 @@ import asyncio
 
 import pytest
 
+from quorumquake.checkers.known import accept
 from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.cluster.hosts.exits import Event, ExitWatch, OrderedStops, explain_exit
 from quorumquake.cluster.tikv.habits import TikvHabits
+from quorumquake.harness.check.known_file import general_text, read_known
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
@@ -18,8 +20,6 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit
-from quorumquake.harness.known import accept
-from quorumquake.harness.known_file import general_text, read_known
 
 TIME = "[2026/08/22 10:00:02.000 +00:00]"
 ROUTINE = f'{TIME} [INFO] [db.rs:1] ["verifying the checksum of a file"]'

@@ -8,10 +8,10 @@ import pytest
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.history.history import History
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import make_spec
-from quorumquake.harness.registry import make_workload
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.run.stored import judge
 from quorumquake.reports.wording import headline
+from quorumquake.workloads.parts.registry import make_workload
 
 SAID = {"client_said": {"library": "client-go 1.2.3", "error": "context deadline exceeded"}}
 WROTE = {"reads": [], "writer": "0.1", "written": [7]}

@@ -19,8 +19,8 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.history import History
-from tests.checkers.bank_sim import Chaos
-from tests.properties import examples
+from tests.checkers.bank.bank_sim import Chaos
+from tests.support.properties import examples
 
 CORPUS = Path(__file__).resolve().parent.parent / "corpus"
 FOLDERS = {"formats/*.log": "register", "formats/kv-*.txt": "kv", "formats/*.edn": "list-append",

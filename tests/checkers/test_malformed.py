@@ -11,10 +11,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.checkers.kinds import KINDS
+from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode, UsageError
-from quorumquake.harness.judge import judge_file
-from tests.properties import examples
+from tests.support.properties import examples
 
 START = [[0, 10, 0, 0, -1], [1, 10, 0, 0, -1]]
 MOVED = [[0, 5, 1, 1, 0], [1, 15, 1, 1, 0]]

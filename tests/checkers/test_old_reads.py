@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from quorumquake.harness.check.case import judge
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.history import History
-from quorumquake.harness.judge_workload import judge
-from quorumquake.harness.plan import make_spec
-from quorumquake.harness.registry import make_workload
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.workloads.parts.registry import make_workload
 
 UNCONFIRMED = {"unconfirmed_ts": 50}
 ADD = ("add", 1, "ok", 1, None, {})

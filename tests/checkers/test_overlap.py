@@ -8,11 +8,11 @@ from hypothesis import strategies as st
 
 from quorumquake.checkers.overlap import operations_overlapped, transactions_overlapped
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.execution import simulate_run
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.harness.run.live import simulate_run
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import judge
 
 RARE = {"seed": 1, "nemesis": "none", "rate": 3, "time_limit": 20, "concurrency": 2}
 

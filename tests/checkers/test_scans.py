@@ -8,7 +8,7 @@ from quorumquake.checkers.scans import find_wrong_scans
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from tests.checkers.collections.writing import Writer
-from tests.properties import examples
+from tests.support.properties import examples
 
 KEYS = 4
 ALL = [[key, 0] for key in range(KEYS)]

@@ -15,7 +15,7 @@ from tests.checkers.register.brute import Causality, done, sequential, without_u
 from tests.checkers.register.writing import Registers
 from tests.checkers.txn.brute import verdicts
 from tests.checkers.txn.txns import Txns
-from tests.properties import examples
+from tests.support.properties import examples
 
 
 def judge(ops, kind):

@@ -10,9 +10,9 @@ from quorumquake.harness.core.op import FAIL, INVOKE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.locks import lock_held
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import make_spec
-from quorumquake.harness.registry import make_workload
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.run.stored import judge
+from quorumquake.workloads.parts.registry import make_workload
 
 
 def failures(*locks):

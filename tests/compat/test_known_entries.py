@@ -2,11 +2,11 @@
 
 import pytest
 
-from quorumquake.harness.execution import simulate_run
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.known_file import read_known
-from quorumquake.harness.plan import plan_run
-from quorumquake.harness.scenario import read_scenario
+from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.run.live import simulate_run
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.harness.run.stored import judge
 from tests.compat.conftest import HERE
 
 DRAFTS = sorted((HERE / "files" / "known").glob("*.toml"))

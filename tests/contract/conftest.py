@@ -7,7 +7,7 @@ PostgreSQL and MariaDB unless the test is marked ``tikv_only``.
 import pytest
 
 from tests.contract.worlds import ClientWorld, SimWorld, SqlWorld, StandInWorld
-from tests.sql.servers import SERVERS
+from tests.support.sql.servers import SERVERS
 
 CLIENTS = ("tikv-client", "client-go")
 STAND_INS = {"world": "standin", "world_of_three": "standin_of_three"}

@@ -23,8 +23,8 @@ from quorumquake.cluster.tikv.pd_operations import PdFaults
 from quorumquake.cluster.tikv.readiness import split_at
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from tests.sql.fixtures import on_database
-from tests.standin.processes import StandIn, in_process
+from tests.support.sql.fixtures import on_database
+from tests.support.standin.processes import StandIn, in_process
 
 Work = Callable[["World", Any], Awaitable[Any]]
 LEAVE = Path(__file__).with_name("leave.py")
@@ -127,7 +127,7 @@ class SimWorld(World):
 
 
 class SqlWorld(World):
-    """An SQL database at read committed, where both products behave alike. tests/sql/ tests the other levels."""
+    """An SQL database at read committed, where both products behave alike. tests/servers/sql/ tests the other levels."""
 
     kind = "sql"
 

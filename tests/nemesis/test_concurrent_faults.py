@@ -17,7 +17,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.nemesis.schedule import PlannedFault, Schedule
-from tests.properties import examples
+from tests.support.properties import examples
 
 PDS = ["pd1", "pd2", "pd3"]
 NODES = ("kv1", "kv2")  # few, so that faults meet

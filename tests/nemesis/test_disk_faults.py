@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.plan import make_spec
+from quorumquake.harness.run.plan import make_spec
 from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.situation import Topology
 

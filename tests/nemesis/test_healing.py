@@ -18,7 +18,7 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.situation import Topology
 from tests.nemesis.any_cluster import ZONES
-from tests.properties import examples
+from tests.support.properties import examples
 
 LASTING = [kind for kind, fault in FAULTS.items() if isinstance(fault, LastingFault)]
 MODELLED = [name for name, each in SimCluster(Streams(0)).capabilities().items() if each.available]

@@ -20,7 +20,7 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.situation import Topology
 from tests.nemesis.any_cluster import ZONES
-from tests.properties import examples
+from tests.support.properties import examples
 
 LASTING = [kind for kind, fault in FAULTS.items() if isinstance(fault, LastingFault)]
 TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6), zones=ZONES)

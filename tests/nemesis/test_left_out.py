@@ -7,16 +7,16 @@ import shlex
 import pytest
 
 from quorumquake.harness.campaigns.compare import _test_of
+from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.plan import make_spec, plan_run
-from quorumquake.harness.run import run
-from quorumquake.harness.stored_run import read_spec
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.run import run
 from quorumquake.nemesis.registry import FAULTS, NEMESES
 from quorumquake.nemesis.schedule import draw_schedule
 from quorumquake.nemesis.short_runs import ELECTION_NS, QUICK_ELECTION_NS, calm_end_ns, choose_left_out, tightened
 from quorumquake.nemesis.situation import Topology
-from tests.forked import quorumquake
+from tests.support.forked import quorumquake
 
 DISRUPTIVE = {"partition", "kill", "stop", "pause", "membership"}
 IN_DOCKER = tuple(

@@ -11,11 +11,11 @@ from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.faults import faults_of
-from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.nemesis.registry import FAULTS, expand, select
 from quorumquake.nemesis.schedule import draw_schedule, shortest_limit_ns
 from quorumquake.nemesis.situation import Topology
-from tests import properties
+from tests.support import properties
 
 TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 16, (4, 8, 12))
 SIMULATED = plan_run(make_spec("bank", seed=1, nemesis="none")).cluster.capabilities()

@@ -7,8 +7,8 @@ import subprocess
 import time
 
 from quorumquake.cluster.tikv.layout import config_of
-from tests.hosts.compose import PD, compose_command, project, tikv_services
 from tests.real.servers import USUAL
+from tests.support.hosts.compose import PD, compose_command, project, tikv_services
 
 READY_S = 120
 

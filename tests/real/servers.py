@@ -22,7 +22,7 @@ from quorumquake.cluster.tikv.clients.library import CLIENT_GO, prepare_library
 from quorumquake.cluster.tikv.layout import PROGRAMS, Layout
 from quorumquake.cluster.tikv.pipelining import FIRST_RELEASE
 from quorumquake.cluster.tikv.versions import check_tags, read_versions
-from quorumquake.harness.plan import make_spec
+from quorumquake.harness.run.plan import make_spec
 
 ROOT = Path(__file__).parents[2]
 USUAL = make_spec("bank", cluster="docker", client=CLIENT_GO).docker

@@ -5,21 +5,21 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import trace_id
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.explorer import payload
 from quorumquake.reports.html import render_report
 from quorumquake.reports.node_logs import NodeLogs
-from tests.needs import need_program
 from tests.reports import made
 from tests.reports.browser import launch, settle, visit
 from tests.reports.test_html_in_chromium import hostile_page
+from tests.support.needs import need_program
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("chromium")]
 

@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.reports.fault_wording import measurement_words, plan_words
-from tests.properties import examples
 from tests.reports.made import SECOND, Bank
+from tests.support.properties import examples
 
 
 def fault(plan: Any = None, evidence: Any = None, removal: Any = None, *, lasting: bool = True) -> InjectedFault:

@@ -19,8 +19,8 @@ from quorumquake.harness.history.history import History
 from quorumquake.reports.fault_wording import outage_faults
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text
-from tests.properties import examples
 from tests.reports import made
+from tests.support.properties import examples
 
 THREADS = 3
 OUTCOMES = st.sampled_from(["ok", "ok", "fail", "info", None])

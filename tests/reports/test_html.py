@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
+from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
@@ -16,14 +17,13 @@ from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.judge import judge_file
 from quorumquake.reports import node_logs as log_windows
 from quorumquake.reports.html import render_report, write_report
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text
 from quorumquake.reports.wording import leading_anomaly
-from tests.harness.test_foreign_indices import BROKEN, edn, odd
+from tests.harness.check.test_foreign_indices import BROKEN, edn, odd
 from tests.reports import made
 
 MEGABYTE = 1_000_000

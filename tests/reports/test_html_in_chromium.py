@@ -15,17 +15,17 @@ import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.models import ALL_MODELS, CAUSAL, SERIALIZABLE
-from quorumquake.cluster.leader_watch import LeaderChange
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge, Verdict
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.html import render_report, write_report
 from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.node_logs import NodeLogs
-from tests.needs import need_program
 from tests.reports import made
+from tests.support.needs import need_program
 
 pytestmark = pytest.mark.long
 FLAGS = (

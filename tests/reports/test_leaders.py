@@ -7,12 +7,12 @@ import hypothesis.strategies as st
 import msgspec
 from hypothesis import given, settings
 
-from quorumquake.cluster.leader_watch import LeaderChange, changes
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, in_force
+from quorumquake.harness.history.leaders import LeaderChange, changes
 from quorumquake.reports.leaders import Term, leader_moves, leader_terms, leaders_words, read_leaders
 from quorumquake.reports.plots import leader_figure
-from tests.properties import examples
+from tests.support.properties import examples
 
 LOOKS = st.lists(
     st.dictionaries(st.sampled_from(["pd", "region 1", "region 2"]), st.sampled_from(["a", "b", "c"])), max_size=12

@@ -17,8 +17,8 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports import node_logs
 from quorumquake.reports.node_logs import NodeLogs
-from tests.properties import examples
 from tests.reports import made
+from tests.support.properties import examples
 
 ZONES = (0, 2, -7)
 

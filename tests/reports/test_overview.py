@@ -14,7 +14,7 @@ from quorumquake.harness.history.faults import EXCEEDS_ASSUMPTIONS
 from quorumquake.harness.history.history import History
 from quorumquake.nemesis.registry import FAULTS, beyond_assumptions
 from quorumquake.reports.statistics import Overview, overview
-from tests.properties import examples
+from tests.support.properties import examples
 
 
 def client(begin: int, end: int, type_: Any, process: int = 0, f: str = "read") -> list[Op]:

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from quorumquake.harness.cli.parser import invoke
-from quorumquake.harness.plan import make_spec
+from quorumquake.harness.run.plan import make_spec
 from quorumquake.reports.settings import applied_command, applied_settings
 
 ALWAYS = "workload cluster nemesis time-limit concurrency rate seed out "

@@ -18,7 +18,7 @@ from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github,
 from quorumquake.reports.markdown import code_cell, table_row, text_cell
 from quorumquake.reports.selftest import Row, write_table
 from quorumquake.reports.text import escaped, say, show
-from tests.properties import examples
+from tests.support.properties import examples
 
 MARKUP = r"![a](https://a.example/i) **b** _c_ `d` <b>e</b> \| &amp; ~~f~~ [/bold] :smile: $x$ | end"
 CONTROL = "\x1b]0;title\x07\r\n::error::x ##[error]y \x9b"

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
-from quorumquake.checkers.upgrade import Upgraded
 from quorumquake.checkers.upgrade_steps import upgrade_steps
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.features.upgrade.checker import Upgraded
 from quorumquake.harness.history.history import History
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import results_json, run_text

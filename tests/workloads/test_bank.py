@@ -9,9 +9,9 @@ import pytest
 
 from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.generators import any_of, clients, on_nemesis, phases, stagger, time_limit
-from quorumquake.harness.core.given_options import resolve_workload_options
 from quorumquake.harness.core.interpreter import interpret
 from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.rng import Streams

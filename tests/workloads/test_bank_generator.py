@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 
+from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import later
-from quorumquake.harness.core.given_options import resolve_workload_options
 from quorumquake.harness.core.interfaces import PENDING, Context
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK
 from quorumquake.harness.core.rng import Streams

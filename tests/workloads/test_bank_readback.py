@@ -7,17 +7,17 @@ import itertools
 import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
+from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.generator_simulation import perfect, simulate
 from quorumquake.harness.core.generators import clients
-from quorumquake.harness.core.given_options import resolve_workload_options
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
-from quorumquake.harness.phases import READBACK_LIMIT_NS, readback
-from quorumquake.harness.plan import make_spec
-from quorumquake.harness.registry import make_workload
+from quorumquake.harness.run.phases import READBACK_LIMIT_NS, readback
+from quorumquake.harness.run.plan import make_spec
 from quorumquake.workloads.bank import Bank as BankWorkload
 from quorumquake.workloads.parts.readback import ATTEMPTS, RETRY_NS
+from quorumquake.workloads.parts.registry import make_workload
 from tests.checkers.conftest import Bank, follow
 
 

@@ -13,7 +13,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.http_mapping import read_mapping
-from tests.forked import quorumquake
+from tests.support.forked import quorumquake
 
 MAPPING = """
 accounts = ["account 0", "account 1", "account 2", "account 3"]

@@ -11,7 +11,7 @@ from quorumquake.cluster.service import NoAnswer, Response
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.virtual_time import VirtualLoop
-from quorumquake.harness.execution import DEADLINE_NS
+from quorumquake.harness.run.live import DEADLINE_NS
 from quorumquake.workloads.parts.http_client import HttpClient
 from quorumquake.workloads.parts.http_mapping import read_mapping
 

@@ -5,7 +5,7 @@ import pytest
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
-from quorumquake.harness.registry import make_workload, workload_options
+from quorumquake.workloads.parts.registry import make_workload, workload_options
 from tests.checkers.collections.writing import Writer
 
 FINAL = {"final": True}

@@ -3,8 +3,8 @@
 import pytest
 
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.plan import make_spec
-from quorumquake.harness.registry import mistakes
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.workloads.parts.registry import mistakes
 
 EXPECTED = {  # the workload, the anomaly, and the seed and the seconds of a run that shows it
     "application:cache-under-lock": ("cache", "sold-twice", 1, 5),
@@ -22,7 +22,7 @@ EXPECTED = {  # the workload, the anomaly, and the seed and the seconds of a run
 
 
 def test_every_mistake_is_tested():
-    on_real_clusters = {"application:move-by-hand"}  # tests/cluster/docker/test_docker_cluster.py has it
+    on_real_clusters = {"application:move-by-hand"}  # tests/servers/docker/test_docker_cluster.py has it
     assert mistakes().keys() == EXPECTED.keys() | on_real_clusters
 
 

@@ -16,9 +16,9 @@ from quorumquake.harness.core.op import FAIL, INVOKE, LEAD_FROM, OK, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE, PlainEncoder
 from quorumquake.harness.history.history import History
-from quorumquake.harness.plan import make_spec
-from quorumquake.harness.registry import make_workload
+from quorumquake.harness.run.plan import make_spec
 from quorumquake.workloads.parts.modes import Modes
+from quorumquake.workloads.parts.registry import make_workload
 from quorumquake.workloads.parts.values import encode
 from quorumquake.workloads.replicas import find_differing_replicas
 from tests.checkers.collections.writing import Writer

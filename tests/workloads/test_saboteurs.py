@@ -12,13 +12,13 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.placement import Placed
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.execution import LiveRun
 from quorumquake.harness.history.history import History
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import make_spec, plan_run
-from quorumquake.harness.registry import WORKLOADS
+from quorumquake.harness.run.live import LiveRun
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import judge
 from quorumquake.workloads import placement, replicas
 from quorumquake.workloads.parts import base
+from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.workloads import saboteurs
 
 SABOTEURS = {

@@ -1,4 +1,4 @@
-"""The workload ``scans`` on the simulated cluster. ``tests/test_bugs.py`` finds its planted bugs."""
+"""The workload ``scans`` on the simulated cluster. ``tests/cluster/sim/test_bugs.py`` finds its planted bugs."""
 
 from pathlib import Path
 
@@ -10,8 +10,8 @@ from quorumquake.cluster.sim.bugs.bug import Bug, planted
 from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
-from quorumquake.harness.judge_run import diagnose_run
-from quorumquake.harness.scenario import read_scenario
+from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.harness.run.stored import diagnose_run
 
 
 def test_a_store_without_reverse_scans_works_and_the_run_says_so(judged, monkeypatch):

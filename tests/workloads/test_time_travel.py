@@ -15,8 +15,8 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
-from quorumquake.harness.registry import make_workload, workload_options
 from quorumquake.workloads import time_travel
+from quorumquake.workloads.parts.registry import make_workload, workload_options
 from tests.checkers.collections.writing import Writer
 
 TOTAL = 200

@@ -12,12 +12,12 @@ import pytest
 import quorumquake as qq
 from quorumquake.harness.campaigns.search import try_run
 from quorumquake.harness.cli.new import new_workload
-from quorumquake.harness.execution import simulate_run
-from quorumquake.harness.plan import spec_of
-from quorumquake.harness.registry import WORKLOADS
+from quorumquake.harness.run.live import simulate_run
+from quorumquake.harness.run.plan import spec_of
 from quorumquake.reports.wording import first_finding
 from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.class_checks import check_class
+from quorumquake.workloads.parts.registry import WORKLOADS
 
 GOOD = """\
 import quorumquake as qq

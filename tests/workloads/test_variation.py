@@ -9,9 +9,9 @@ from quorumquake.harness.core.interfaces import Context
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND
-from quorumquake.harness.plan import make_spec
-from quorumquake.harness.registry import make_workload
+from quorumquake.harness.run.plan import make_spec
 from quorumquake.workloads.parts.modes import Modes
+from quorumquake.workloads.parts.registry import make_workload
 
 URL = "postgresql://me@127.0.0.1/test"
 

@@ -1,4 +1,4 @@
-"""What a workload needs so that a long run can go on with fresh keys; see ``harness.epochs``."""
+"""What a workload needs so that a long run can go on with fresh keys; see ``harness.features.epochs``."""
 
 from __future__ import annotations
 

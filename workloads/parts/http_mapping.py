@@ -18,8 +18,8 @@ from jmespath.exceptions import JMESPathError
 
 from quorumquake.checkers.service.outcomes import ACCEPTED
 from quorumquake.cluster.service import Request, Response
+from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.toml_file import parse_toml
 
 Outcome = Literal["done", "ok", "fail", "refused", "busy", "unknown"]
 

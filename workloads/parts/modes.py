@@ -9,8 +9,8 @@ import msgspec
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.cluster.tikv.clients.library import reads_replicas
 from quorumquake.cluster.tikv.pipelining import PIPELINED
-from quorumquake.harness.core.option_types import MIXED
-from quorumquake.harness.core.options import RunSpec
+from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.rng import Stream
 
 PLAIN = {"locks": "optimistic", "commit": "two-phase", "read_from": "leader"}  # what an operation without modes does

@@ -27,8 +27,8 @@ from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.cluster.linux.network import NodeNetworks
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import shield
 
 _RELEASE_S: Final = 5.0  # for the lock of a process that was just killed to end
 _CLOCK_READINGS: Final = 10

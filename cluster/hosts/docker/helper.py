@@ -32,8 +32,8 @@ from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, TIMED_OUT, CommandResult
 from quorumquake.cluster.linux.netns import find_program, is_privileged, no_own_namespace
 from quorumquake.cluster.linux.network import NodeNetworks
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import shield
 
 T = TypeVar("T")
 

@@ -10,8 +10,8 @@ from typing import Any, ClassVar, Final, TypeVar
 
 import msgspec
 
+from quorumquake.harness.config.toml_file import read_toml, toml_value
 from quorumquake.harness.core.errors import UsageError, require_names
-from quorumquake.harness.core.toml_file import read_toml, toml_value
 
 T = TypeVar("T", bound=msgspec.Struct)
 

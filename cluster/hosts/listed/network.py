@@ -17,9 +17,9 @@ from quorumquake.cluster.api import Cut, Degradation, Evidence
 from quorumquake.cluster.hosts.listed.lease import Job, Lease
 from quorumquake.cluster.hosts.listed.node import ListedHost
 from quorumquake.cluster.linux.links import Link, probe_links
-from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
+from quorumquake.harness.system.aio import all_of
 
 CHAIN: Final = "QUORUMQUAKE-LEASE"
 CUT_S: Final = 1.0  # for a connection over a link that should be cut

@@ -17,8 +17,8 @@ from quorumquake.cluster.hosts.listed.node import ListedHost
 from quorumquake.cluster.hosts.listed.servers import ListedServers
 from quorumquake.cluster.hosts.listed.ssh import Ssh
 from quorumquake.cluster.hosts.listed.systemd import SystemdHost
-from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.system.aio import all_of
 
 OF_SERVERS: Final = ("kill", "stop", "pause")
 OF_NETWORKS: Final = ("partition", "degrade")

@@ -21,9 +21,9 @@ from quorumquake.cluster.hosts.listed.lease import APPLY_S, Lease
 from quorumquake.cluster.hosts.listed.node import ListedHost
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.linux.machine import CommandResult
-from quorumquake.harness.core.aio import all_of
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
+from quorumquake.harness.system.aio import all_of
 
 VERIFY_S: Final = 30.0  # for the command ``verify`` to succeed
 

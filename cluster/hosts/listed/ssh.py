@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from quorumquake.cluster.hosts.listed.file import SSH_URL
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.install_hint import install_hint
+from quorumquake.harness.system.install_hint import install_hint
 
 if TYPE_CHECKING:
     from asyncssh import SSHClientConnection

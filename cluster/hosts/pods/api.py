@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError
-from quorumquake.harness.core.install_hint import install_hint
+from quorumquake.harness.system.install_hint import install_hint
 
 REQUEST_S: Final = 20.0
 _VERSIONS: Final = {"jobs": "batch/v1", "selfsubjectaccessreviews": "authorization.k8s.io/v1"}

@@ -40,7 +40,7 @@ class Bug(Struct, frozen=True):
         expects: the workload must report at least one of these anomalies. Written before the bug was first run.
         needs: nemeses without which the bug has no effect.
         workload: the workload that detects the bug.
-        options: options of the run without which the bug has no effect, as for ``harness.plan.make_spec``.
+        options: options of the run without which the bug has no effect, as for ``harness.run.plan.make_spec``.
         replacements: the functions that the bug gets wrong.
     """
 

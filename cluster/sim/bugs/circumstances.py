@@ -1,7 +1,7 @@
 """Bad luck that some planted bugs need: answers that are lost, and clients that die, at exactly the wrong moment.
 
 Faults cause this too, but rarely. So these bugs cause it themselves, in a few transactions of each client. A sound
-cluster survives it: ``tests/test_bugs.py`` plants the bad luck without the bugs.
+cluster survives it: ``tests/cluster/sim/test_bugs.py`` plants the bad luck without the bugs.
 """
 
 from __future__ import annotations

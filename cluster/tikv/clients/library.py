@@ -12,7 +12,7 @@ from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.install_hint import install_hint
+from quorumquake.harness.system.install_hint import install_hint
 
 CLIENT_GO: Final = "client-go"
 DEFAULT: Final = "tikv-client"  # of runs that were recorded before there was a choice

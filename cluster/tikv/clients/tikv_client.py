@@ -12,7 +12,7 @@ and accepts a timeout. It works around these defects:
 - A connection that has lost its stream of timestamps panics from then on, and one that has seen a region without a
   leader never asks again. The store then opens a new connection.
 
-One defect remains: the client can report a commit although it has dropped a part of it. ``harness.phases`` detects that
+One defect remains: the client can report a commit although it has dropped a part of it. ``harness.run.phases`` detects that
 by reading committed transactions back at their commit_ts.
 """
 
@@ -39,11 +39,11 @@ from quorumquake.cluster.api.errors import (
     Undetermined,
     WriteConflict,
 )
-from quorumquake.harness.core.aio import shield
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.install_hint import install_hint
 from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.history.locks import lock_held
+from quorumquake.harness.system.aio import shield
+from quorumquake.harness.system.install_hint import install_hint
 
 T = TypeVar("T")
 

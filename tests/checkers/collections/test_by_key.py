@@ -10,7 +10,7 @@ from quorumquake.checkers.kinds import COUNTER, QUEUE, SET
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.verdict import worst
 from tests.checkers.collections.writing import Writer, interleaved, judge
-from tests.properties import examples
+from tests.support.properties import examples
 
 KINDS = {
     "set": (SET, ("add", "read")),

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from quorumquake.checkers.kinds import COUNTER
 from tests.checkers.collections.writing import Writer, calls, interleaved, judge, only
-from tests.properties import examples
+from tests.support.properties import examples
 
 
 def begin(draw, number):

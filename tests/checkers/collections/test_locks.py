@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.kinds import LOCK
 from tests.checkers.collections.writing import Writer, calls, interleaved, judge, only
 from tests.checkers.some_order import some_order
-from tests.properties import examples
+from tests.support.properties import examples
 
 
 def begin(draw, _):

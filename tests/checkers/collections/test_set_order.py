@@ -9,7 +9,7 @@ from quorumquake.checkers.kinds import SET
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.collections.writing import Writer, calls, interleaved, only
-from tests.properties import examples
+from tests.support.properties import examples
 
 
 def judge(ops):

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.kinds import SET
 from quorumquake.harness.core.errors import UsageError
 from tests.checkers.collections.writing import Writer, calls, interleaved, judge, only
-from tests.properties import examples
+from tests.support.properties import examples
 
 
 def begin(draw, number):

@@ -10,7 +10,7 @@ from quorumquake.checkers.register.columns import RegisterEncoder
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.history import History
-from tests.properties import examples
+from tests.support.properties import examples
 
 scalars = st.none() | st.integers(-3, 3) | st.sampled_from(["a", "b", True, 1.5, 2**62, -(2**62), 2**63 - 1])
 pairs = st.lists(scalars, min_size=2, max_size=2)

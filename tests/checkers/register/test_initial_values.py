@@ -13,7 +13,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.brute import done, linearizable, sequential
 from tests.checkers.register.writing import Registers, register_ops
-from tests.properties import examples
+from tests.support.properties import examples
 
 MODELS = ("linearizable", "sequential")
 

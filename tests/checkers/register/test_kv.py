@@ -12,7 +12,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.writing import Registers
 from tests.checkers.some_order import some_order
-from tests.properties import examples
+from tests.support.properties import examples
 
 
 def judge(ops):

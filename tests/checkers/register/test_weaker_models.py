@@ -11,7 +11,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.brute import Causality, done, linearizable, sequential, without_unseen
 from tests.checkers.register.writing import Registers, register_ops
-from tests.properties import examples
+from tests.support.properties import examples
 
 GUARANTEES = ("monotonic-reads", "monotonic-writes", "read-your-writes", "writes-follow-reads")
 

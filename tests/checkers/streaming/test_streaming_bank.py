@@ -11,8 +11,8 @@ from quorumquake.checkers.bank.strict_serializability import StrictSerializabili
 from quorumquake.checkers.streaming.bank import StreamingBank
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
-from tests.checkers.bank_sim import Chaos
-from tests.properties import examples
+from tests.checkers.bank.bank_sim import Chaos
+from tests.support.properties import examples
 
 SEEDS = st.integers(0, 2**32)
 BLOCKS = st.sampled_from([1, 1, 2, 3, 7])

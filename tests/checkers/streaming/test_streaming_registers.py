@@ -10,7 +10,7 @@ from quorumquake.checkers.streaming.registers import StreamingRegisters
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History
 from tests.checkers.register.writing import Registers, register_ops
-from tests.properties import examples
+from tests.support.properties import examples
 
 
 def afterwards(ops):

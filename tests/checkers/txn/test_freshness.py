@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from quorumquake.checkers.txn.freshness import Freshness
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.judge_run import judge
-from quorumquake.harness.plan import make_spec
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.run.stored import judge
 from quorumquake.reports.isolation import LevelRun, _examples
 from tests.checkers.txn.txns import Txns, load
-from tests.properties import examples
+from tests.support.properties import examples
 
 FAMILIES = ("rw-register", "list-append")
 URL = "postgresql://me@127.0.0.1/test"

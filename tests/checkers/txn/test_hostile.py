@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
 from tests.checkers.txn.txns import KINDS, judge, load
-from tests.properties import examples
+from tests.support.properties import examples
 
 ATOMS = st.one_of(
     st.integers(0, 3),

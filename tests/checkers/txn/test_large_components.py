@@ -9,8 +9,8 @@ import pytest
 from quorumquake.checkers.graph.explain import PATH
 from quorumquake.checkers.models import ALL_MODELS
 from quorumquake.harness.core.op import Op
-from tests import properties
 from tests.checkers.txn.txns import judge
+from tests.support import properties
 
 CLIENTS = 16
 KEYS = 6

@@ -12,7 +12,7 @@ from quorumquake.checkers.models import VISIBLE
 from tests.checkers.txn.brute import choices, transactions, verdicts
 from tests.checkers.txn.txn_sim import NAMES, Chaos, guesses
 from tests.checkers.txn.txns import Txns, judge
-from tests.properties import examples
+from tests.support.properties import examples
 
 FAMILIES = ("list-append", "rw-register")
 

@@ -15,7 +15,6 @@ from quorumquake.checkers.models import (
     VISIBLE,
     stronger,
 )
-from tests import properties
 from tests.checkers.txn.brute import (
     counting,
     realtime_order,
@@ -26,7 +25,8 @@ from tests.checkers.txn.brute import (
 )
 from tests.checkers.txn.txn_sim import NAMES, Chaos, guesses
 from tests.checkers.txn.txns import judge
-from tests.properties import examples
+from tests.support import properties
+from tests.support.properties import examples
 
 SEEDS = st.integers(0, 2**32)
 FAMILIES = ("list-append", "rw-register")

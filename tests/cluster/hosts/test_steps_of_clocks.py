@@ -12,7 +12,7 @@ from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.hosts.process_host import ProcessHost
-from tests.needs import need_root
+from tests.support.needs import need_root
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ from quorumquake.cluster.linux.netns import try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from tests.cluster.linux.clock_child import Child
 from tests.cluster.linux.namespaces import NetworkLab, require
-from tests.needs import missing, need_root
+from tests.support.needs import missing, need_root
 
 
 @pytest.fixture(scope="session")

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from quorumquake.cluster.linux.netns import Namespace
-from tests.needs import need_program, need_root
+from tests.support.needs import need_program, need_root
 
 PORT = 20160
 _LIBC = ctypes.CDLL(None, use_errno=True)

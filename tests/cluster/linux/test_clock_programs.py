@@ -15,8 +15,8 @@ from quorumquake.cluster.linux.clock.ptrace_stop import StoppedProcess
 from quorumquake.cluster.linux.clock.vdso import TRUE
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
-from tests.clockprobe import measure
-from tests.clockprobe.programs import Program, built
+from tests.support.clockprobe import measure
+from tests.support.clockprobe.programs import Program, built
 
 OFFSETS_MS = (0, 100, -100, 3_600_000, -3_600_000)
 CHANGES = 200

@@ -35,7 +35,7 @@ from quorumquake.cluster.linux.process import ProcessEnded
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from tests.cluster.linux.clock_child import CPU_CLOCKS, Child
-from tests.properties import examples
+from tests.support.properties import examples
 
 HOUR = 3600 * SECOND
 NO_PROCESS = 2**22 + 1  # larger than any pid

@@ -17,7 +17,7 @@ from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
 from tests.cluster.linux.namespaces import delay_processes, inside
-from tests.needs import missing
+from tests.support.needs import missing
 
 pytestmark = pytest.mark.long
 

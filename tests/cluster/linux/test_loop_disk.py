@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from quorumquake.cluster.linux.loop_disk import LoopDisk, NotOurDisk
-from tests.needs import need_disks
+from tests.support.needs import need_disks
 
 pytestmark = pytest.mark.long
 MB = 1 << 20

@@ -17,8 +17,8 @@ from quorumquake.cluster.linux.netns import Namespace, try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.cluster.linux.namespaces import inside
-from tests.needs import need_program
-from tests.properties import examples
+from tests.support.needs import need_program
+from tests.support.properties import examples
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 

@@ -17,7 +17,7 @@ from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
 from tests.cluster.linux.namespaces import inside, require
-from tests.properties import examples
+from tests.support.properties import examples
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 

@@ -29,7 +29,7 @@ from quorumquake.cluster.linux.clock.vdso import (
     vdso_address,
 )
 from quorumquake.harness.core.errors import EnvironmentFailure
-from tests.needs import need_program
+from tests.support.needs import need_program
 
 INT64 = st.integers(-(2**63), 2**63 - 1)
 ANY_CLOCKS = st.builds(Clocks, st.tuples(*[st.builds(Row, INT64, INT64, INT64, INT64)] * ROWS), INT64, INT64)

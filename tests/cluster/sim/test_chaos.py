@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests import properties
 from tests.cluster.sim import chaos
+from tests.support import properties
 
 SEEDS = range(14 * properties.SEEDS)  # with 13, an operation finds the cluster unavailable
 one_worker = pytest.mark.xdist_group("chaos-runs")  # otherwise each worker repeats all runs

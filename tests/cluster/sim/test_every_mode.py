@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests import properties
 from tests.cluster.sim import every_mode
+from tests.support import properties
 
 
 @pytest.mark.long

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.percolator import Evaluation, evaluate, latch_keys
-from tests.properties import examples
+from tests.support.properties import examples
 
 KEYS = (b"a", b"b", b"c")
 

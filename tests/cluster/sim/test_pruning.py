@@ -18,12 +18,12 @@ from quorumquake.cluster.sim.commit import Committer
 from quorumquake.cluster.sim.mvcc import DEFAULT, WRITE, Mvcc, Write
 from quorumquake.cluster.sim.network import Network
 from quorumquake.cluster.sim.pruning import Pruner
-from quorumquake.harness import pruning
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.watcher import Watcher
-from quorumquake.harness.execution import LiveRun
-from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.harness.features import pruning
+from quorumquake.harness.run.live import LiveRun
+from quorumquake.harness.run.plan import make_spec, plan_run
 from tests.cluster.sim.clients import later, write
 
 SERVERS = [f"kv{number}" for number in range(1, 6)]

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from quorumquake.cluster.service import RemoteService, Request
 from quorumquake.cluster.sim.service import Exchange
 from quorumquake.harness.core.time import RealClock
-from tests.properties import examples
+from tests.support.properties import examples
 
 LETTERS = "aZ0 -._~!$&'()*+,;=:@%/?#\"<>[]^`{|}\\üß中🎄"
 PARTS = st.text(LETTERS, max_size=8) | st.sampled_from(["%20", "%2F", "%zz", "%c3%bc", "..", ".", "//", "?a=b&c"])

@@ -16,7 +16,7 @@ import quorumquake as qq
 from quorumquake.cluster.tikv import access_check
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from tests.standin.certificates import Authority
+from tests.support.standin.certificates import Authority
 
 URL = "pd://127.0.0.1:1"  # never connected to
 

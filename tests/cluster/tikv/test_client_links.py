@@ -16,7 +16,7 @@ from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.run_folder import JournalEntry
-from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.nemesis.effects import Unreachable
 from quorumquake.nemesis.journal_healing import heal_from_journal
 

@@ -8,7 +8,7 @@ import pytest
 
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.layout import config_of
-from quorumquake.harness.core.given_options import docker_options
+from quorumquake.harness.config.given_options import docker_options
 
 GB = 1 << 30
 

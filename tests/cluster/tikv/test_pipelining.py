@@ -6,7 +6,7 @@ import pytest
 
 from quorumquake.cluster.tikv.pipelining import check_stores
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.plan import make_spec, plan_run
+from quorumquake.harness.run.plan import make_spec, plan_run
 
 REAL = {"cluster": "pd://127.0.0.1:1", "client": "client-go", "seed": 1}
 

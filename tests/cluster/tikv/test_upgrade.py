@@ -17,8 +17,8 @@ from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv.pd_api import MemberInfo, Region, StoreInfo
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import ProgramVersion
+from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.options import DockerOptions
 from quorumquake.harness.history.server_exits import ServerExit
 
 OPTIONS = DockerOptions(pd=3, kv=3, pd_image="pd", kv_image="kv", version="v1", subnet="10.0.0.0/24")

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.harness.core.errors import EnvironmentFailure
-from quorumquake.harness.core.go_program import CLIENT, PROGRAMS, GoProgram, built_program, installed_gos, run_build
-from quorumquake.harness.core.install_hint import install_hint
+from quorumquake.harness.system.go_program import CLIENT, PROGRAMS, GoProgram, built_program, installed_gos, run_build
+from quorumquake.harness.system.install_hint import install_hint
 
 _OFFLINE: Final = re.compile(r"dial tcp|lookup |proxyconnect|GOPROXY|disabled by|i/o timeout|40\d |50\d |TLS handshake")
 

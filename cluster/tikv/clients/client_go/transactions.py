@@ -13,7 +13,7 @@ from quorumquake.cluster.api import CommitMode, ReadSource, errors
 from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
 from quorumquake.cluster.tikv.clients.client_go import process
 from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, Reply, Request
-from quorumquake.harness.core.aio import shield
+from quorumquake.harness.system.aio import shield
 
 if TYPE_CHECKING:
     from quorumquake.cluster.tikv.clients.client_go.store import GoStore

@@ -1,0 +1,135 @@
+"""Reads the transactions of a bank, whose records name their writer and the writer before."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import numpy as np
+
+from quorumquake.checkers.bank.columns import CLOSES, FINAL, OPENS
+from quorumquake.checkers.incidents.sources import Call, new_txn
+from quorumquake.checkers.incidents.versions import NOTHING, Kept, Key, Txn, Versions
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.op import OK, READBACK
+from quorumquake.harness.history.columns import FAIL_CODE, INVOKE_CODE, OK_CODE
+from quorumquake.harness.history.history import History
+
+_ID_BITS: Final = 40  # a version is one number: its account, and in these bits its writer
+
+
+def is_bank(history: History) -> bool:
+    """Whether the history has the columns of a bank with versions."""
+    return "previous" in history.rows and "flags" in history.fields
+
+
+def read_bank(history: History, calls: Sequence[Call]) -> Versions:
+    """Return the transactions of these operations. What the final reads hold follows from the whole history."""
+    made = [(_new_txn(call), call[1].value) for call in calls if call[1].f in ("transfer", "read", READBACK)]
+    writers = defaultdict(Txn, {0: NOTHING, **{value["id"]: txn for txn, value in made}})
+    flags, fields = history.fields["flags"], history.fields
+    temporary = {*fields["to"][flags & OPENS > 0].tolist(), *fields["from"][flags & CLOSES > 0].tolist()}
+    lasting = dict.fromkeys(row[0] for _, value in made for row in value.get("write", ()) if row[0] not in temporary)
+    for txn, value in made:
+        if txn.f == "read" and "read" in value and not value.get("corrupt"):
+            txn.absent = frozenset(lasting.keys() - {row[0] for row in value["read"]})
+            txn.reads = dict.fromkeys(sorted(txn.absent), NOTHING)
+        txn.reads |= {row[0]: writers[row[3]] for row in value.get("read", ())}
+        txn.writes = {row[0]: writers[row[4]] for row in value.get("write", ())}
+    txns = [txn for txn, _ in made]
+    _add_missed_openings(history, txns, writers)
+    return Versions(txns, _kept(history, writers, temporary))
+
+
+def _closings(history: History) -> Longs:
+    """Return the invocations of the transfers that may have closed an account."""
+    found = np.flatnonzero((history.fields["flags"] & CLOSES > 0) & (history.type == INVOKE_CODE))
+    return found[(history.pair[found] < 0) | (history.type[history.pair[found]] != FAIL_CODE)]
+
+
+def _add_missed_openings(history: History, txns: Sequence[Txn], writers: Mapping[int, Txn]) -> None:
+    """A read that lacks an open account has read its last closing, at best. Add that if it had to see the opening."""
+    closings: dict[int, list[int]] = defaultdict(list)
+    for at in _closings(history).tolist():
+        closings[int(history.fields["from"][at])].append(at)
+    openings: dict[int, dict[Txn | None, Txn]] = defaultdict(dict)
+    for txn in txns:
+        if txn.outcome == OK and history.fields["flags"][txn.end] & OPENS:
+            account = int(history.fields["to"][txn.end])
+            openings[account][txn.writes[account]] = txn
+    for txn in txns:
+        for account in openings.keys() - txn.reads.keys() if txn.f == "read" and txn.outcome == OK else ():
+            place = bisect_left(closings[account], txn.end)
+            last = writers.get(int(history.fields["id"][closings[account][place - 1]])) if place else NOTHING
+            if last and last in openings[account] and txn.must_see(openings[account][last]):
+                txn.reads[account] = last
+
+
+def _new_txn(call: Call) -> Txn:
+    op = call[1]
+    value: dict[str, Any] = op.value
+    notes = {"start_ts": value.get("ts"), "commit_ts": value.get("commit_ts"), **(op.ext or {})}
+    txn = new_txn(call, notes)
+    if op.f == READBACK or value.get("via") in ("old-snapshot", "stale"):
+        txn.fresh = txn.final = False
+    if op.f == "transfer":
+        txn.money = {value["from"]: -value["amount"], value["to"]: value["amount"]}
+        if value.get("mode") == "pessimistic" and "for_update_ts" not in notes:
+            txn.read_ts = None
+        stores = [store for store, _ in notes.get("read_sources", ())]
+        if txn.stores and len(stores) == len(txn.money):  # it reads them one by one, in ascending order
+            txn.store_of = dict(zip(sorted(txn.money), stores, strict=True))
+    return txn
+
+
+def _kept(history: History, writers: Mapping[int, Txn], temporary: set[int]) -> dict[Key, Kept]:
+    """Follow the records of each account back from the final reads. A closed account holds what any closing held."""
+    flags, rows = history.fields["flags"], history.rows
+    is_final = (flags & FINAL > 0) & (history.type == OK_CODE)
+    limits = {"writer": _ID_BITS, "previous": _ID_BITS, "account": 63 - _ID_BITS}
+    if not is_final.any() or any(rows[name].max(initial=0) >> bits for name, bits in limits.items()):
+        return {}
+    sizes = np.diff(history.row_start)
+    used = np.repeat(is_final | (history.fields["amount"] >= 0), sizes)
+    versions, first = np.unique(rows["account"][used] << _ID_BITS | rows["writer"][used], return_index=True)
+    if not len(versions):
+        return {}
+    before = versions >> _ID_BITS << _ID_BITS | np.maximum(rows["previous"][used][first], 0)
+    parents = _places(versions, before).tolist()
+    in_final = np.repeat(is_final, sizes)
+    last: dict[int, set[int]] = defaultdict(set)
+    for account, writer in zip(rows["account"][in_final].tolist(), rows["writer"][in_final].tolist(), strict=True):
+        last[account].add(writer)
+    closed = temporary - last.keys()
+    closings = _closings(history)
+    for account in closed:
+        last[account] = {0, *history.fields["id"][closings[history.fields["from"][closings] == account]].tolist()}
+    wanted = np.array([number for number in writers if not number >> _ID_BITS], np.int64)
+    kept: dict[Key, Kept] = {}
+    for account, ids in last.items():
+        starts = _places(versions, np.array([account << _ID_BITS | each for each in ids if each], np.int64))
+        held = versions[_walk(parents, starts.tolist())] & (1 << _ID_BITS) - 1
+        earlier = before[_places(versions, account << _ID_BITS | held)] & (1 << _ID_BITS) - 1
+        is_complete = (starts >= 0).all() and np.isin(earlier[earlier > 0], held).all()
+        found = {NOTHING, *(writers[each] for each in wanted[np.isin(wanted, held)].tolist())}
+        kept[account] = Kept(found, [NOTHING] if is_complete else [Txn(), Txn()], certain=account not in closed)
+    return kept
+
+
+def _places(versions: Longs, wanted: Longs) -> Longs:
+    """Return where these versions are; -1 for those that no record shows."""
+    places = np.minimum(np.searchsorted(versions, wanted), len(versions) - 1)
+    return np.where(versions[places] == wanted, places, -1)
+
+
+def _walk(parents: list[int], starts: list[int]) -> list[int]:
+    """Return the places of these versions and of all that they build on."""
+    seen = {-1}
+    for start in starts:
+        place = start
+        while place not in seen:
+            seen.add(place)
+            place = parents[place]
+    return list(seen - {-1})

@@ -1,0 +1,207 @@
+"""Finds the incidents of a history that the checkers have judged, from nothing but the history and the verdicts."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import numpy as np
+from msgspec.structs import replace
+
+from quorumquake.checkers.incidents import symptoms
+from quorumquake.checkers.incidents.bank import is_bank, read_bank
+from quorumquake.checkers.incidents.coincidences import coincidences
+from quorumquake.checkers.incidents.general import as_sentence, general_sentences, is_about_money, kind_of
+from quorumquake.checkers.incidents.scans import scan_incidents
+from quorumquake.checkers.incidents.sentences import Narrator, has_times, keys_of, stores_of
+from quorumquake.checkers.incidents.sources import calls_at, read_versions
+from quorumquake.checkers.incidents.symptoms import NEAR_NS, Group, find_groups
+from quorumquake.checkers.incidents.versions import Versions
+from quorumquake.harness.core.verdict import Anomaly, Incident, Results
+from quorumquake.harness.history.columns import INVOKE_CODE
+from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.history import History
+from quorumquake.reports.node_names import node_names
+
+MOST_WEIGHT: Final = 120_000  # of the operations that are read: each weighs 4, and 1 more for each of its rows
+MOST_INCIDENTS: Final = 20
+_LISTED: Final = 1_000  # operations and keys of an incident
+_WINDOWS: Final = 4  # around anomalies, if the history is too long to read it all
+# Causes come before what they can lead to. Kinds of one rank are ordered by their number of cases.
+_RANKS: Final = {symptoms.TIMESTAMPS: 0, symptoms.FAILED_WRITE: 1, symptoms.STALE_READS: 3}
+_RANK_OF_LOSSES: Final = 2
+_CAUSES: Final = (symptoms.TIMESTAMPS, symptoms.FAILED_WRITE, symptoms.LOST_UPDATE)
+
+
+def with_incidents(results: Results, history: History, kind: str, cluster: Any = None) -> Results:
+    """Return the results with their incidents. Nothing else changes; if the diagnosis fails, a warning says so.
+
+    Args:
+        results: the final results, without the anomalies that are accepted.
+        history: loaded with the encoder of its workload or kind.
+        kind: the name of the kind of the history; empty if it is of none.
+        cluster: the description of the cluster of a run, which names its nodes.
+    """
+    if results.valid is not False:
+        return results
+    try:
+        return replace(results, incidents=_Diagnosis(results, history, kind).incidents(node_names(cluster, history)))
+    except Exception as error:  # noqa: BLE001 (the verdict stands without it)
+        warning = f"the anomalies were not grouped into incidents: {type(error).__name__}: {error}"
+        return replace(results, incidents=[], warnings=[*results.warnings, warning])
+
+
+class _Diagnosis:
+    def __init__(self, results: Results, history: History, kind: str) -> None:
+        self._results, self._history, self._kind = results, history, kind
+        self._anomalies = results.anomalies()
+        self._faults = faults_of(history) if has_times(history.time) else []
+        self._places = {at: self._invocations(self._anomalies[at]) for at in _counting(results)}
+
+    def incidents(self, names: Mapping[str, str]) -> list[Incident]:
+        versions, whole = self._read()
+        for txn in versions.txns if names else ():
+            txn.stores = tuple(dict.fromkeys(names.get(store, store) for store in txn.stores))
+            txn.store_of = {key: names.get(store, store) for key, store in txn.store_of.items()}
+        groups = self._proved(find_groups(versions, self._history.time))
+        scans = list(scan_incidents(self._history, {at: self._anomalies[at] for at in self._places}, self._faults))
+        if scans:  # these say more exactly what the reads got wrong
+            groups = [group for group in groups if group.kind in _CAUSES]
+        sizes: Counter[str] = Counter()
+        for group in groups:
+            sizes[group.kind] += len(group.cases)
+
+        def order(group: Group) -> tuple[int, int, int]:
+            rank = _RANKS.get(group.kind, _RANK_OF_LOSSES)
+            return min(rank, _RANK_OF_LOSSES) if group.led_to else rank, -sizes[group.kind], -len(group.cases)
+
+        narrator = Narrator(versions, self._history.time, self._faults, whole=whole)
+        groups = sorted(groups, key=order)[:MOST_INCIDENTS]
+        proofs = [self._proof(group) for group in groups]
+        for at in sorted(self._places.keys() - {at for proof in proofs for at in proof}):
+            near = [proof for group, proof in zip(groups, proofs, strict=True) if self._is_near(at, group)]
+            if near:
+                near[0].append(at)
+        found = [self._incident(group, proof, narrator) for group, proof in zip(groups, proofs, strict=True)]
+        found += scans[: MOST_INCIDENTS - len(found)]
+        return [*found, *self._general({name for incident in found for name in incident.anomalies})]
+
+    def _invocations(self, anomaly: Anomaly) -> set[int]:
+        history = self._history
+        places = [place for number in anomaly.ops if (place := history.position(number)) is not None]
+        return {at if history.type[at] == INVOKE_CODE else int(history.pair[at]) for at in places}
+
+    def _read(self) -> tuple[Versions, bool]:
+        """Read the transactions, and say whether these are all."""
+        history, is_run = self._history, bool(self._results.workload)
+        if history.implied.any() or history.times is not None:  # the order of the entries may not be that of time
+            return Versions([], {}), True
+        begins = np.flatnonzero((history.type == INVOKE_CODE) & (history.process >= 0))
+        weights = np.cumsum(4 + np.diff(history.row_start)[np.maximum(history.pair[begins], begins)])
+        whole = not len(begins) or bool(weights[-1] <= MOST_WEIGHT)
+        if not whole:  # the end with the final reads, and the times around the first anomalies
+            firsts = np.searchsorted(begins, [min(places) for places in self._places.values() if places])
+            centres = list(dict.fromkeys(weights[np.minimum(firsts, len(begins) - 1)].tolist()))
+            reach, near = MOST_WEIGHT // (2 * _WINDOWS + 1) // 2, []
+            for centre in centres:
+                if len(near) < _WINDOWS and all(abs(centre - other) > reach for other in near):
+                    near.append(centre)
+            begins = begins[np.any([abs(weights - centre) <= reach for centre in (*near, weights[-1])], axis=0)]
+        calls = calls_at(history, begins.tolist())
+        if is_bank(history):
+            return read_bank(history, calls), whole
+        return read_versions(history, calls, self._kind, is_run=is_run, whole=whole), whole
+
+    def _proof(self, group: Group) -> list[int]:
+        """Return the anomalies that have an operation of the group, by their positions in the results."""
+        ops = _ops(group)
+        shown = ops | {other.begin for case in group.cases for other in case.others}
+        found = [at for at, places in self._places.items() if not shown.isdisjoint(places)]
+        found = [at for at in found if self._anomalies[at].name != "G2-item"]  # write skew needs no wrong read
+        return sorted(found, key=lambda at: ops.isdisjoint(self._places[at]))
+
+    def _is_near(self, at: int, group: Group) -> bool:
+        """Whether an anomaly contradicts a model at the time of the group. A wrong total stays after a loss."""
+        anomaly, time = self._anomalies[at], self._history.time
+        if not anomaly.rules_out or anomaly.name == "G2-item" or anomaly.start_ns is None or anomaly.end_ns is None:
+            return False
+        lasts = anomaly.name == "wrong-total" and bool(group.led_to or group.cases[0].lost)
+        is_over = anomaly.start_ns > time[group.cases[-1].txn.end] + NEAR_NS and not lasts
+        return has_times(time) and anomaly.end_ns >= time[group.cases[0].txn.begin] and not is_over
+
+    def _proved(self, groups: list[Group]) -> list[Group]:
+        """Keep the groups that broke a promise: some models allow stale reads, and users accept known anomalies.
+
+        Checkers explain only their first anomalies. So a later group also counts if one of its kind has a proof.
+        """
+        others = [verdict for verdict in self._results.verdicts if verdict.valid is not False]
+        if excused := [*self._results.accepted(), *(each for verdict in others for each in verdict.anomalies)]:
+            accepted = {place for anomaly in excused for place in self._invocations(anomaly)}
+            return [group for group in groups if self._proof(group) and accepted.isdisjoint(_ops(group))]
+        kinds = {group.kind for group in groups if self._proof(group)}
+        return [group for group in groups if group.kind in kinds]
+
+    def _incident(self, group: Group, proof: list[int], narrator: Narrator) -> Incident:
+        history, cases = self._history, [*group.cases, *group.led_to]
+        sentence, *details = narrator.sentences(group)
+        if not (is_bank(history) and any(case.lost for case in cases)):  # there the sentences have the amounts
+            details += [as_sentence(self._anomalies[at]) for at in proof if is_about_money(self._anomalies[at].name)][
+                :1
+            ]
+        begin = int(history.time[min(case.txn.begin for case in cases)])
+        end = int(history.time[max(case.txn.end for case in cases)])
+        # A loss happened between the write and the first operation that did without it.
+        noticed = [min(other.end for other in case.others) for case in cases if case.lost and case.others]
+        until = max(end, int(history.time[min(noticed, default=0)]))
+        if not noticed and any(case.lost for case in cases):
+            until = int(history.time[-1])
+        return Incident(
+            group.kind,
+            sentence,
+            details,
+            coincidences(self._faults, begin, until, list(stores_of(cases)) if not cases[0].lost else ()),
+            *((begin, end) if has_times(history.time) else (None, None)),
+            keys=keys_of(cases)[:_LISTED],
+            ops=list(dict.fromkeys(history.number(case.txn.begin) for case in cases[:_LISTED])),
+            anomalies=list(dict.fromkeys(self._anomalies[at].name for at in proof)),
+            proof=proof,
+            count=len(group.cases),
+        )
+
+    def _general(self, explained: set[str]) -> Iterator[Incident]:
+        """Make an incident for each name of anomalies that is in no proof."""
+        for name in dict.fromkeys(self._anomalies[at].name for at in self._places):
+            if name in explained:
+                continue
+            proof = [at for at in self._places if self._anomalies[at].name == name]
+            own = [self._anomalies[at] for at in proof]
+            sentence, *details = general_sentences(own, self._results)
+            begin, end = (own[0].start_ns, own[0].end_ns) if has_times(self._history.time) else (None, None)
+            yield Incident(
+                kind_of(name, self._kind),
+                sentence,
+                details,
+                [] if begin is None or end is None else coincidences(self._faults, begin, end),
+                begin,
+                end,
+                ops=own[0].ops[:_LISTED],
+                anomalies=[name],
+                proof=proof,
+            )
+
+
+def _ops(group: Group) -> set[int]:
+    return {case.txn.begin for case in (*group.cases, *group.led_to)}
+
+
+def _counting(results: Results) -> Sequence[int]:
+    """Return the positions of the anomalies that make the verdict invalid. The requested models allow the others."""
+    failed = [verdict for verdict in results.verdicts if verdict.valid is False]
+    found = [(verdict, anomaly) for verdict in failed for anomaly in verdict.anomalies]
+    allowed = {
+        at
+        for at, (verdict, anomaly) in enumerate(found)
+        if verdict.models and anomaly.rules_out and set(results.asked).isdisjoint(anomaly.rules_out)
+    }
+    return [at for at in range(len(found)) if at not in allowed] or range(len(found))

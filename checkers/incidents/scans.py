@@ -1,0 +1,98 @@
+"""The incidents of the workload ``scans``: deleted keys that return, and keys that scans skip."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from quorumquake.checkers.incidents import symptoms
+from quorumquake.checkers.incidents.coincidences import coincidences, seconds
+from quorumquake.checkers.scans import RETURNED_KEY, SKIPPED_KEY, Case, find_cases
+from quorumquake.harness.core.verdict import Anomaly, Incident
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.history import History
+from quorumquake.reports.text import count, duration, listed
+
+_KINDS: Final = {RETURNED_KEY: symptoms.DELETED_KEYS, SKIPPED_KEY: symptoms.SKIPPED_KEYS}  # by anomaly
+
+_NAMED: Final = 6  # keys
+_LISTED: Final = 1_000  # operations and keys of an incident
+
+Reads = list[list[Case]]  # the cases of each read
+
+
+def scan_incidents(
+    history: History, anomalies: Mapping[int, Anomaly], faults: Sequence[InjectedFault]
+) -> Iterator[Incident]:
+    """Yield the incidents, the largest first. ``anomalies`` has those that count, by their positions in the results."""
+    names = _KINDS.keys() & {anomaly.name for anomaly in anomalies.values()}
+    for reads in sorted(_groups(history, names), key=len, reverse=True) if names else ():
+        name, ops = reads[0][0].anomaly, [history.number(cases[0].read.begin) for cases in reads]
+        begin, end = int(history.time[min(cases[0].read.begin for cases in reads)]), reads[-1][0].read.op.time
+        keys = sorted({case.key for cases in reads for case in cases})
+        shown = set(ops)
+        proof = [at for at, anomaly in anomalies.items() if not shown.isdisjoint(anomaly.ops)]
+        proof.sort(key=lambda at: anomalies[at].name != name)
+        sentence, detail = (_returned if name == RETURNED_KEY else _skipped)(history, reads, len(keys))
+        yield Incident(
+            _KINDS[name],
+            sentence,
+            [each for each in (f"This concerns {_name_keys(keys)}.", detail) if each],
+            coincidences(faults, begin, end),
+            begin,
+            end,
+            keys=keys[:_LISTED],
+            ops=list(dict.fromkeys(ops))[:_LISTED],
+            anomalies=list(dict.fromkeys([name, *(anomalies[at].name for at in proof)])),
+            proof=proof,
+            count=len(shown),
+        )
+
+
+def _groups(history: History, names: set[str]) -> list[Reads]:
+    """Group the reads with each of these anomalies by time and keys, as ``symptoms`` does."""
+    groups: list[Reads] = []
+    last: dict[str, tuple[Reads, set[int]]] = {}
+    for cases in find_cases(history):
+        name, own = cases[0].anomaly, {case.key for case in cases}
+        if name not in names:
+            continue
+        reads, keys = last.get(name, ([], set()))
+        near = symptoms.NEAR_NS if keys.isdisjoint(own) else symptoms.NEAR_ON_KEY_NS
+        if not reads or cases[0].read.op.time - reads[-1][0].read.op.time > near:
+            reads, keys = last[name] = [], set()
+            groups.append(reads)
+        reads.append(cases)
+        keys |= own
+    return groups
+
+
+def _returned(history: History, reads: Reads, keys: int) -> tuple[str, str]:
+    many = count(len({cases[0].read.begin for cases in reads}), "read")
+    sentence = f"{many} {_when(reads)} returned {count(keys, 'key')} that had been deleted."
+    deletions = [(case.read, case.write) for cases in reads for case in cases if case.write]
+    age = int(max(history.time[read.begin] - history.time[write.end] for read, write in deletions))
+    if age <= 0:
+        return sentence, "Each deletion had committed before the timestamp of the read."
+    if len(deletions) == 1:
+        return sentence, f"The deletion was acknowledged {duration(age)} before the read began."
+    return sentence, f"The reads began up to {duration(age)} after the deletion was acknowledged."
+
+
+def _skipped(_: History, reads: Reads, keys: int) -> tuple[str, str]:
+    ways = {cases[0].read.op.value["reverse"] for cases in reads}
+    noun = "scan" if len(ways) > 1 else "reverse scan" if True in ways else "forward scan"
+    sentence = f"{count(len(reads), noun)} {_when(reads)} skipped {count(keys, 'key')} that existed."
+    if not all(case.found_again for cases in reads for case in cases):
+        return sentence, ""
+    return sentence, f"Other reads still found {'it' if keys == 1 else 'them'}, so the data was not gone."
+
+
+def _when(reads: Reads) -> str:
+    first, last = seconds(reads[0][0].read.op.time), seconds(reads[-1][0].read.op.time)
+    return f"at {first}" if first == last else f"between {first} and {last}"
+
+
+def _name_keys(keys: Sequence[int]) -> str:
+    names = [str(key) for key in keys[:_NAMED]] + [f"{len(keys) - _NAMED:,} more"] * (len(keys) > _NAMED)
+    return f"key{'s' * (len(keys) > 1)} {listed(names)}"

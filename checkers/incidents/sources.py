@@ -1,0 +1,157 @@
+"""Reads the transactions of a history: from the notes of our clients, and from values that name their writer.
+
+What a history leaves ambiguous is left out, such as a value that two operations wrote.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import numpy as np
+
+from quorumquake.checkers.incidents.versions import NOTHING, Key, Txn, Versions
+from quorumquake.checkers.kinds import COUNTER, LIST_APPEND, REGISTER, RW_REGISTER, SET, TIMESTAMPS
+from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, STALE_READ, Op
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.interning import NIL
+
+# Our workloads of these kinds delete nothing, and read old snapshots only in operations that are named so.
+_PLAIN: Final = frozenset(kind.name for kind in (LIST_APPEND, RW_REGISTER, REGISTER, SET, COUNTER))
+
+Call = tuple[int, Op]  # the position of an invocation, and the completion; without one, the invocation
+
+
+def calls_at(history: History, invocations: Sequence[int]) -> list[Call]:
+    """Read the operations that begin at these positions, in the order of their ends."""
+    ends = np.maximum(history.pair[invocations], invocations).tolist()
+    return [(begin, history.op(end)) for end, begin in sorted(zip(ends, invocations, strict=True))]
+
+
+def new_txn(call: Call, notes: Mapping[str, Any]) -> Txn:
+    """Create the transaction of an operation, with what the notes say of its timestamps and stores."""
+    begin, op = call
+    txn = Txn(begin, op.index, INFO if op.type == INVOKE else op.type, op.f)
+    txn.fresh = op.f != STALE_READ and notes.get("read_from") != "stale"
+    txn.final = op.type == OK and txn.fresh and (op.is_final or (op.ext or {}).get("final?") is True)
+    txn.start_ts = txn.read_ts = notes.get("start_ts")
+    txn.commit_ts = notes.get("commit_ts")
+    if "for_update_ts" in notes:  # it read each key when it locked it; only a commit proves that it kept the locks
+        txn.read_ts = notes["for_update_ts"] if txn.commit_ts else None
+    elif sources := [store for store, _ in notes.get("read_sources", ())]:
+        txn.stores = () if "unknown" in sources else tuple(dict.fromkeys(sources))
+    elif op.node:
+        txn.stores = (op.node,)
+    return txn
+
+
+def read_versions(history: History, calls: Sequence[Call], kind: str, *, is_run: bool, whole: bool) -> Versions:
+    """Return the transactions of any history but a bank's; none if nothing in it names a writer.
+
+    Args:
+        history: the history.
+        calls: its operations.
+        kind: the name of its kind; empty if it is of none.
+        is_run: whether the clients of a workload have made the notes in ``ext``.
+        whole: whether ``calls`` has all operations.
+    """
+    if kind == TIMESTAMPS.name:
+        asked = [call for call in calls if call[1].type == OK and type(call[1].value) is int]
+        return Versions([new_txn(call, {"start_ts": call[1].value}) for call in asked if is_run], {})
+    if is_run:
+        made = list(_from_notes(calls, is_plain=kind in _PLAIN))
+    else:
+        made = [(new_txn(call, {}), call[1]) for call in calls]
+    if kind == LIST_APPEND.name:
+        _add_lists(history, made)
+    elif kind in (REGISTER.name, RW_REGISTER.name) and not is_run and whole:
+        _add_registers(history, made, kind)
+    return Versions([txn for txn, _ in made], {})
+
+
+def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn, Op]]:
+    """Make a transaction of each one that ``ext`` describes."""
+    made: list[tuple[Txn, Op, Mapping[str, Any]]] = []
+    for call in calls:
+        op = call[1]
+        for notes in (*(op.ext or {}).get("earlier", ()), op.ext or {}):
+            txn = new_txn(call, notes)
+            if notes is not op.ext or not (is_plain or txn.commit_ts or op.type != OK):
+                txn.outcome = OK if op.type == OK and (txn.commit_ts or not notes.get("written")) else INFO
+            txn.fresh &= is_plain or txn.start_ts is None
+            made.append((txn, op, notes))
+    names = Counter(notes.get("writer") for _, _, notes in made)
+    writers = defaultdict(Txn, {notes["writer"]: txn for txn, _, notes in made if "writer" in notes})
+    keys = list(dict.fromkeys(key for _, _, notes in made for key in notes.get("written", ())))
+    for txn, op, notes in made:
+        if is_plain and notes.get("scanned"):
+            txn.reads = dict.fromkeys(keys, NOTHING)
+        for key, name in notes.get("reads", ()):
+            if name is None and is_plain:
+                txn.reads[key] = NOTHING
+            elif name is None or names[name] > 1 or writers[name] is txn:
+                txn.reads.pop(key, None)
+            else:
+                txn.reads[key] = writers[name]
+        if names[notes.get("writer")] == 1:
+            txn.writes = {key: txn.reads.get(key) for key in notes.get("written", ())}
+        yield txn, op
+
+
+def _steps(history: History, txn: Txn, op: Op) -> list[Any]:
+    """Return what a transaction in Elle's format did; unless it succeeded, what it was asked to do."""
+    value = op.value if op.type == OK else history.op(txn.begin).value
+    return [step for step in value if isinstance(step[1], Hashable)] if isinstance(value, list) else []
+
+
+def _add_lists(history: History, made: Sequence[tuple[Txn, Op]]) -> None:
+    """Add what the elements of lists say: each names its writer, and follows the one that it builds on."""
+    steps = {txn: _steps(history, txn, op) for txn, op in {op.index: (txn, op) for txn, op in made}.values()}
+    appends = [(txn, key, repr(value)) for txn, own in steps.items() for f, key, value in own if f == "append"]
+    times = Counter((key, element) for _, key, element in appends)
+    ambiguous = {key for (key, _), number in times.items() if number > 1}
+    writers = defaultdict(Txn, {(key, element): txn for txn, key, element in appends})
+    for txn, key, _ in appends:
+        if key not in ambiguous:
+            txn.writes.setdefault(key, None)
+    for txn, own in steps.items():
+        for f, key, value in own if txn.outcome == OK else ():
+            if f == "r" and key not in ambiguous and key not in txn.lists:
+                line = [writer for each in value or () if (writer := writers[key, repr(each)]) is not txn]
+                txn.lists[key], txn.reads[key] = line, line[-1] if line else NOTHING
+                if key in txn.writes and txn.writes[key] is None:
+                    txn.writes[key] = txn.reads[key]
+
+
+def _add_registers(history: History, made: Sequence[tuple[Txn, Op]], kind: str) -> None:
+    """Add the reads of values that were written once. The initial value may be among them, so no order follows."""
+    steps = {
+        txn: _steps(history, txn, op) if kind == RW_REGISTER.name else _register_steps(history, txn, op)
+        for txn, op in made
+    }
+    writes = [(txn, key, repr(value)) for txn, own in steps.items() for f, key, value in own if f == "w"]
+    times = Counter((key, value) for _, key, value in writes)
+    writers = {(key, value): txn for txn, key, value in writes if times[key, value] == 1 and txn.outcome != FAIL}
+    unclear = {key for (key, value), number in times.items() if number > 1 or value == "None"}
+    for txn, own in steps.items():
+        for f, key, value in own:
+            if key in unclear:
+                continue
+            if f == "w":
+                txn.writes[key] = None
+            elif txn.outcome == OK and key not in txn.writes:
+                writer = NOTHING if value is None else writers.get((key, repr(value)))
+                txn.reads.setdefault(key, writer or Txn())
+
+
+def _register_steps(history: History, txn: Txn, op: Op) -> list[Any]:
+    """Return an operation on a register in Elle's format."""
+    if not op.is_regular:
+        return []
+    value = op.value if op.f == "read" and op.type == OK else history.op(txn.begin).value
+    key: Key = None
+    if history.fields["key"][txn.end if op.f == "read" else txn.begin] != NIL:
+        key, value = value
+    step = ("r", key, value) if op.f == "read" else ("w", key, value[1] if op.f == "cas" else value)
+    return [step] if isinstance(key, Hashable) else []

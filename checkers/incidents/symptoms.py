@@ -1,0 +1,227 @@
+"""Finds what clients saw go wrong, operation by operation, and groups it by time and keys."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import accumulate
+from typing import Final
+
+from quorumquake.checkers.incidents.versions import NOTHING, Key, Txn, Versions
+from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.op import FAIL, OK
+from quorumquake.harness.core.time import SECOND
+
+# The kinds of incidents.
+LOST_WRITES: Final = "lost-writes"
+PARTIAL_COMMIT: Final = "partial-commit"
+LOST_UPDATE: Final = "lost-update"
+STALE_READS: Final = "stale-reads"
+FAILED_WRITE: Final = "failed-write-shows"
+TIMESTAMPS: Final = "timestamps-out-of-order"
+DELETED_KEYS: Final = "deleted-keys-return"
+SKIPPED_KEYS: Final = "skipped-keys"
+NO_RECOVERY: Final = "no-recovery"
+OTHER: Final = "other"
+
+NEAR_NS: Final = 5 * SECOND  # cases that are this close belong together
+NEAR_ON_KEY_NS: Final = 15 * SECOND  # and so do these, if they have a key in common
+
+
+@dataclass(slots=True)
+class Case:
+    """An operation to which something happened.
+
+    Attributes:
+        keys: the keys concerned.
+        others: the operations that show it: the write that a read missed, the read that showed a failed write ...
+        lost: whether the final reads lack its writes of ``keys``.
+        raced: whether they are lost because a concurrent transaction replaced the same version.
+    """
+
+    txn: Txn
+    keys: list[Key] = field(default_factory=list)
+    others: list[Txn] = field(default_factory=list)
+    lost: bool = False
+    raced: bool = False
+
+
+@dataclass(slots=True)
+class Group:
+    """Cases of one kind that are close to each other, in the order of time, and the losses that they led to."""
+
+    kind: str
+    cases: list[Case]
+    led_to: list[Case] = field(default_factory=list)
+
+
+def find_groups(versions: Versions, time: Longs) -> list[Group]:
+    """Return all that went wrong. ``time`` has the time of each entry of the history."""
+    late = list(_late_timestamps(versions))
+    behind = {case.txn for case in late}
+    stale = [case for case in _stale_reads(versions) if case.txn not in behind]
+    groups = [
+        *_grouped(TIMESTAMPS, late, time),
+        *_grouped(FAILED_WRITE, _failed_writes(versions), time),
+        *_grouped(STALE_READS, stale, time),
+    ]
+    for group in _grouped(LOST_WRITES, _losses(versions), time):
+        cause = next((each for each in groups if _explains(each, group, time)), None)
+        group.kind = _kind_of_losses(versions, group.cases)
+        if cause is not None:
+            cause.led_to += group.cases
+        elif misreads := _misreads(versions, group.cases):
+            groups.append(Group(STALE_READS, misreads, group.cases))
+        else:
+            groups.append(group)
+    return [*groups, *_grouped(LOST_UPDATE, _forks(versions), time)]
+
+
+def is_whole(case: Case) -> bool:
+    """Whether it concerns all writes of its transaction."""
+    return len(case.keys) == len(case.txn.writes)
+
+
+def _grouped(kind: str, cases: Iterable[Case], time: Longs) -> list[Group]:
+    groups: list[Group] = []
+    keys: set[Key] = set()
+    last = 0
+    for case in sorted(cases, key=lambda case: case.txn.end):
+        now = int(time[case.txn.end])
+        if not groups or now - last > (NEAR_NS if keys.isdisjoint(case.keys) else NEAR_ON_KEY_NS):
+            groups.append(Group(kind, []))
+            keys = set()
+        groups[-1].cases.append(case)
+        keys.update(case.keys)
+        last = now
+    return groups
+
+
+def _late_timestamps(versions: Versions) -> Iterator[Case]:
+    """Find operations that got a lower timestamp than one that had ended before they began."""
+
+    def highest(txn: Txn) -> int:
+        return txn.commit_ts or (txn.fresh and txn.start_ts) or 0
+
+    ended = [txn for txn in versions.txns if txn.outcome == OK and highest(txn)]
+    ends = [txn.end for txn in ended]
+    leaders = list(accumulate(ended, lambda a, b: max(a, b, key=highest)))
+    for txn in versions.txns:
+        place = bisect_left(ends, txn.begin)
+        if place and txn.fresh and txn.start_ts and txn.start_ts < highest(leaders[place - 1]):
+            yield Case(txn, list(txn.reads), [leaders[place - 1]])
+
+
+def _failed_writes(versions: Versions) -> Iterable[Case]:
+    """Find failed operations whose writes a successful one read."""
+    found: dict[Txn, Case] = {}
+    for txn in versions.txns:
+        for key, version in txn.reads.items() if txn.outcome == OK else ():
+            for writer in txn.lists.get(key, (version,)):
+                if writer.outcome == FAIL and key in writer.writes:
+                    case = found.setdefault(writer, Case(writer))
+                    if key not in case.keys:
+                        case.keys.append(key)
+                        case.others.append(txn)
+    return found.values()
+
+
+def _stale_reads(versions: Versions) -> Iterator[Case]:
+    """Find successful operations that missed a write which is not lost."""
+    for txn in versions.txns:
+        case = Case(txn)
+        for key, version in txn.reads.items() if txn.outcome == OK else ():
+            missed = [each for each in versions.successors(key, version) if txn.must_see(each)]
+            missed = [each for each in missed if each not in txn.lists.get(key, ())]
+            if key in versions.kept and not versions.kept[key].certain:
+                missed = [each for each in missed if (key, each) in versions.readers]
+            if missed and (key, txn) not in versions.lost and version.outcome != FAIL:
+                case.keys.append(key)
+                case.others.append(min(missed, key=lambda write: write.end))
+        if case.keys:
+            yield case
+
+
+def _losses(versions: Versions) -> Iterable[Case]:
+    """Find acknowledged writes that the final reads lack, with the writes that took their place."""
+    found: dict[Txn, Case] = {}
+    for (key, write), root in versions.lost.items():
+        case = found.setdefault(write, Case(write, lost=True, raced=True))
+        parent, kept = root.writes[key], versions.kept[key].writers
+        rivals = [each for each in versions.children.get((key, parent), ()) if each in kept] if parent else []
+        case.keys.append(key)
+        case.others += rivals
+        case.raced &= any(_overwrote(versions, key, rival, root) for rival in rivals)
+    return found.values()
+
+
+def _kind_of_losses(versions: Versions, cases: list[Case]) -> str:
+    """Return what happened to most of them. An incomplete commit has lost its locks, so it can overwrite others."""
+    vanished = [case for case in cases if not case.raced]
+    txns = {case.txn for case in vanished}
+    if sum(case.raced and txns.isdisjoint(case.others) for case in cases) > len(vanished):
+        return LOST_UPDATE
+    unseen = [case for case in vanished if not any((key, case.txn) in versions.readers for key in case.keys)]
+    return PARTIAL_COMMIT if len(unseen) == len(vanished) and not any(map(is_whole, unseen)) else LOST_WRITES
+
+
+def _forks(versions: Versions) -> Iterable[Case]:
+    """Find concurrent writes that replaced the same version, where no final read says which of them remained."""
+    found: dict[Txn, Case] = {}
+    for (key, _), children in versions.children.items():
+        if versions.lost and key in versions.kept and not versions.kept[key].certain:
+            continue  # the losses are counted with "at least"
+        rivals = [each for each in children if each.outcome == OK and (key, each) not in versions.lost]
+        for txn in rivals[1:]:
+            if _are_concurrent(rivals[0], txn):
+                case = found.setdefault(txn, Case(txn))
+                case.keys.append(key)
+                case.others.append(rivals[0])
+    return found.values()
+
+
+def _are_concurrent(one: Txn, other: Txn) -> bool:
+    return one.begin < other.end and other.begin < one.end
+
+
+def _overwrote(versions: Versions, key: Key, winner: Txn, loser: Txn) -> bool:
+    """Whether two writes raced, and the later one won. If not, the loser was missing before, or never there."""
+    readers = versions.readers.get((key, loser.writes[key] or NOTHING), ())
+    # A pessimistic transaction read at some time between its two timestamps.
+    missed = any(each.must_see(loser) for each in readers if each.read_ts == each.start_ts)
+    if missed or not _are_concurrent(winner, loser):
+        return False
+    if (key, loser) in versions.readers or not (winner.commit_ts and loser.commit_ts):
+        return True
+    return loser.commit_ts <= winner.commit_ts and loser.end < winner.end
+
+
+def _misreads(versions: Versions, losses: list[Case]) -> list[Case]:
+    """Return the stale reads that explain all these losses, or none.
+
+    Such a read is the only one that missed the write, and a read that ended after it began still found it.
+    """
+    found: dict[Txn, Case] = {}
+    for key, root in dict.fromkeys((key, versions.lost[key, case.txn]) for case in losses for key in case.keys):
+        parent = root.writes[key]
+        missed = [each for each in versions.readers.get((key, parent or NOTHING), ()) if each.must_see(root)]
+        if parent is None or len(missed) != 1 or missed[0].outcome != OK or key not in missed[0].writes:
+            return []
+        if missed[0].read_ts != missed[0].start_ts:  # it is pessimistic, and may have read before the write
+            return []
+        branch = [case.txn for case in losses if versions.lost.get((key, case.txn)) is root]
+        if not any(each.end > missed[0].begin for write in branch for each in versions.readers.get((key, write), ())):
+            return []
+        case = found.setdefault(missed[0], Case(missed[0]))
+        case.keys.append(key)
+        case.others.append(root)
+    return sorted(found.values(), key=lambda case: case.txn.end)
+
+
+def _explains(cause: Group, losses: Group, time: Longs) -> bool:
+    """Whether the operations that overwrote the lost writes read during these stale reads or wrong timestamps."""
+    if cause.kind not in (STALE_READS, TIMESTAMPS):
+        return False
+    begin, end = int(time[cause.cases[0].txn.begin]) - NEAR_NS, int(time[cause.cases[-1].txn.end]) + NEAR_NS
+    return all(any(begin <= time[rival.begin] <= end for rival in case.others) for case in losses.cases)

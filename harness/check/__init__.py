@@ -1,0 +1,1 @@
+"""Checks histories and stored runs. Nothing here starts or needs a cluster."""

@@ -1,0 +1,155 @@
+"""Judges epochs in another process, one after the other, while the run goes on."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import socket
+from collections import deque
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from quorumquake.harness.check.parts import SEARCH_S, EpochCheck
+from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.core.errors import EnvironmentFailure, describe
+from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.history.epoch_folder import EpochFolder
+from quorumquake.harness.history.run_folder import REPORT, RunFolder
+from quorumquake.harness.system.children import Child, die_with_parent
+from quorumquake.harness.system.frames import Frames, frame
+from quorumquake.reports.epoch_words import REPORTED
+from quorumquake.reports.html import write_epoch_report
+from quorumquake.reports.wording import first_finding
+
+RENEW_AFTER: Final = 1_000_000  # entries; a new process starts without the memory that the old one has kept
+NICENESS: Final = 5  # the cluster under test may share the machine
+
+
+class Job(msgspec.Struct):
+    """An epoch to judge.
+
+    Attributes:
+        epoch: its number.
+        is_sealed: its history is complete, so the outcome is saved and the history is compressed.
+    """
+
+    epoch: int
+    is_sealed: bool = True
+
+
+class Outcome(msgspec.Struct):
+    """What became of a job.
+
+    Attributes:
+        entries: the length of the history.
+        finding: the first anomaly in a sentence; empty unless the verdict is invalid.
+        anomalies: those that make it invalid.
+        error: why the job was not done.
+    """
+
+    entries: int = 0
+    finding: str = ""
+    anomalies: list[Anomaly] = []
+    error: str = ""
+
+
+OnOutcome = Callable[[Outcome], None]
+
+
+class Judges:
+    """The jobs of a run. The process starts with the first one, and ends with the harness."""
+
+    def __init__(self, folder: RunFolder) -> None:
+        self._folder = folder
+        self._jobs: deque[tuple[Job, OnOutcome]] = deque()  # the process works on the first one
+        self._child: Child | None = None
+        self._entries = 0
+
+    def __len__(self) -> int:
+        """Return the number of jobs that are not done."""
+        return len(self._jobs)
+
+    def submit(self, job: Job, on_outcome: OnOutcome) -> None:
+        """Add a job. ``poll`` calls the function."""
+        self._jobs.append((job, on_outcome))
+        if len(self._jobs) == 1:
+            self._begin()
+
+    def _begin(self) -> None:
+        try:
+            if self._child is None:  # in a session of its own, because Ctrl-C must not end it
+                self._child = Child.spawn(serve, str(self._folder.path), os.getpid(), start_new_session=True)
+            self._child.connection.sendall(frame(msgspec.json.encode(self._jobs[0][0])))
+        except OSError as error:
+            self._end(Outcome(error=f"its process did not start: {error.strerror}"))
+
+    def poll(self, timeout_s: float = 0) -> None:
+        """Pass on the outcome of the current job if it comes within this time."""
+        child = self._child
+        if not self._jobs or child is None:
+            return
+        waiting = select.poll()
+        waiting.register(child.connection, select.POLLIN)
+        if not waiting.poll(timeout_s * 1000):
+            return
+        try:
+            outcomes = [msgspec.json.decode(each, type=Outcome) for each in child.receive(1)]
+        except EOFError:
+            outcomes = [Outcome(error="its process was killed, perhaps because the memory was exhausted")]
+        for outcome in outcomes:
+            self._end(outcome)
+
+    def _end(self, outcome: Outcome) -> None:
+        _, on_outcome = self._jobs.popleft()
+        self._entries += outcome.entries
+        if outcome.error or self._entries >= RENEW_AFTER:
+            self.close()
+        if self._jobs:
+            self._begin()
+        on_outcome(outcome)
+
+    def close(self) -> None:
+        """End the process, whatever it does."""
+        if self._child is not None:
+            self._child.kill()
+        self._child, self._entries = None, 0
+
+
+def serve(connection: socket.socket, path: str, harness_pid: int) -> None:
+    """Do the jobs that the harness sends."""
+    die_with_parent(harness_pid)
+    os.nice(NICENESS)
+    folder, frames = RunFolder(Path(path)), Frames()
+    while block := connection.recv(1 << 16):
+        for message in frames.feed(block):
+            try:
+                outcome = _do(folder, msgspec.json.decode(message, type=Job))
+            except Exception as error:  # noqa: BLE001 (the harness says it, and judges the epoch again at the end)
+                outcome = Outcome(error=describe(error)[0])
+            connection.sendall(frame(msgspec.json.encode(outcome)))
+
+
+def _do(folder: RunFolder, job: Job) -> Outcome:
+    spec, epoch = read_spec(folder), EpochFolder(folder, job.epoch)
+    check = EpochCheck(spec, known=spec.accepted, seconds=SEARCH_S)
+    history = check.load(epoch.open())
+    if history is None:
+        return Outcome()
+    if not job.is_sealed:
+        return _outcome(check.results_of(history), history.n)
+    judged = check.judge(history, folder)
+    with contextlib.suppress(EnvironmentFailure):  # a full disk must not hide an anomaly
+        epoch.compress()
+        judged.save(epoch)
+        if judged.results.valid is False and len(list(folder.epochs.glob(f"*/{REPORT}"))) < REPORTED:
+            write_epoch_report(epoch, judged.results, history)
+    return _outcome(judged.results, history.n)
+
+
+def _outcome(results: Results, entries: int) -> Outcome:
+    anomalies = [anomaly for verdict in results.verdicts if verdict.valid is False for anomaly in verdict.anomalies]
+    return Outcome(entries, first_finding(results) if anomalies else "", anomalies)

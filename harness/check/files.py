@@ -1,0 +1,265 @@
+"""Judges files with histories: runs the checkers and merges their verdicts into ``Results``.
+
+``judge_run.py`` judges the histories of runs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import UNSET
+
+from quorumquake.checkers.dropped_writes import DroppedWrites, excuse
+from quorumquake.checkers.evidence import merge, run_checks
+from quorumquake.checkers.incidents.diagnosis import with_incidents
+from quorumquake.checkers.kind_detection import detect_kind
+from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, Kind, kind_of
+from quorumquake.checkers.known import accept
+from quorumquake.checkers.models import CAUSAL, TRANSACTIONAL_CAUSAL, together
+from quorumquake.checkers.old_reads import UnconfirmedReads
+from quorumquake.checkers.older_histories import missing_checks
+from quorumquake.checkers.untimed import Untimed, judgeable
+from quorumquake.harness.check.readings import Readings
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import CheckContext, Checker
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.op import SET_UP
+from quorumquake.harness.core.replaced import replaces
+from quorumquake.harness.core.verdict import Results, Verdict, exit_code
+from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.epoch_folder import COMMON, is_of_long_run, open_history
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
+from quorumquake.harness.history.reader import each_op
+from quorumquake.harness.history.run_folder import is_in_run
+from quorumquake.harness.history.source import Source
+
+Report = Callable[[Results], None]
+
+
+def ignore(results: Results) -> None:
+    """Do not report intermediate results."""
+    del results
+
+
+def names_of(known: Sequence[KnownAnomaly]) -> frozenset[str]:
+    """Return the names of these anomalies."""
+    return frozenset(entry.anomaly for entry in known)
+
+
+def accepting(known: Sequence[KnownAnomaly], report: Report) -> Report:
+    """Take what is known out of intermediate results, too."""
+    return lambda results: report(accept(results, known))
+
+
+@replaces(tell="report")
+def judge_file(
+    path: str | Path | Source,
+    kind: str | None = None,
+    models: Sequence[str] = (),
+    *,
+    key_order: str | None = None,
+    total: int | None = None,
+    initial: Any = UNSET,
+    columns: Mapping[str, str] | None = None,
+    order: str | None = None,
+    ignore_fields: Sequence[str] = (),
+    deadline: float = math.inf,
+    report: Report = ignore,
+    known: Sequence[KnownAnomaly] = (),
+    sha256: bool = True,
+    opened: Callable[[Source], None] = lambda _: None,
+) -> tuple[Results, History]:
+    """Judge a history that has no run folder.
+
+    Args:
+        path: a file in any format that ``quorumquake check`` reads.
+        kind: the kind of the history, one of ``KINDS``; None: detect it from the operations.
+        models: the consistency models that decide whether the history is valid. Empty: the default of the kind.
+        key_order: each key of an rw-register history is known to be ``sequential`` or ``linearizable`` by itself.
+        total: the money in all accounts of a bank; None: derive it from the history.
+        initial: the value of registers before the first write, None for nil; by default it is derived from the history.
+        columns: the names of a spreadsheet's columns by their meaning, as in ``--columns``.
+        order: ``lines`` or ``times``: which of them says what happened first; None: the verdict must hold for both.
+        ignore_fields: fields of JSON or EDN that mean nothing for the verdict.
+        deadline: when searches give up, in seconds of ``time.process_time()``.
+        report: receives intermediate results, which count if the check does not finish.
+        known: the anomalies that are accepted.
+        sha256: whether to compute ``history_sha256``, which takes a tenth of the time of a quick check.
+        opened: receives the open file before it is read; a pipe can be opened only once.
+
+    Raises:
+        UsageError: the file is not a history, or the options do not fit its kind.
+    """
+    source = open_source(path, columns, opened)
+    if isinstance(source, Spreadsheet) and any(False in doubt.against for doubt in source.doubts):
+        report = ignore  # an anomaly counts only when the other readings have one, too
+    source.ignored_fields = ignore_fields
+    chosen = kind_in(source, kind)
+    asked = tuple(models) or chosen.default
+    require_models(asked, chosen)
+    _require_options(path, chosen, key_order, total, initial)
+    checkers = chosen.with_key_order(key_order) if key_order and chosen.with_key_order else chosen.checkers()
+    about = Results(kind=chosen.name, asked=list(asked), models=dict.fromkeys(chosen.models, "unknown"))
+    report(about)
+    readings = Readings(History.load(source, chosen.encoder()), order, asked)
+    history = readings.history
+    require_whole(history)
+    if history.implied.any():
+        asked = tuple(models) or judgeable(asked)
+        about.asked = list(asked)
+        checkers = [Untimed(checker, chosen.models) for checker in checkers]
+    about.reading = readings.reading
+    about.warnings += [*history.warnings, *missing_checks(history, checkers)]
+    initial = initial_in(source, initial)
+    options = {} if total is None else {"total": total}
+    context = CheckContext(options, models=asked, deadline=deadline, known=names_of(known), initial=initial)
+    verdicts = readings.settle(
+        run_checkers(checkers, history, context, about, lambda now: report(accept(readings.provisional(now), known))),
+        lambda other: run_checkers(checkers, other, context, about, ignore),
+    )
+    results = accept(merged(about, verdicts, history, sha256=sha256), known)
+    if results.valid is True and not ((history.type == OK_CODE) & (history.process >= 0)).any():
+        results.valid = "unknown"
+        results.exit_code = int(exit_code(results.valid, interrupted=False))
+        results.models = dict.fromkeys(results.models, "unknown")
+        results.warnings.append("no operation succeeded, so the history proves nothing")
+    if isinstance(source, Spreadsheet):
+        same = {"key_order": key_order, "total": total, "initial": initial, "deadline": deadline, "known": known}
+        source.confirm(results.valid, lambda other: judge_file(other, kind, models, **same)[0].valid)
+    if results.valid is False:
+        report(results)  # the verdict stands if the check is stopped now
+    return with_incidents(results, history, chosen.name), history
+
+
+def _require_options(
+    path: str | Path | Source, kind: Kind, key_order: str | None, total: int | None, initial: Any
+) -> None:
+    """Raise a UsageError if an option is for another kind of history."""
+    if key_order and kind.with_key_order is None:
+        raise UsageError(f"--key-order is for rw-register histories, and {path} is a {kind.name} history")
+    if total is not None and kind not in (BANK, BANK_TOTALS):
+        raise UsageError(f"--total is for histories of a bank, and {path} is a {kind.name} history")
+    if initial is not UNSET and kind not in (REGISTER, RW_REGISTER):
+        raise UsageError(f"--initial is for register and rw-register histories, and {path} is a {kind.name} history")
+
+
+def open_source(
+    path: str | Path | Source, columns: Mapping[str, str] | None, opened: Callable[[Source], None] = lambda _: None
+) -> Source:
+    """Open a history in any format, or that of a folder."""
+    source = path if isinstance(path, Source) else open_history(path)
+    opened(source)
+    return as_json_lines(source, columns)
+
+
+def kind_in(source: Source, name: str | None) -> Kind:
+    """Return the kind of this name; without a name, the one that the operations show."""
+    return detect_kind(each_op(source), source.name) if name is None else kind_of(name)
+
+
+def initial_in(source: Source, initial: Any) -> Any:
+    """Return the initial value of registers as far as it is known: the keys of our own runs begin with nil."""
+    file = Path(source.name)
+    return None if initial is UNSET and (is_in_run(file) or is_of_long_run(file)) else initial
+
+
+def require_models(models: Sequence[str], kind: Kind) -> None:
+    """Raise a UsageError if the checkers of the kind do not decide one of these models."""
+    if models and not kind.models:
+        raise UsageError(f"a {kind.name} history is not judged by consistency models; omit --model")
+    for model in models:
+        if model not in kind.models:
+            if model == CAUSAL and TRANSACTIONAL_CAUSAL in kind.models:
+                raise UsageError(f"{model} is a model of registers; of transactions ask for {TRANSACTIONAL_CAUSAL}")
+            raise UsageError(f"{model} is no model of {kind.name} histories; theirs are {', '.join(kind.models)}")
+
+
+def require_whole(history: History) -> None:
+    """Raise a UsageError for parts of a long run in which the checkers would see anomalies that are none."""
+    file = Path(history.source.name)
+    if file.name == COMMON and is_of_long_run(file):
+        raise UsageError(f"{file} has reads without their writes: check the folder of the run")
+    if SET_UP in history.f_names and "writer" in history.rows:
+        raise UsageError(
+            f"{history.source.name} has several epochs of a bank, each with its own money: check the folder of the "
+            f"run, or convert one of its epochs, such as RUN/epochs/00001"
+        )
+
+
+def run_checkers(
+    checkers: Sequence[Checker], history: History, context: CheckContext, about: Results, report: Report
+) -> list[Verdict]:
+    """Run the checkers. After each verdict, report ``about`` with all verdicts so far."""
+    unconfirmed = UnconfirmedReads(history)
+
+    def report_certain(results: Results) -> None:
+        if report is not ignore and not unconfirmed.matter(results.verdicts):
+            report(results)
+
+    verdicts = _run_once(checkers, history, context, about, report_certain)
+    return unconfirmed.settle(verdicts, lambda other: _run_once(checkers, other, context, about, ignore))
+
+
+def _run_once(
+    checkers: Sequence[Checker], history: History, context: CheckContext, about: Results, report: Report
+) -> list[Verdict]:
+    excused = isinstance(checkers[0], DroppedWrites)  # it is the first, so that intermediate results are excused, too
+    verdicts: dict[str, Verdict] = {}
+
+    def add(verdict: Verdict) -> None:
+        verdicts[verdict.checker] = _numbered(verdict, history)
+        found = [msgspec.structs.replace(each) for each in verdicts.values()]
+        if excused:
+            excuse(found)
+        models = together([about.models, *(each.models for each in found)])
+        valid = False if any(each.valid is False for each in found) else "unknown"
+        report(msgspec.structs.replace(about, valid=valid, models=models, verdicts=found))
+
+    report(about)
+    context.report = add
+    final = [_numbered(verdict, history) for verdict in run_checks(checkers, history, context)]
+    if excused:
+        excuse(final)
+        final.append(final.pop(0))  # its anomalies matter less than those of the other checkers
+    return final
+
+
+def merged(about: Results, verdicts: list[Verdict], history: History, *, sha256: bool = True) -> Results:
+    """Complete ``about`` with the verdicts of all checkers."""
+    valid = merge(verdicts)
+    reading = about.reading
+    if reading is not None:
+        assumed = dict.fromkeys([*reading.assumed, *(each for verdict in verdicts for each in verdict.assumed)])
+        reading = msgspec.structs.replace(reading, assumed=list(assumed))
+    return msgspec.structs.replace(
+        about,
+        reading=reading,
+        stage="judged",
+        valid=valid,
+        exit_code=int(exit_code(valid, interrupted=about.interrupted)),
+        models=together(verdict.models for verdict in verdicts),
+        verdicts=verdicts,
+        history_sha256=history.sha256() if sha256 else "",
+        took_s=sum(verdict.took_s for verdict in verdicts),
+    )
+
+
+def _numbered(verdict: Verdict, history: History) -> Verdict:
+    """Replace the positions of operations by their indices in the file, which may not count densely from 0."""
+    anomalies = [
+        msgspec.structs.replace(
+            anomaly,
+            ops=[history.number(op) for op in anomaly.ops],
+            cycle=[
+                msgspec.structs.replace(edge, source=history.number(edge.source), target=history.number(edge.target))
+                for edge in anomaly.cycle
+            ],
+        )
+        for anomaly in verdict.anomalies
+    ]
+    return msgspec.structs.replace(verdict, anomalies=anomalies)

@@ -1,0 +1,159 @@
+"""Estimates the peak memory of a check and a report, and says so before they read a large history.
+
+An estimate never refuses a file. The figures are bytes beyond what the command has at its start, for a valid history
+and the default models. ``benchmarks/bench_memory.py`` compares them with measurements.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from quorumquake.checkers.kind_detection import detect_kind
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.history.extent import Extent, extent_of
+from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
+from quorumquake.harness.history.reader import each_op
+from quorumquake.harness.history.source import Source
+from quorumquake.harness.system.memory import GB, MB, Memory, Room, amount
+
+REPORT: Final = 140 * MB  # pandas, matplotlib and the timeline, whose size has a limit
+SMALL: Final = 1 << 20  # bytes of a history that is not worth an estimate
+
+_USUAL_NUMBERS: Final = 8  # of any operation: index, time, process and a value, in both entries
+_HEAD: Final = 128 << 10  # bytes from which the kind is guessed
+
+
+class Cost(NamedTuple):
+    """The bytes that a check takes for each operation, and for each number beyond those that all operations have."""
+
+    operation: float
+    number: float
+
+    def of(self, extent: Extent) -> float:
+        """Return the bytes for a history."""
+        further = max(extent.numbers - _USUAL_NUMBERS * extent.operations, 0)
+        return self.operation * extent.operations + self.number * further
+
+
+class Profile(NamedTuple):
+    """The cost of a workload's runs, and how their history grows with the default options.
+
+    Attributes:
+        cost: more than that of its kind, since a run has more checkers.
+        numbers: the numbers in each operation.
+        growth: if reads return all that was written, the numbers that each operation adds to the mean of all.
+    """
+
+    cost: Cost
+    numbers: float
+    growth: float = 0
+
+    def extent(self, operations: float) -> Extent:
+        """Return the size of a history with so many operations."""
+        return Extent(operations, operations * (self.numbers + self.growth * operations))
+
+
+OF_KINDS: Final[Mapping[str, Cost]] = {
+    "list-append": Cost(800, 0),
+    "rw-register": Cost(570, 30),
+    "bank": Cost(100, 27),
+    "bank-totals": Cost(400, 42),
+    "register": Cost(375, 0),
+    "kv": Cost(460, 0),
+    "set": Cost(290, 115),
+    "counter": Cost(230, 0),
+    "queue": Cost(280, 0),
+    "timestamps": Cost(280, 0),
+    "lock": Cost(530, 0),
+}
+OF_WORKLOADS: Final[Mapping[str, Profile]] = {
+    "append": Profile(Cost(500, 22), 45),
+    "backup": Profile(Cost(500, 42), 44),
+    "bank": Profile(OF_KINDS["bank"], 52),
+    "cache": Profile(Cost(500, 48), 18),
+    "counter": Profile(Cost(500, 53), 23),
+    "escrow": Profile(Cost(500, 25), 27, 0.116),
+    "http": Profile(Cost(900, 50), 13),
+    "idempotent": Profile(Cost(500, 33), 20, 0.024),
+    "ingest": Profile(Cost(500, 58), 8, 0.15),
+    "ledger": Profile(Cost(500, 26), 12, 0.118),
+    "levels": Profile(Cost(500, 52), 16),
+    "recovery": Profile(Cost(500, 50), 17),
+    "register": Profile(Cost(500, 45), 17),
+    "replicas": Profile(Cost(500, 85), 19),
+    "rw-register": Profile(Cost(500, 36), 24),
+    "scans": Profile(Cost(500, 100), 40),
+    "set": Profile(Cost(500, 51), 8, 0.11),
+    "time-travel": Profile(Cost(500, 21), 26),
+    "tso": Profile(Cost(300, 0), 7),
+    "withdraw": Profile(Cost(500, 29), 18),
+}
+_ANY_KIND: Final = Cost(300, 100)  # like a set, whose first read may come late
+_ANY_WORKLOAD: Final = Profile(Cost(500, 50), 20)  # most of it is the checker of snapshots
+_SPREADSHEET: Final = Cost(680, 8)  # the reader's, which has all rows in memory
+
+
+def profile_of(workload: str) -> Profile:
+    """Return the profile of a workload; for one of the user, a typical one."""
+    return OF_WORKLOADS.get(workload, _ANY_WORKLOAD)
+
+
+def need_of_file(source: Source, kind: str | None, columns: Mapping[str, str] | None = None) -> float:
+    """Estimate the check of a history without a run folder; 0 if it is small or not a history."""
+    head = None if source.size < SMALL else _head(source, columns)
+    if head is None:
+        return 0
+    try:
+        cost = OF_KINDS.get(kind or detect_kind(each_op(head)).name, _ANY_KIND)
+    except UsageError:  # the whole file may show its kind
+        cost = _ANY_KIND
+    extent = extent_of(source)
+    return max(cost.of(extent), _SPREADSHEET.of(extent) if isinstance(head, Spreadsheet) else 0)
+
+
+def need_of_conversion(source: Source, columns: Mapping[str, str] | None = None) -> float:
+    """Estimate ``convert``, which loads only a spreadsheet as a whole."""
+    is_loaded = source.size >= SMALL and isinstance(_head(source, columns), Spreadsheet)
+    return _SPREADSHEET.of(extent_of(source)) if is_loaded else 0
+
+
+def need_of_run(source: Source, workload: str) -> float:
+    """Estimate the check of a run's history; 0 if it is small."""
+    return profile_of(workload).cost.of(extent_of(source)) if source.size >= SMALL else 0
+
+
+def _head(source: Source, columns: Mapping[str, str] | None) -> Source | None:
+    """Return the first lines as a history of their own, so that reading them leaves no warnings on ``source``."""
+    text = source.read(0, _HEAD)
+    try:
+        return as_json_lines(Source.of(text[: text.rfind(b"\n") + 1] or text, source.name), columns)
+    except (UsageError, OSError):  # the reader of the whole file reports it
+        return None
+
+
+def is_notable(need: float, room: Room | None) -> bool:
+    """Whether a user should know of this need."""
+    return need > GB or (room is not None and need > room.usable / 2)
+
+
+def notice(work: str, need: float, limit: int | None = None) -> str:
+    """Return a sentence on the memory for ``work``, such as ``checking FILE``; empty if it is not notable.
+
+    ``limit`` is that of ``--check-memory``.
+    """
+    if not need:
+        return ""
+    room = Memory().room()
+    if limit is not None and (room is None or limit < room.usable):
+        room = Room(limit, 0, "within --check-memory")  # the least reserve is about what the process has now
+    if not is_notable(need, room):
+        return ""
+    outlook = ", so it will probably not finish" if room is not None and need > room.usable else ""
+    return f"{work} {needs(need, room)}{outlook}"
+
+
+def needs(need: float, room: Room | None) -> str:
+    """``needs about 3.1 GB of memory; 12 GB are available on this machine``."""
+    available = "" if room is None else f"; {amount(room.usable)} are available {room.where}"
+    return f"needs about {amount(need)} of memory{available}"

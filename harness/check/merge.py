@@ -1,0 +1,111 @@
+"""Adds up the results of the epochs of a run. Its memory does not grow with their number."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
+from quorumquake.checkers.incidents.diagnosis import MOST_INCIDENTS
+from quorumquake.checkers.old_reads import DROPPED, dropped_warnings
+from quorumquake.checkers.stats import Stats
+from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, Verdict, exit_code, worst
+
+_WARNINGS: Final = 20
+_COUNTED: Final = frozenset(  # the details of checkers that add up
+    ("acknowledged", "read_back", "whole", "half", "denied", "shown", "stuck", "reads", "complete_reads",
+     "transactions", "with_read_timestamp", DROPPED)
+)  # fmt: skip
+_ONCE_IS_ENOUGH: Final = "replicas"  # this checker asks whether the run has shown something
+_WEIGHT: Final[Mapping[Validity, int]] = {True: 0, "unknown": 1, False: 2}
+
+
+class Merger:
+    """Takes the results of the epochs, and at last those of the checkers of the whole run.
+
+    Args:
+        about: what is known of the run without a check.
+    """
+
+    def __init__(self, about: Results) -> None:
+        self._about = about
+        self._verdicts: dict[str, Verdict] = {}
+        self._incidents: list[tuple[Incident, list[Anomaly]]] = []  # each with its proof
+        self._models: dict[str, Validity] | None = None
+
+    def add(self, results: Results, epoch: int | None) -> None:
+        """Add the results of an epoch, or those of the whole run."""
+        about = self._about
+        placed = {id(anomaly): _placed(anomaly, epoch) for anomaly in (*results.anomalies(), *results.accepted())}
+        for verdict in results.verdicts:
+            self._add_verdict(replace(verdict, anomalies=[placed[id(each)] for each in verdict.anomalies]), epoch)
+        found = results.anomalies()
+        for incident in results.incidents[: MOST_INCIDENTS - len(self._incidents)] if epoch is not None else ():
+            here = replace(incident, details=[f"This was in epoch {epoch}.", *incident.details], epoch=epoch)
+            self._incidents.append((here, [placed[id(found[at])] for at in incident.proof]))
+        known = [replace(each, anomalies=[placed[id(one)] for one in each.anomalies]) for each in results.known]
+        about.known = [
+            replace(new, count=old.count + new.count, anomalies=[*old.anomalies, *new.anomalies][:SHOWN_OF_EACH])
+            for old, new in zip(about.known, known, strict=False)
+        ] or known
+        about.warnings = list(dict.fromkeys([*about.warnings, *results.warnings]))[:_WARNINGS]
+        about.exceeds_assumptions |= results.exceeds_assumptions
+        about.took_s += results.took_s
+        if epoch is not None:
+            self._models = results.models if self._models is None else _in_both(self._models, results.models)
+
+    def _add_verdict(self, new: Verdict, epoch: int | None) -> None:
+        if epoch is not None:
+            new.note = f"epoch {epoch}: {new.note}" if new.note and new.valid is not True else new.note
+            new.details = {name: value for name, value in new.details.items() if name in _COUNTED}
+        old = self._verdicts.setdefault(new.checker, new)
+        if old is new or (new.checker == _ONCE_IS_ENOUGH and old.valid is True):
+            return
+        if new.checker == _ONCE_IS_ENOUGH or (epoch is None and new.checker == Stats.name):
+            self._verdicts[new.checker] = new
+            return
+        shown = Counter(anomaly.name for anomaly in old.anomalies)
+        old.anomalies += [anomaly for anomaly in new.anomalies if shown[anomaly.name] < SHOWN_OF_EACH]
+        old.note = new.note if (_WEIGHT[new.valid], bool(new.note)) > (_WEIGHT[old.valid], bool(old.note)) else old.note
+        old.valid, old.rest = worst([old.valid, new.valid]), worst([old.rest, new.rest])
+        old.counts = dict(Counter(old.counts) + Counter(new.counts))
+        old.models = _in_both(old.models, new.models)
+        old.details |= {name: old.details.get(name, 0) + new.details[name] for name in _COUNTED & new.details.keys()}
+        old.assumed = list(dict.fromkeys([*old.assumed, *new.assumed]))
+        old.took_s += new.took_s
+
+    def results(self, *, is_final: bool) -> Results:
+        """Return the sum. Before the end it is not valid."""
+        verdicts = list(self._verdicts.values())
+        valid = merge(verdicts) if is_final else worst(["unknown", merge(verdicts)])
+        results = replace(
+            self._about,
+            stage="judged" if is_final else self._about.stage,
+            valid=valid,
+            exit_code=int(exit_code(valid, interrupted=self._about.interrupted)),
+            verdicts=verdicts,
+            warnings=[*self._about.warnings, *dropped_warnings(verdicts)],
+            models={name: it if is_final or it is False else "unknown" for name, it in (self._models or {}).items()},
+        )
+        places = {id(anomaly): at for at, anomaly in enumerate(results.anomalies())}
+        results.incidents = [
+            replace(incident, proof=[places[id(each)] for each in proof if id(each) in places])
+            for incident, proof in self._incidents
+        ]
+        return results
+
+
+def _placed(anomaly: Anomaly, epoch: int | None) -> Anomaly:
+    """Say in which history the operations are."""
+    if epoch is None:
+        return anomaly
+    text = anomaly.explanation.removeprefix(f"{anomaly.name}: ")
+    return replace(anomaly, explanation=f"{anomaly.name}: in epoch {epoch}, {text}", epoch=epoch)
+
+
+def _in_both(one: Mapping[str, Validity], other: Mapping[str, Validity]) -> dict[str, Validity]:
+    """A model holds if it holds in both epochs."""
+    return {name: worst([one.get(name, "unknown"), other.get(name, "unknown")]) for name in {**one, **other}}

@@ -1,0 +1,89 @@
+"""Reads and writes what a run folder says of its run: the spec, the results and the history."""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.cluster.api import Cluster
+from quorumquake.harness.config.options import UNNAMED_HOSTS, RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.traces import TRACE_SEED
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder, read_regular
+from quorumquake.harness.system.version import own_version
+from quorumquake.workloads.parts.registry import make_workload, source_folder, use_source_folder
+
+# The newest ``schema_version`` of run folders, which only those with epochs have. docs/compatibility.md lists them.
+FORMAT: Final = 2
+
+
+def read_spec(folder: RunFolder) -> RunSpec:
+    """Read the spec of a run.
+
+    Raises:
+        UsageError: there is none, or it is damaged.
+    """
+    try:
+        content = msgspec.json.decode(read_regular(folder.spec), type=dict[str, Any])
+        _refuse_newer(content, folder.spec)
+        if workload_folder := content.get("workload_folder"):
+            use_source_folder(str(workload_folder))
+        content.pop("image", None)  # it gets rights in a cluster, so only the user may name it
+        return RunSpec.of({**content, "hosts": UNNAMED_HOSTS} if content.get("hosts") else content)
+    except OSError as error:
+        raise UsageError(f"cannot read {folder.spec}: {error.strerror}") from None
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise UsageError(f"{folder.spec} is not the spec of a run: {error}") from None
+
+
+def _refuse_newer(content: Mapping[str, Any], path: Path) -> None:
+    """Raise a UsageError if a newer version of quorumquake has written this file in a format that this one lacks."""
+    if (number := content.get("schema_version", FORMAT)) not in range(1, FORMAT + 1):
+        known = f"knows only up to {FORMAT}"
+        raise UsageError(f"{path} has the format {number!r}, and this quorumquake {known}: use a newer version")
+
+
+def read_description(folder: RunFolder) -> Any:
+    """Read what the cluster of a run has said of itself; None if the spec is missing or damaged."""
+    try:
+        return msgspec.json.decode(read_regular(folder.spec), type=dict[str, Any]).get("description")
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        return None
+
+
+def read_results(folder: RunFolder) -> Results:
+    """Read the results of a run. If they are missing, damaged or in a newer format, the run counts as not judged."""
+    try:
+        results = msgspec.json.decode(read_regular(folder.results), type=Results)
+    except (OSError, msgspec.MsgspecError):
+        return Results()
+    return results if results.schema_version <= Results().schema_version else Results()
+
+
+def load_history(folder: RunFolder, spec: RunSpec) -> History:
+    """Load the history of a run with the columns of its workload."""
+    return History.load(folder.path, make_workload(spec.workload, spec.workload_options, "check").encoder())
+
+
+def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:
+    """Write ``spec.json``: the spec, and the versions of everything that took part in the run."""
+    content = {
+        "schema_version": FORMAT if folder.is_long else 1,
+        **msgspec.to_builtins(spec),
+        "command": spec.command_line() if spec.faults is None else f"quorumquake replay {folder.path}",
+        "versions": {
+            "quorumquake": own_version(),
+            "python": platform.python_version(),
+            "platform": platform.platform(terse=True),
+        },
+        "description": cluster.describe(),
+        "workload_folder": source_folder(spec.workload),
+        **({TRACE_SEED: trace_seed} if trace_seed else {}),
+    }
+    folder.write_json(folder.spec, content)

@@ -1,0 +1,50 @@
+"""Which runs go on in epochs, and after how many operations."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.planned import LONG_RUN
+
+WORKLOADS: Final = ("bank", "append", "rw-register", "register")
+MOST: Final = 50_000  # operations of a later epoch
+LEAST: Final = 2_000
+USUAL_S: Final = 60  # the length of a later epoch if the cluster keeps up with the rate
+LONG_S: Final = 600  # from this time limit on, a run is checked while it goes on, and watches its disk
+
+
+class Sizes(NamedTuple):
+    """The number of operations of the first epoch, and of each later one."""
+
+    first: int
+    later: int
+
+
+def why_no_epochs(spec: RunSpec) -> str:
+    """Return why the run has one history however long it is; empty if it may have epochs."""
+    if spec.workload not in WORKLOADS:
+        return f"it is for the workloads {', '.join(WORKLOADS)}"
+    if spec.operations is not None:
+        return "the scenario has chosen the operations"
+    return "the steps of an upgrade are measured on one history" if spec.upgrade_to else ""
+
+
+def require_epochs(spec: RunSpec) -> None:
+    """Raise a UsageError if the run asks for epochs, but can have none."""
+    if spec.epoch_size and (reason := why_no_epochs(spec)):
+        raise UsageError(f"--epoch-size does not work here: {reason}")
+
+
+def sizes_of(spec: RunSpec, weight: int) -> Sizes:
+    """Return the sizes for operations that are ``weight`` times as long as usual."""
+    if spec.epoch_size:
+        return Sizes(spec.epoch_size, spec.epoch_size)
+    seconds = max(USUAL_S, 4 * spec.staleness_s)  # a stale read must not reach back before its epoch
+    return Sizes(LONG_RUN, max(min(round(spec.rate * seconds) or MOST, MOST // weight), LEAST))
+
+
+def is_planned_long(spec: RunSpec) -> bool:
+    """Whether the harness checks the history and watches the disk while the run goes on."""
+    return spec.time_limit_s >= LONG_S or bool(spec.epoch_size)

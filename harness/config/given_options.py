@@ -1,0 +1,165 @@
+"""Reads the options that users give: on the command line, in a TOML file, or in Python."""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+import secrets
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake.harness.config.cluster_choice import NO_CLUSTER, ClusterChoice, parse_cluster
+from quorumquake.harness.config.option_types import OptionType, choice, text, whole_number
+from quorumquake.harness.config.options import (
+    IN_FILE,
+    REPLACED_WORKLOAD_OPTIONS,
+    RUN,
+    SERVERS,
+    DockerOptions,
+    Option,
+)
+from quorumquake.harness.config.toml_file import read_text, read_toml
+from quorumquake.harness.core.errors import UsageError, unknown_name
+from quorumquake.harness.core.interfaces import WorkloadOption
+from quorumquake.harness.core.replaced import warn_replaced
+
+RESERVED_ADDRESSES: Final = 8  # of a subnet: its own, the host's, broadcast, and some for stores that join later
+
+
+def read_options(
+    given: Mapping[str, Any], known: Mapping[str, Option], where: str = "", noun: str = "option"
+) -> dict[str, Any]:
+    """Check and convert options from a file or from Python, where names may have underscores.
+
+    Raises:
+        UsageError: a name or a value is wrong. The message begins with ``where``.
+    """
+    result = {}
+    for raw, value in given.items():
+        name = raw.replace("_", "-")
+        if name not in known:
+            raise UsageError(f"{where}{unknown_name(noun, raw, known)}")
+        if value is not None:
+            result[name] = known[name].read(value, where)
+    return result
+
+
+def read_file(explicit: Path | None, folder: Path) -> dict[str, Any]:
+    """Read the options from a TOML file; return an empty dict if there is none.
+
+    The first that exists counts: ``explicit`` (from ``--config``), ``quorumquake.toml`` in ``folder``, the table
+    ``[tool.quorumquake]`` of ``pyproject.toml`` there.
+
+    Raises:
+        UsageError: the file is missing or not TOML, or an option in it is wrong.
+    """
+    own, project = folder / "quorumquake.toml", folder / "pyproject.toml"
+    path = explicit or (own if own.is_file() else project)
+    if explicit is None and not path.is_file():
+        return {}
+    content = read_toml(path)
+    if path is project:
+        content = content.get("tool", {}).get("quorumquake", {})
+        if not isinstance(content, dict):
+            raise UsageError(f"{path}: [tool.quorumquake] must be a table")
+    for name in ("hosts", "image"):
+        if explicit is None and name in content:
+            option = f"--{name} {RUN[name].type.metavar}"
+            raise UsageError(f"{path}: {name} cannot come from a file that was found automatically; give {option}")
+    return read_options(content, IN_FILE, f"{path}: ", "key")
+
+
+def use_replacements(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options of a run, with those of the workload replaced that have become options of the run.
+
+    Raises:
+        UsageError: a value is wrong.
+    """
+    options = {**given.get("workload-opt", {})}
+    result = {**given, "workload-opt": options}
+    for old, today in REPLACED_WORKLOAD_OPTIONS.get(workload, {}).items():
+        if old in options:
+            value = RUN[today].type.read(options.pop(old), old)
+            warn_replaced(f"the workload option {old}={value}", f"--{today} {value}", depth=3)
+            result.setdefault(today, value)
+    return result
+
+
+def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
+    """The fields of a ``RunSpec`` from the options that were typed, those in the file, and the defaults, in this order.
+
+    Raises:
+        UsageError: an option has no effect on the cluster.
+    """
+    chosen = {**file, **typed}
+    chosen["workload-opt"] = {**file.get("workload-opt", {}), **typed.get("workload-opt", {})}
+    if chosen.get("target", "").startswith("http") and "cluster" not in chosen:
+        chosen["cluster"] = NO_CLUSTER
+    cluster = cluster_in(chosen)
+    # One file may serve several clusters, so its options are checked only if nothing says which cluster is meant.
+    checked = typed if "cluster" in chosen else chosen
+    idle = [each for name, each in (RUN | SERVERS).items() if name in checked and not each.applies(cluster)]
+    if idle:
+        names = [f"--{each.name}" for each in idle if each.needs == idle[0].needs]
+        raise UsageError(f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} {idle[0].needs}")
+    if typed.get("trace-url") and not chosen.get("target"):
+        raise UsageError("--trace-url needs --target: only requests to a service have traces")
+    fields = fields_of(RUN, chosen, cluster)
+    if fields["mapping"]:
+        fields["workload_options"] = {**fields["workload_options"], "mapping": read_text(Path(fields["mapping"]))}
+    fields["seed"] = secrets.randbits(32) if fields["seed"] is None else fields["seed"]
+    return {**fields, "docker": docker_options(chosen) if cluster.new_servers else None}
+
+
+def cluster_in(options: Mapping[str, Any]) -> ClusterChoice:
+    """The cluster that these options ask for."""
+    return parse_cluster(options.get("cluster", RUN["cluster"].default))
+
+
+def fields_of(
+    table: Mapping[str, Option], chosen: Mapping[str, Any], cluster: ClusterChoice | None = None
+) -> dict[str, Any]:
+    """The value of each option in a table, by the name of its field."""
+    fields = {}
+    for name, each in table.items():
+        if cluster and not each.applies(cluster) and each.off is not dataclasses.MISSING:
+            fields[each.field] = each.off
+        elif name in chosen or each.default is None:
+            fields[each.field] = chosen.get(name)
+        else:
+            fields[each.field] = each.type.convert(each.default)
+    return fields
+
+
+def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
+    """The servers of a new cluster in Docker.
+
+    Raises:
+        UsageError: the subnet is too small.
+    """
+    options = DockerOptions(**fields_of(SERVERS, chosen), deep=chosen.get("deep", False))
+    nodes = options.pd + options.kv
+    if ipaddress.IPv4Network(options.subnet).num_addresses < nodes + RESERVED_ADDRESSES:
+        raise UsageError(f"subnet {options.subnet} is too small for {nodes} nodes")
+    return options
+
+
+def resolve_workload_options(known: Sequence[WorkloadOption], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Every option of a workload with its value, checked; defaults filled in.
+
+    Raises:
+        UsageError: a name or a value is wrong.
+    """
+    types = {each.name: _type_of(each) for each in known}
+    for name in given:
+        if name.replace("-", "_") not in types:
+            raise unknown_name("workload option", name, types)
+    values = {each.name: each.default for each in known} | {name.replace("-", "_"): given[name] for name in given}
+    return {name: types[name].read(value, f"workload option {name}") for name, value in values.items()}
+
+
+def _type_of(known: WorkloadOption) -> OptionType:
+    if isinstance(known.default, int):
+        return whole_number(known.minimum)
+    return choice(*known.choices) if known.choices else text("TEXT")

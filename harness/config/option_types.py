@@ -1,0 +1,268 @@
+"""The types of the values that options accept."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+import re
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple, TypeGuard
+
+import msgspec
+
+from quorumquake.harness.config.cluster_choice import CLUSTER_FORMS, checked_cluster
+from quorumquake.harness.config.database_url import DATABASE_URLS, take_password
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.traces import PLACEHOLDER
+
+NONE: Final = "none"  # stands for an empty list of names
+MIXED: Final = "mixed"  # each transaction draws its own mode
+ASGI: Final = "asgi:"  # precedes the path of a service that runs in the simulation
+ISOLATION_LEVELS: Final = ("read-uncommitted", "read-committed", "repeatable-read", "serializable")
+LARGEST: Final = 2**53 - 1  # JSON readers that only know doubles round larger whole numbers
+
+
+class OptionType(NamedTuple):
+    """What an option accepts, from the command line, from a TOML file or from Python.
+
+    Attributes:
+        metavar: the placeholder in the help text.
+        expected: completes the sentence "--rate must be ...".
+        convert: returns the value to use; raises ValueError or TypeError if the given one is wrong.
+        is_secret: a value may contain a password, so errors quote only a single word.
+    """
+
+    metavar: str
+    expected: str
+    convert: Callable[[Any], Any]
+    is_secret: bool = False
+
+    def read(self, value: Any, name: str) -> Any:
+        """Check and convert the value of the option ``name``.
+
+        Raises:
+            UsageError: the value is wrong.
+        """
+        try:
+            return self.convert(value)
+        except (ValueError, TypeError, AttributeError, OverflowError):
+            shown = " ".join(value) if isinstance(value, tuple) else value
+            quoted = "" if self.is_secret and not str(shown).isalnum() else f", not {shown!r}"
+            raise UsageError(f"{name} must be {self.expected}{quoted}") from None
+
+
+def whole_number(low: int, high: int | None = None) -> OptionType:
+    """A whole number from ``low`` to ``high``."""
+    limits = f"of at least {low}" if high is None else f"from {low} to {high}"
+    return OptionType("N", f"a whole number {limits}", lambda value: _within(int(str(value)), low, high or LARGEST))
+
+
+def number(metavar: str, low: int, high: int) -> OptionType:
+    """A number from ``low`` to ``high``."""
+    return OptionType(metavar, f"a number from {low} to {high}", lambda value: _within(float(str(value)), low, high))
+
+
+def _within(value: Any, low: int, high: int) -> Any:
+    if not low <= value <= high:  # also refuses NaN
+        raise ValueError
+    return value
+
+
+def choice(*names: str) -> OptionType:
+    """One of a few names."""
+    return OptionType("|".join(names), f"one of {', '.join(names)}", lambda value: names[names.index(value)])
+
+
+def text(metavar: str) -> OptionType:
+    """Any text, also a ``Path``."""
+    return OptionType(metavar, "text", os.fspath)
+
+
+def _flag(value: Any) -> bool:
+    if not isinstance(value, bool):
+        raise TypeError
+    return value
+
+
+def _file(value: Any) -> str:
+    if value and not os.path.isfile(value):  # noqa: PTH113 (Path raises an error for a very long name)
+        raise ValueError
+    return os.fspath(value)
+
+
+def _names(value: Any) -> tuple[str, ...]:
+    names = [str(part).strip() for part in (value.split(",") if isinstance(value, str) else value)]
+    if names == [NONE]:
+        return ()
+    if "" in names or NONE in names:
+        raise ValueError
+    return tuple(dict.fromkeys(names))
+
+
+def _target(value: str) -> str:
+    if value and not re.fullmatch(rf"https?://[^/\s]+/?|{ASGI}[\w.]+:\w+", value):
+        raise ValueError
+    return value.rstrip("/")
+
+
+def is_trace_url(value: Any) -> TypeGuard[str]:
+    """Whether it is an address on the web with a place for the id of a trace."""
+    if not isinstance(value, str) or PLACEHOLDER not in value or not value.isprintable():
+        return False
+    return re.fullmatch(r"(?i)https?://[^/\s]\S{,2000}", value) is not None
+
+
+def _trace_url(value: Any) -> str:
+    if value != "" and not is_trace_url(value):
+        raise ValueError
+    return value
+
+
+_ZONE: Final = "[a-z][a-z0-9]{0,19}"
+_MOST_ZONES: Final = 9
+_LONGEST_ROUND_TRIP_MS: Final = 500  # twice around the earth
+
+
+def _zones(value: Any) -> str:
+    names = _names(value) if value else ()
+    if value and not (2 <= len(names) <= _MOST_ZONES and all(re.fullmatch(_ZONE, name) for name in names)):
+        raise ValueError
+    return ",".join(names)
+
+
+def round_trips_ms(value: str) -> dict[frozenset[str], int]:
+    """Read ``60ms,east-west=10ms``. The time without zones is under the empty set. Raises ValueError."""
+    found = {}
+    for part in value.split(",") if value else ():
+        match = re.fullmatch(rf"(?:({_ZONE})-({_ZONE})=)?(\d+)ms", part.strip())
+        if match is None or (match[1] and match[1] == match[2]) or int(match[3]) > _LONGEST_ROUND_TRIP_MS:
+            raise ValueError
+        found[frozenset(filter(None, match.group(1, 2)))] = int(match[3])
+    return found
+
+
+def _round_trips(value: Any) -> str:
+    joined = value if isinstance(value, str) else ",".join(value)
+    round_trips_ms(joined)
+    return joined
+
+
+def _scheduler(value: str) -> str:
+    if value and not re.fullmatch(r"(tcp|tls)://[^/\s]+:\d{1,5}", value):
+        raise ValueError
+    return value
+
+
+def _pairs(value: Any) -> dict[str, Any]:
+    """``NAME=VALUE`` texts from the command line, or a table from a file or from Python."""
+    if isinstance(value, dict):
+        return value
+    pairs = [pair.partition("=") for pair in value]
+    if not all(name and equals for name, equals, _ in pairs):
+        raise ValueError
+    return {name.strip(): text.strip() for name, _, text in pairs}
+
+
+def _columns(value: Any) -> dict[str, str]:
+    """The names of columns by their meaning. A name may contain a comma."""
+    return value if isinstance(value, dict) else _pairs(re.split(r",(?=[^,=]+=)", value))
+
+
+_SECONDS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
+_LONGEST_S: Final = 30 * 86_400
+
+
+def _seconds(value: Any) -> float:
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h)?", str(value).strip())
+    seconds = float(match[1]) * _SECONDS[match[2]] if match else 0.0
+    if not 0 < seconds <= _LONGEST_S:
+        raise ValueError
+    return seconds
+
+
+_LEAST_MEMORY: Final = 64 << 20  # the program itself needs this much
+
+
+def _moment(value: Any) -> int:
+    """Convert a time such as ``12.5s`` to nanoseconds. Unlike a duration it may be 0."""
+    return 0 if re.fullmatch(r"0(\.0+)?\s*(ms|s|m|h)?", str(value).strip()) else round(_seconds(value) * SECOND)
+
+
+def _bytes(value: Any) -> int:
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?", str(value).strip().lower())
+    size = int(float(match[1]) * 1024 ** " kmgt".index(match[2] or " ")) if match else 0
+    if size < _LEAST_MEMORY:
+        raise ValueError
+    return size
+
+
+_LONGEST_VALUE: Final = 1 << 20
+
+
+def _value_size(value: Any) -> str:
+    """Return a number of bytes, or the word that was given."""
+    if value in (MIXED, NONE, ""):
+        return value
+    match = re.fullmatch(r"(\d+)\s*([km]?)b?", str(value).strip().lower())
+    return str(_within(int(match[1]) * 1024 ** " km".index(match[2] or " ") if match else 0, 1, _LONGEST_VALUE))
+
+
+_MOST_SEEDS: Final = 100_000
+
+
+def _seeds(value: Any) -> tuple[int, ...]:
+    if not isinstance(value, str):
+        return tuple(int(seed) for seed in value)
+    seeds: dict[int, None] = {}
+    for part in value.split(","):
+        match = re.fullmatch(r"(\d+)(?:-(\d+))?", part.strip())
+        first, last = (int(match[1]), int(match[2] or match[1])) if match else (1, 0)
+        if not first <= last < first + _MOST_SEEDS:
+            raise ValueError
+        seeds |= dict.fromkeys(range(first, last + 1))
+    return tuple(seeds)
+
+
+def _value(value: Any) -> tuple[Any, ...]:
+    """The value that stands in a history, alone in a tuple because it may be nil; nothing for an empty text."""
+    if not isinstance(value, str) or value in ("", "nil"):
+        return () if value == "" else (None if value == "nil" else value,)
+    try:
+        found = msgspec.json.decode(value)
+    except msgspec.DecodeError:
+        return (value,)
+    except RecursionError:  # a list or a map
+        raise TypeError from None
+    if isinstance(found, list | dict):
+        raise TypeError
+    return (found,)
+
+
+FLAG: Final = OptionType("", "true or false", _flag)
+VALUE: Final = OptionType("VALUE", "a number, a text or nil", _value)
+FILE: Final = OptionType("FILE", "the path of an existing file", _file)
+KEY_FILE: Final = FILE._replace(is_secret=True)  # the user may have given its content
+NAMES: Final = OptionType("a,b", "names separated by commas, or none", _names)
+PAIRS: Final = OptionType("NAME=VALUE", "NAME=VALUE", _pairs)
+COLUMNS: Final = OptionType("start=NAME,...", "names such as start=Begin,end=Finish", _columns)
+DURATION: Final = OptionType("TIME", "a time such as 60, 90s, 2m or 1h (at most 30 days)", _seconds)
+MOMENT: Final = OptionType("TIME", "a time such as 0, 12.5s or 2m", _moment)
+SEEDS: Final = OptionType("1-20", "seeds such as 1-20 or 3,7,10-12", _seeds)
+MEMORY: Final = OptionType("SIZE", "an amount of memory such as 500M or 2G (at least 64M)", _bytes)
+VALUE_SIZE: Final = OptionType("SIZE|mixed", "a size such as 256 or 40KB (at most 1MB), or mixed", _value_size)
+SUBNET: Final = OptionType(
+    "CIDR", "an IPv4 network such as 198.18.0.0/24", lambda value: str(ipaddress.IPv4Network(value))
+)
+DATABASE: Final = OptionType("URL", DATABASE_URLS, take_password, is_secret=True)
+READER: Final = OptionType("URL", DATABASE_URLS, lambda url: url and take_password(url), is_secret=True)
+CLUSTER: Final = OptionType("sim|docker[:NAME]|URL", CLUSTER_FORMS, checked_cluster, is_secret=True)
+ZONES: Final = OptionType(
+    "a,b,c", f"2 to {_MOST_ZONES} names of small letters and digits, as in edge,east,west", _zones
+)
+ROUND_TRIPS: Final = OptionType(
+    "60ms,a-b=10ms", f"times of at most {_LONGEST_ROUND_TRIP_MS}ms, such as 60ms or 60ms,east-west=10ms", _round_trips
+)
+SCHEDULER: Final = OptionType("tcp://HOST:PORT", "an address such as tcp://HOST:8786", _scheduler)
+TRACE_URL: Final = OptionType("TEMPLATE", f"an http or https URL that contains {PLACEHOLDER}", _trace_url)
+TARGET: Final = OptionType("URL|asgi:MODULE:APP", "http://HOST:PORT or asgi:MODULE:APP", _target)

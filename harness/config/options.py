@@ -1,0 +1,489 @@
+"""The table of options. The command line, the TOML file, ``make_spec`` and the replay command are derived from it.
+
+Each field of ``RunSpec``, ``DockerOptions`` or ``CheckOptions`` that calls ``option`` is a row of the table;
+``load_option`` and the like also put it into a group of the help. The field ``time_limit_s`` is ``--time-limit`` on the
+command line and ``time-limit`` in a TOML file.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.config.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
+from quorumquake.harness.config.option_types import (
+    CLUSTER,
+    COLUMNS,
+    DURATION,
+    FILE,
+    FLAG,
+    ISOLATION_LEVELS,
+    KEY_FILE,
+    MEMORY,
+    MIXED,
+    NAMES,
+    NONE,
+    PAIRS,
+    READER,
+    ROUND_TRIPS,
+    SCHEDULER,
+    SUBNET,
+    TARGET,
+    TRACE_URL,
+    VALUE,
+    VALUE_SIZE,
+    ZONES,
+    OptionType,
+    choice,
+    number,
+    text,
+    whole_number,
+)
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.planned import PlannedFault, PlannedOp
+from quorumquake.harness.core.time import SECOND
+
+# What an option may need.
+SIM: Final = "--cluster sim"
+DOCKER: Final = "--cluster docker"
+REAL: Final = "a real cluster (--cluster docker or pd://HOST:PORT)"
+PD: Final = "--cluster pd://HOST:PORT"
+K8S: Final = "--cluster k8s://NAMESPACE/NAME"
+RUNNING: Final = "a cluster that runs already (--cluster pd://, postgresql:// or mysql://, or --target URL)"
+SQL: Final = "an SQL database (--cluster postgresql://... or mysql://...)"
+
+
+class Group(enum.StrEnum):
+    """The headings of options in ``--help``, in their order."""
+
+    GENERAL = "Options"
+    CLUSTER = "Cluster"
+    FAULTS = "Faults"
+    LOAD = "Load"
+    CHECKS = "Checks"
+    OUTPUT = "Output"
+
+
+@dataclass(frozen=True)
+class Option:
+    """A row of the table; ``field`` is the name of the field, ``name`` that of the option. The rest: see ``option``."""
+
+    field: str
+    name: str
+    default: Any
+    type: OptionType
+    help: str
+    group: Group
+    needs: str
+    off: Any
+
+    def read(self, value: Any, where: str = "") -> Any:
+        """Check and convert a value; ``where`` precedes the name in an error message."""
+        return self.type.read(value, f"{where}{self.name}")
+
+    def with_default(self, words: str) -> Option:
+        """The same option for a command that has another default; only the help changes."""
+        return dataclasses.replace(self, help=f"{self.help.partition(' [default')[0]} [default: {words}]")
+
+    def applies(self, cluster: ClusterChoice) -> bool:
+        """Whether the option has an effect on this cluster."""
+        has = {SIM: cluster.simulated, DOCKER: cluster.new_servers, REAL: cluster.real_tikv, SQL: cluster.sql}
+        has[PD] = cluster.kind == "pd" or (cluster.in_kubernetes and self.name == "keyspace")
+        has[K8S] = cluster.in_kubernetes
+        has[RUNNING] = not cluster.owned
+        return not self.needs or has[self.needs]
+
+    def words(self, value: Any) -> list[str]:
+        """The option with this value, as words of a command line."""
+        if value is None or value is False or value == "":
+            return []
+        if value is True:
+            return [f"--{self.name}"]
+        if isinstance(value, dict):  # a text of several lines is the content of a file, which has an option of its own
+            short = {key: each for key, each in value.items() if "\n" not in str(each)}
+            return [word for key, each in short.items() for word in (f"--{self.name}", f"{key}={each}")]
+        if isinstance(value, tuple):
+            value = ",".join(value) or NONE
+        return [f"--{self.name}", str(value).removesuffix(".0")]
+
+
+def option(
+    default: Any,
+    type_: OptionType,
+    help_: str,
+    *,
+    group: Group = Group.GENERAL,
+    needs: str = "",
+    off: Any = dataclasses.MISSING,
+    name: str = "",
+) -> Any:
+    """Make a field that is also an option.
+
+    Args:
+        default: the value if none is given, written as a user would write it.
+        type_: what the option accepts.
+        help_: a sentence for ``--help``.
+        group: its heading there.
+        needs: the clusters that the option has an effect on; empty: all.
+        off: the value on other clusters, and in runs that were recorded before the option existed. Every new option
+            needs one: a field without it must be in ``spec.json``.
+        name: the name of the option, if it does not follow from that of the field.
+    """
+    return dataclasses.field(default=off, metadata={"option": (name, default, type_, help_, group, needs, off)})
+
+
+cluster_option = partial(option, group=Group.CLUSTER)
+docker_option = partial(cluster_option, needs=DOCKER)
+fault_option = partial(option, group=Group.FAULTS)
+load_option = partial(option, group=Group.LOAD)
+check_option = partial(option, group=Group.CHECKS)
+output_option = partial(option, group=Group.OUTPUT)
+
+
+def options_of(table: type) -> dict[str, Option]:
+    """The options among the fields of a class, by name."""
+    options = {}
+    for field in dataclasses.fields(table):
+        if field.metadata:
+            name, *row = field.metadata["option"]
+            name = name or field.name.removesuffix("_s").replace("_", "-")
+            options[name] = Option(field.name, name, *row)
+    return options
+
+
+@dataclass(frozen=True, kw_only=True)
+class DockerOptions:
+    """The servers of a cluster in Docker."""
+
+    pd: int = docker_option(3, whole_number(1, 9), "PD members of a cluster in Docker.")
+    kv: int = docker_option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.")
+    pd_image: str = docker_option("pingcap/pd", text("IMAGE"), "Image of PD, without a tag.")
+    kv_image: str = docker_option("pingcap/tikv", text("IMAGE"), "Image of TiKV, without a tag.")
+    version: str = docker_option("v8.5.4", text("TAG"), "Tag of both images.")
+    subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
+    pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
+    kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
+    deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
+    disks: bool = docker_option(False, FLAG, "A disk for each node, as the faults of disks need it.", off=False)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunSpec:
+    """Everything that defines a run, enough to repeat it. ``spec.json`` in the run folder contains it.
+
+    Most fields are options. A scenario also has these:
+
+    Attributes:
+        faults: the faults to inject; None: they are drawn from the seed. Parameters that are missing in their plans
+            get defaults.
+        operations: the operations of the clients; None: the workload draws them, and adds a final phase.
+
+    The harness sets these:
+
+    Attributes:
+        extends: whether the main phase goes on, for as long again at most, until the run has shown enough.
+        unnamed: the nemeses that only ``all`` asks for in Docker. A short run may leave them out.
+        left_out: those that it has left out. They are not in ``nemesis``.
+        accepted: the content of the file for ``known``, which may change.
+        client_reason: why the harness chose tikv-client; empty if it did not.
+        needs_overlap: whether the run is unknown if no two of its transactions overlapped.
+        server: product and version of an SQL database, on which the claim depends.
+        added_locks: whether it chose ``locks``, because the level of an SQL database permits lost updates.
+    """
+
+    workload: str
+    cluster: str = cluster_option(
+        SIMULATED, CLUSTER, "The cluster: simulated, in Docker, or running at pd://, k8s://, postgresql:// or mysql://."
+    )
+    nemesis: tuple[str, ...] = fault_option(
+        None, NAMES, "Faults to inject, or all, or none. [default: all; at a URL none; with --bug what it needs]"
+    )
+    hosts: str = fault_option(
+        "", FILE, "Nodes of a running cluster that faults may touch; see docs/hosts.md.", needs=RUNNING, off=""
+    )
+    nemesis_interval_s: float = fault_option("5s", DURATION, "Mean time between faults.")
+    lease_step_s: float = fault_option(
+        "60s", DURATION, "How far stale-lease sets the clock of a leader back.", off=60.0
+    )
+    time_limit_s: float = load_option("60s", DURATION, "Length of the main phase, by the cluster's clock.")
+    concurrency: int = load_option(10, whole_number(1, 10_000), "Number of concurrent clients.")
+    rate: float = load_option(
+        75, number("HZ", 0, 1_000_000), "Operations per second of all clients together; 0: no limit."
+    )
+    seed: int = option(None, whole_number(0), "Seed of all randomness. [default: drawn, and printed]")
+    timing: int = cluster_option(
+        0, whole_number(0), "Variant of the simulated network's random delays.", needs=SIM, off=0
+    )
+    nodes: int = cluster_option(5, whole_number(3, 50), "TiKV stores of the simulated cluster.", needs=SIM)
+    latency: int = cluster_option(
+        1, whole_number(1, 100), "Latency of the simulated network, as a multiple of 0.3 ms.", needs=SIM, off=1
+    )
+    zones: str = cluster_option("", ZONES, "Zones for the nodes, simulated or in Docker; see docs/zones.md.", off="")
+    round_trips: str = cluster_option("", ROUND_TRIPS, "Round trips between the zones. [default: 60ms]", off="")
+    client_zone: str = cluster_option("", text("ZONE"), "Zone of the clients. [default: the first]", off="")
+    bug: str | None = fault_option(
+        None,
+        text("NAME"),
+        "Plant a bug in the simulated cluster, or a mistake of the application; see `quorumquake list bugs`.",
+        needs=SIM,
+    )
+    client: str = cluster_option(
+        None,
+        choice("tikv-client", "client-go"),
+        "Client library for a real cluster. [default: client-go if it is there or can be built, else tikv-client]",
+        needs=REAL,
+        off="tikv-client",
+    )
+    cacert: str = cluster_option("", FILE, "Connect by TLS, and trust this CA.", needs=PD, off="")
+    cert: str = cluster_option("", FILE, "Certificate of the client, for TLS.", needs=PD, off="")
+    key: str = cluster_option("", KEY_FILE, "Private key of that certificate.", needs=PD, off="")
+    keyspace: str = cluster_option("", text("NAME"), "Keyspace in a cluster with API version 2.", needs=PD, off="")
+    context: str = cluster_option(
+        "", text("NAME"), "Context of the kubeconfig. [default: the current one]", needs=K8S, off=""
+    )
+    image: str = cluster_option(
+        "", text("IMAGE"), "Image of quorumquake for Kubernetes. [default: quorumquake:VERSION]", needs=K8S, off=""
+    )
+    isolation: str | None = cluster_option(
+        None, choice(*ISOLATION_LEVELS), "Level of an SQL database. [default: the server's]", needs=SQL, off=None
+    )
+    reader: str = cluster_option(
+        "", READER, "Replicas of an SQL database, for transactions that only read.", needs=SQL, off=""
+    )
+    model: tuple[str, ...] | None = check_option(
+        None, NAMES, "Consistency models that the run must satisfy. [default: its claim]", off=None
+    )
+    locks: str | None = load_option(
+        None,
+        choice("optimistic", "pessimistic", MIXED),
+        "How transactions lock. [default: mixed for bank, pessimistic for cache, else optimistic; in SQL as the"
+        " level requires]",
+        off=None,
+    )
+    commit: str = load_option(
+        "two-phase",
+        choice("two-phase", "async", "one-phase", "pipelined", MIXED),
+        "How transactions commit; mixed leaves out pipelined.",
+        off="two-phase",
+    )
+    read_from: str = load_option(
+        "leader", choice("leader", "follower", "stale", MIXED), "Which replicas answer reads.", off="leader"
+    )
+    staleness_s: float = load_option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
+    deep: bool = load_option(
+        False,
+        FLAG,
+        "Make minutes look like weeks: tiny buffers, long values, garbage collection, all modes.",
+        off=False,
+    )
+    value_size: str = load_option(
+        "", VALUE_SIZE, "Pad values to this size; mixed: around 255 bytes, and up to 100 KB.", off=""
+    )
+    steady: bool = load_option(
+        False, FLAG, "No pauses and no short-lived keys in append and rw-register on SQL.", needs=SQL, off=False
+    )
+    readback: float = check_option(
+        0.1, number("SHARE", 0, 1), "Share of the commits on a real TiKV to verify at the end.", needs=REAL, off=0.0
+    )
+    client_anomalies: str = check_option(
+        "unknown",
+        choice("unknown", "fail", "ignore"),
+        "Verdict if the client library reported a wrong outcome of a commit.",
+        needs=REAL,
+        off="unknown",
+    )
+    target: str = cluster_option("", TARGET, "Service to test with the workload http.", off="")
+    mapping: str = cluster_option("", FILE, "How to use that service; see docs/services.md.", off="")
+    upgrade_to: str = fault_option(
+        "", text("TAG"), "Replace the nodes one by one by images with this tag.", needs=DOCKER, off=""
+    )
+    fail_fast: bool = check_option(False, FLAG, "Stop the run at the first anomaly; for bank and register.", off=False)
+    epoch_size: int | None = check_option(
+        None,
+        whole_number(10),
+        "Operations after which a run goes on with fresh keys; see docs/long-runs.md. [default: 1000000, then fewer]",
+        off=None,
+    )
+    known: str = check_option("", FILE, "TOML file with anomalies that do not fail the run; see docs/known.md.", off="")
+    workload_options: dict[str, Any] = load_option({}, PAIRS, "Option of the workload.", name="workload-opt")  # noqa: RUF009
+    out: str = output_option("runs", text("DIR"), "Folder for the run folders.")
+    trace_url: str = output_option(
+        "", TRACE_URL, "Link to the traces of a service, such as http://jaeger:16686/trace/{trace_id}.", off=""
+    )
+    docker: DockerOptions | None = None
+    faults: tuple[PlannedFault, ...] | None = None
+    operations: tuple[PlannedOp, ...] | None = None
+    extends: bool = False
+    unnamed: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
+    accepted: tuple[KnownAnomaly, ...] = ()
+    client_reason: str = ""
+    server: str = ""
+    needs_overlap: bool = False
+    added_locks: bool = False
+
+    @staticmethod
+    def of(content: Mapping[str, Any]) -> RunSpec:
+        """Convert the content of ``spec.json``, which has more keys than the spec.
+
+        Raises:
+            msgspec.ValidationError: a field is missing or has the wrong type.
+        """
+        options = content.get("workload_options")
+        for old, today in REPLACED_WORKLOAD_OPTIONS.get(str(content.get("workload")), {}).items():
+            if isinstance(options, dict) and old in options:
+                others = {name: value for name, value in options.items() if name != old}
+                content = {**content, "workload_options": others, RUN[today].field: options[old]}
+        return msgspec.convert(content, RunSpec)
+
+    @property
+    def time_limit_ns(self) -> int:
+        """Length of the main phase in nanoseconds."""
+        return round(self.time_limit_s * SECOND)
+
+    @property
+    def interval_ns(self) -> int:
+        """Mean time between faults in nanoseconds."""
+        return round(self.nemesis_interval_s * SECOND)
+
+    @property
+    def padded_to(self) -> str:
+        """The size of values, in bytes or ``mixed``; empty if they are not padded."""
+        return "" if self.value_size == NONE else self.value_size
+
+    @property
+    def cluster_choice(self) -> ClusterChoice:
+        """What the text in ``cluster`` means."""
+        return parse_cluster(self.cluster)
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether its faults hit the nodes of a cluster that is not ours, so that they are restrained."""
+        return bool(self.hosts) or self.cluster_choice.in_kubernetes
+
+    @property
+    def simulated(self) -> bool:
+        """Whether the cluster is simulated."""
+        return self.cluster_choice.simulated
+
+    @property
+    def uses_library(self) -> bool:
+        """Whether the clients of the run use a client library of TiKV."""
+        return not self.simulated and not self.target and not self.uses_sql
+
+    @property
+    def uses_sql(self) -> bool:
+        """Whether the cluster is an SQL database."""
+        return self.cluster_choice.sql
+
+    def command_line(self) -> str:
+        """The command that repeats the run, unless a scenario says which faults and operations it has."""
+        words = ["quorumquake", "run", self.workload]
+        limit = RUN["time-limit"]
+        omitted = {"out"}
+        if self.extends and self.time_limit_s == limit.read(limit.default):  # a given limit is kept
+            omitted.add(limit.name)
+        named = tuple(name for name in self.nemesis if name not in self.unnamed)
+        asked = dataclasses.replace(self, nemesis=("all", *named)) if self.unnamed else self
+        for table, values in ((RUN, asked), (SERVERS, self.docker)):
+            for each in table.values() if values else ():
+                if each.name not in omitted and each.applies(self.cluster_choice):
+                    words += each.words(getattr(values, each.field))
+        return shlex.join(words)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Output:
+    """How a command prints its result."""
+
+    format: str = output_option("text", choice("text", "json"), "Format of the result.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class HistoryOptions:
+    """How to judge a history."""
+
+    kind: str | None = option(
+        None, text("KIND"), "Kind of the history; see `quorumquake list kinds`. [default: detected]"
+    )
+    model: tuple[str, ...] = option("none", NAMES, "Consistency models to check. [default: depends on the kind]")
+    key_order: str | None = option(
+        None, choice("sequential", "linearizable"), "What each key of an rw-register history is known to be by itself."
+    )
+    total: int | None = option(None, whole_number(0), "Money in a bank, all accounts. [default: what most reads show]")
+    initial: tuple[Any, ...] = option(
+        "", VALUE, "Value of registers before the first write. [default: as the reads show]"
+    )
+    columns: dict[str, str] | None = option(  # noqa: RUF009 (``option`` returns a field)
+        None, COLUMNS, "Columns of a spreadsheet by their meaning, such as start=Begin; see docs/history.md."
+    )
+    order: str | None = option(
+        None, choice("lines", "times"), "What says which operation came first. [default: both must agree]"
+    )
+    ignore_fields: tuple[str, ...] = option("none", NAMES, "Fields of JSON or EDN that mean nothing for the verdict.")
+    check_timeout_s: float = option("10m", DURATION, "CPU time for each history.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class CheckOptions(HistoryOptions, Output):
+    """How ``quorumquake check`` judges histories."""
+
+    check_memory: int | None = option(
+        None, MEMORY, "Memory for each history, such as 2G; on Linux. [default: no limit]"
+    )
+    known: str | None = option(None, FILE, "TOML file with accepted anomalies. [default: those of the run]")
+
+
+@dataclass(frozen=True, kw_only=True)
+class GuaranteeOptions(Output):
+    """What ``quorumquake guarantees`` tests."""
+
+    only: tuple[str, ...] = check_option("none", NAMES, "Promises to test; see docs/guarantees.md. [default: all]")
+    max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class IsolationOptions(Output):
+    """What ``quorumquake isolation`` tests."""
+
+    only: tuple[str, ...] = option("none", NAMES, "Isolation levels to test. [default: all]")
+    time_limit_s: float = option("8s", DURATION, "Length of each run; every level has two.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class ExploreOptions(Output):
+    """How long ``quorumquake explore`` searches, and where its runs take place."""
+
+    runs: int | None = option(None, whole_number(1), "Number of runs. [default: 1000, or no limit]")
+    time_limit_s: float | None = option(None, DURATION, "Time after which no further generation of runs begins.")
+    until_found: bool = option(False, FLAG, "Stop at the first anomaly.")
+    scheduler: str = option("", SCHEDULER, "Let the workers of this dask scheduler carry out the runs.")
+
+
+RUN: Final = options_of(RunSpec)
+SERVERS: Final = options_of(DockerOptions)
+OUTPUT: Final = options_of(Output)
+GUARANTEES: Final = options_of(GuaranteeOptions)
+ISOLATION: Final = options_of(IsolationOptions)
+EXPLORE: Final = options_of(ExploreOptions)
+CHECK: Final = options_of(CheckOptions)
+HISTORY: Final = options_of(HistoryOptions)
+OF_TABLES: Final = {"columns": HISTORY["columns"]}
+OUT: Final = {"out": RUN["out"]}
+TRACES: Final = {"trace-url": RUN["trace-url"]}
+HOSTS: Final = {"hosts": RUN["hosts"]}
+UNNAMED_HOSTS: Final = "FILE"  # ``hosts`` of a stored run: only the user may name the file
+KUBERNETES: Final = {name: RUN[name] for name in ("context", "image")}
+KNOWN: Final = {"known": RUN["known"]}
+CERTIFICATES: Final = {name: RUN[name] for name in ("cacert", "cert", "key")}
+ACCESS: Final = {**CERTIFICATES, "keyspace": RUN["keyspace"]}
+IN_FILE: Final = {**RUN, **SERVERS, **OUTPUT}
+# Options of workloads, and the options of runs that do the same today.
+REPLACED_WORKLOAD_OPTIONS: Final = {"bank": {"mode": "locks"}}

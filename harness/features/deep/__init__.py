@@ -1,0 +1,1 @@
+"""``--deep`` and ``--value-size``: long values, and garbage collection during the run."""

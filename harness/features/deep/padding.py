@@ -1,0 +1,136 @@
+"""Makes the values of any workload long: ``--value-size``.
+
+TiKV keeps a value of up to 255 bytes in the record of its version, and a longer one in a column family of its own. A
+padded store adds the padding to each write, and checks and removes it at each read. So workloads and histories never
+see it. A stored value consists of the length of the workload's value in four bytes, that value, and the padding.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, cast
+
+from quorumquake.cluster.api import Store
+from quorumquake.cluster.api.errors import DamagedValue
+from quorumquake.cluster.api.layer import Layer
+from quorumquake.cluster.api.store_abilities import ReplicaRead
+from quorumquake.harness.config.option_types import MIXED
+
+HEADER: Final = 4  # bytes
+# The sizes of ``mixed``, each range with its share in percent. The mean is 2.3 KB: some workloads read all they wrote.
+MIXED_SIZES: Final = (
+    (30, range(250)),
+    (35, range(250, 261)),
+    (25, range(261, 2_000)),
+    (8, range(2_000, 16_000)),
+    (2, range(16_000, 100 * 1024 + 1)),
+)
+_RANGES: Final = tuple(sizes for share, sizes in MIXED_SIZES for _ in range(share))
+
+Pairs = list[tuple[bytes, bytes]]
+
+
+class Padding:
+    """Pads values to ``size``: a number of bytes, or ``mixed``. Size and padding follow from the key and the value."""
+
+    def __init__(self, size: str) -> None:
+        self._ranges = _RANGES if size == MIXED else (range(int(size), int(size) + 1),)
+
+    def add(self, key: bytes, value: bytes) -> bytes:
+        """Return the value as the store has it. A value that is too long for its size gets no padding."""
+        head = len(value).to_bytes(HEADER) + value
+        noise = hashlib.shake_128(head + key)
+        draw, which = divmod(int.from_bytes(noise.digest(8)), len(self._ranges))
+        sizes = self._ranges[which]
+        return head + noise.digest(max(0, sizes[draw % len(sizes)] - len(head)))
+
+    def remove(self, key: bytes, stored: bytes) -> bytes:
+        """Return the value of the workload.
+
+        Raises:
+            DamagedValue: ``add`` cannot have made these bytes for this key.
+        """
+        value = stored[HEADER : HEADER + int.from_bytes(stored[:HEADER])]
+        expected = self.add(key, value)
+        if stored != expected:
+            pairs = enumerate(zip(stored, expected, strict=False))
+            first = next((at for at, (one, other) in pairs if one != other), min(len(stored), len(expected)))
+            name = key.decode(errors="backslashreplace")
+            raise DamagedValue(f"the {len(stored):,} bytes of key {name} are wrong from byte {first:,} on")
+        return value
+
+    def remove_all(self, pairs: Iterable[tuple[bytes, bytes]]) -> Pairs:
+        """Return keys with the values of the workload."""
+        return [(key, self.remove(key, stored)) for key, stored in pairs]
+
+
+def padded(store: Store, size: str) -> Store:
+    """Return a store that pads its values; the same store if ``size`` is empty."""
+    return cast("Store", PaddedStore(store, Padding(size))) if size else store
+
+
+class PaddedStore(Layer):
+    """A ``Store`` whose transactions and snapshots pad their values."""
+
+    def __init__(self, inner: Store, padding: Padding) -> None:
+        super().__init__(inner)
+        self._padding = padding
+        if hasattr(inner, "read_replica"):
+            self.read_replica = self._read_replica
+
+    async def begin(self, *modes: Any, **named: Any) -> PaddedTxn:
+        """Start a transaction."""
+        return PaddedTxn(await self.inner.begin(*modes, **named), self._padding)
+
+    async def snapshot(self, *where: Any, **named: Any) -> PaddedReads:
+        """Return a snapshot."""
+        return PaddedReads(await self.inner.snapshot(*where, **named), self._padding)
+
+    async def _read_replica(self, replica: int, keys: Sequence[bytes], ts: int) -> ReplicaRead:
+        read = await self.inner.read_replica(replica, keys, ts)
+        return ReplicaRead(dict(self._padding.remove_all(read.values.items())), read.stores)
+
+
+class PaddedReads(Layer):
+    """The reads of a transaction or a snapshot. Each raises DamagedValue if the padding is wrong."""
+
+    def __init__(self, inner: Any, padding: Padding) -> None:
+        super().__init__(inner)
+        self._padding = padding
+        if hasattr(inner, "scan_reverse"):
+            self.scan_reverse = self._scan_reverse
+
+    async def get(self, key: bytes) -> bytes | None:
+        """Read one key."""
+        return self._value(key, await self.inner.get(key))
+
+    async def batch_get(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Read several keys."""
+        return dict(self._padding.remove_all((await self.inner.batch_get(keys)).items()))
+
+    async def scan(self, start: bytes, end: bytes, limit: int) -> Pairs:
+        """Read a range."""
+        return self._padding.remove_all(await self.inner.scan(start, end, limit))
+
+    async def _scan_reverse(self, start: bytes, end: bytes, limit: int) -> Pairs:
+        return self._padding.remove_all(await self.inner.scan_reverse(start, end, limit))
+
+    def _value(self, key: bytes, stored: bytes | None) -> bytes | None:
+        return None if stored is None else self._padding.remove(key, stored)
+
+
+class PaddedTxn(PaddedReads):
+    """A transaction."""
+
+    async def get_for_update(self, key: bytes) -> bytes | None:
+        """Lock a key and read it."""
+        return self._value(key, await self.inner.get_for_update(key))
+
+    async def put(self, key: bytes, value: bytes) -> None:
+        """Write a key."""
+        await self.inner.put(key, self._padding.add(key, value))
+
+    async def insert(self, key: bytes, value: bytes) -> None:
+        """Write a key that must not exist."""
+        await self.inner.insert(key, self._padding.add(key, value))

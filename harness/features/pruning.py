@@ -1,0 +1,56 @@
+"""Decides when the simulated cluster frees old versions and closed clients, so that a long run needs little memory.
+
+A round is due after enough successful operations and enough time. It removes what was old in the round before. The
+operations count because a client of the bank reads at the timestamps of its last eight successes, however old they are.
+The time counts because an open operation needs its snapshot.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.core.planned import LONG_RUN
+from quorumquake.harness.core.time import SECOND
+
+WORKLOADS: Final = ("append", "bank", "register", "rw-register")  # others may read far back
+ROUND_OPS: Final = 20_000
+ROUND_OPS_PER_THREAD: Final = 200
+ROUND_NS: Final = 60 * SECOND
+
+
+class Pruning:
+    """Follows the operations of a run, and prunes its cluster if that is simulated and the workload allows it."""
+
+    def __init__(self, spec: RunSpec, cluster: object) -> None:
+        allowed = spec.workload in WORKLOADS and spec.operations is None
+        self._pruner = cluster.pruner if allowed and isinstance(cluster, SimCluster) else None
+        self._spec = spec
+        self._round_ops = max(ROUND_OPS, ROUND_OPS_PER_THREAD * spec.concurrency)
+        self._invoked = 0
+        self._ok = 0  # since the last round
+        self._due = ROUND_NS
+
+    def observe(self, op: Op) -> None:
+        """Receive an invocation or a completion."""
+        if op.type == INVOKE:
+            self._invoked += 1
+        elif op.type == OK:
+            self._ok += 1
+            if self._ok >= self._round_ops and op.time >= self._due and self._round():
+                self._ok, self._due = 0, op.time + ROUND_NS
+
+    def _round(self) -> bool:
+        """Prune; return False if that is not possible now. Only a long run prunes what its history could show."""
+        pruner, spec, is_long = self._pruner, self._spec, self._invoked >= LONG_RUN
+        if pruner is None:
+            return True
+        # A deep run collects garbage, and a planted bug may read any version.
+        prunes_versions = not spec.deep and (is_long or spec.bug is None)
+        if prunes_versions and not pruner.prune_versions(round(spec.staleness_s * 1000)):
+            return False
+        if is_long:
+            pruner.prune_clients()
+        return True

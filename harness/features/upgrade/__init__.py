@@ -1,0 +1,1 @@
+"""``--upgrade-to``: a rolling upgrade during the main phase."""

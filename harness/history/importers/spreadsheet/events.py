@@ -1,0 +1,98 @@
+"""Writes the operations of a spreadsheet as JSON lines."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Sequence
+from typing import Any, BinaryIO, Final, NamedTuple
+
+import msgspec
+import numpy as np
+
+from quorumquake.harness.core.arrays import Codes, Longs
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.columns import INVOKE_CODE, TYPE_CODES, TYPES
+from quorumquake.harness.history.importers.spreadsheet.alike import AT_ONCE, Objects
+from quorumquake.harness.history.importers.spreadsheet.columns import TableError
+from quorumquake.harness.history.importers.spreadsheet.moments import Times
+from quorumquake.harness.history.importers.spreadsheet.order import Spans
+
+_NO_JSON: Final = (TypeError, ValueError, OverflowError, RecursionError)
+_ENCODER: Final = msgspec.json.Encoder()
+_NANOSECOND: Final = 1000  # picoseconds
+
+
+class Entries(NamedTuple):
+    """Operations. Each array has an element for each of them."""
+
+    row: Longs  # the number of its row
+    f: Objects
+    asked: Objects  # the value of the invocation
+    answered: Objects  # that of the completion
+    type: Objects
+    error: Objects  # None if there is none
+
+    @staticmethod
+    def empty(rows: Longs) -> Entries:
+        """Return the operations of these rows, with None for everything else."""
+        return Entries(rows, *(np.empty(len(rows), object) for _ in Entries._fields[1:]))
+
+
+class Lines(NamedTuple):
+    """What is known about each line without reading it."""
+
+    row: Longs
+    time: Times  # nanoseconds
+    process: Longs
+    type: Codes
+
+
+class _Ext(msgspec.Struct, gc=False):
+    row: int
+
+
+def packed(values: list[Any]) -> list[Any]:
+    """Return values that are written in the same way. A list takes a tenth of the memory as JSON."""
+    try:
+        return list(map(msgspec.Raw, _ENCODER.encode_lines(values).split(b"\n")[:-1]))
+    except _NO_JSON:
+        return values  # ``write_events`` reports it
+
+
+def write_events(file: BinaryIO, entries: Entries, spans: Spans, events: Longs) -> Lines:
+    """Write a line for each event, see ``Order``."""
+    ends, places = events < 0, np.maximum(events, ~events)
+    times = np.where(ends, spans.end[places], spans.start[places]) - spans.start.min()
+    times = np.maximum.accumulate(np.maximum(times, 0)) // _NANOSECOND
+    outcomes = np.frombuffer(bytes(map(TYPE_CODES.__getitem__, entries.type)), np.int8)
+    types = np.where(ends, outcomes[places], np.int8(INVOKE_CODE))
+    lines = Lines(entries.row[places], times, spans.process[places], types)
+    # In these, the position of an event is that of its value.
+    values = np.concatenate([entries.asked, entries.answered[::-1]])
+    errors = np.concatenate([np.empty(len(outcomes), object), entries.error[::-1]])
+    names = np.array(TYPES, object)
+    for first in range(0, len(events), AT_ONCE):
+        part = slice(first, first + AT_ONCE)
+        rows, own = lines.row[part].tolist(), events[part]
+        columns = (
+            times[part],
+            lines.process[part],
+            names[types[part]],
+            entries.f[places[part]],
+            values[own],
+            errors[own],
+        )
+        fields: list[Any] = [column.tolist() for column in columns]
+        file.write(
+            _encode(list(map(Op, itertools.count(first), *fields, itertools.repeat(None), map(_Ext, rows))), rows)
+        )
+    return lines
+
+
+def _encode(ops: Sequence[Op], rows: Sequence[int]) -> bytes:
+    try:
+        return _ENCODER.encode_lines(ops)
+    except _NO_JSON as error:
+        if len(ops) == 1:
+            raise TableError(f"row {rows[0]}: a value has no JSON: {error}") from None
+    return b"".join(_encode([op], [row]) for op, row in zip(ops, rows, strict=True))

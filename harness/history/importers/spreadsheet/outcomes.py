@@ -1,0 +1,160 @@
+"""Reads the outcomes of operations: from their column, from the errors, and from what the operations returned."""
+
+from __future__ import annotations
+
+import functools
+import re
+from typing import Final
+
+import numpy as np
+
+from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
+from quorumquake.harness.history.importers.spreadsheet import words
+from quorumquake.harness.history.importers.spreadsheet.alike import Objects, first_alike, firsts
+from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Column
+from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
+from quorumquake.harness.history.importers.spreadsheet.words import CAS, DELETES, is_missing, outcome_of, plain
+
+_NO_ERROR: Final = words.NULLS | {"", "0", "no", "false", "-", "ok"}
+_BETWEEN: Final = re.compile(r"""[][(),;|/\s"']+|->|=>|→""")
+_COUNTING: Final = words.INCREMENTS | {"add"}
+
+
+class Outcomes:
+    """The outcomes of all rows. ``results`` has what reads returned."""
+
+    def __init__(self, sheet: Sheet, results: Column) -> None:
+        self._sheet, self._results, self._output = sheet, results, sheet["output"]
+        if "outcome" in sheet and any(text.endswith(".0") for text in set(sheet["outcome"].cells)):
+            # pandas writes 200.0 in a column with empty cells
+            sheet["outcome"] = sheet["outcome"]._replace(cells=[s.removesuffix(".0") for s in sheet["outcome"].cells])
+        answers = self._of_changes(self._output) - {""}
+        answers = answers and answers - self._written
+        self._mixed = results is self._output and any(map(outcome_of, answers))  # results stand beside outcomes
+        self._has_statuses = "outcome" not in sheet and bool(answers & {"200", "201", "204"})
+        self._unclear: dict[int, Column] = {}
+        self._absent: list[int] = []
+        self.first: Longs = np.arange(0)  # for each row, the first with the same operation and the same outcome
+        self.absent: Mask = np.zeros(len(sheet.names), bool)  # the reads that found no key
+
+    def _of_changes(self, column: Column) -> set[str]:
+        """Return the texts that a column has in the rows of changes."""
+        pairs = zip(column.cells, self._sheet.names, strict=True) if any(column.cells) else ()
+        return {text for text, name in pairs if name not in words.RETURNS}
+
+    @functools.cached_property
+    def _written(self) -> set[str]:
+        sheet = self._sheet
+        written = self._of_changes(sheet["value"])
+        written |= self._of_changes(sheet["expected"])
+        changes = [text for text, name in zip(sheet["value"].cells, sheet.names, strict=True) if name in CAS]
+        written.update(_BETWEEN.split(" ".join(changes)))
+        return written
+
+    def read(self, is_open: Mask) -> Objects:
+        """Return the outcomes. ``is_open`` says which operations have no end."""
+        sheet = self._sheet
+        cells = (sheet[role].cells for role in ("operation", "outcome", "error") if role in sheet)
+        first = self.first = first_alike(zip(is_open.tolist(), *cells, self._telling(), strict=True))
+        found, decided = np.empty(len(first), object), firsts(first)
+        found[decided] = [INFO if is_open[at] else self._outcome(at) for at in decided]
+        self.absent = np.isin(first, self._absent)
+        stated = dict.fromkeys(sheet["outcome"].cells[at] for at in decided if not is_open[at])
+        if "outcome" not in sheet and "error" not in sheet:
+            sheet.assume("ok for each operation with an end")
+        unusual = [text for text in stated if text not in ("0", "1") and not outcome_of(text)]
+        if unusual and "outcome" in sheet:
+            sheet.assume(f"unknown outcome for {words.listed(unusual)}", needed=True)
+        if self._absent:
+            sheet.assume("a key that is not found is absent")
+        for at, column in list(self._unclear.items())[:1]:
+            cell = f"{column.cells[at]!r:.60} in row {sheet.rows[at]}, column {column.name!r}"
+            if sheet.choose("unclear", f"{cell}, may mean that the operation did not succeed") == INFO:
+                found[list(self._unclear)] = INFO
+        return found[first]
+
+    def _telling(self) -> list[object]:
+        """Return for each row all that ``_outcome`` needs to know about its result and its output."""
+        names, results, outputs = self._sheet.names, self._results.cells, self._output.cells
+        telling: list[object] = [
+            name in words.RETURNS and (len(text) == 3 or not text.isdecimal()) and outcome_of(text) and text
+            for name, text in zip(names, results, strict=True)
+        ]
+        expected, has_aside = self._sheet["expected"].cells, self._results is not self._output
+        for at in (at for at, text in enumerate(outputs) if text) if any(outputs) else ():
+            name, text = names[at], outputs[at]
+            if name in words.RETURNS:
+                telling[at] = (telling[at], text) if has_aside else telling[at]
+            elif name in CAS:
+                telling[at] = text, text == expected[at]
+            elif outcome_of(text) or plain(text) == "0":
+                telling[at] = text
+        return telling
+
+    def _outcome(self, at: int) -> OpType:
+        name, status, error = self._sheet.names[at], self._sheet["outcome"].cells[at], self._sheet["error"].cells[at]
+        stated, erred, output = self._stated(at), error.lower() not in _NO_ERROR, self._output.cells[at]
+        aside = output if name in words.RETURNS and self._results is not self._output else ""
+        if name in words.RETURNS and (is_missing(status) or is_missing(error) or is_missing(aside)):
+            return self._not_found(at)
+        if stated not in (OK, None) or (erred and stated is None):
+            return stated or INFO
+        if outcome_of(aside) not in (OK, None):
+            return INFO
+        if erred or status.startswith("202"):  # 202 means "accepted, but not yet carried out"
+            self._unclear[at] = self._sheet["error" if erred else "outcome"]
+        if name in words.RETURNS:
+            return self._of_read(at, stated=stated is not None)
+        return OK if not output or (name in words.IDS and output.isdecimal()) else self._of_change(at, name, output)
+
+    def _stated(self, at: int) -> OpType | None:
+        """Return what the column of outcomes says; None if there is none."""
+        column = self._sheet["outcome"]
+        text = column.cells[at]
+        if text in ("0", "1") and plain(column.name) not in ("ok", "success", "succeeded", "successful"):
+            reason = f"{text!r} can mean success or failure: write ok, fail (nothing happened) or info (unknown)"
+            raise CellError(column, at, reason)
+        return None if "outcome" not in self._sheet else OK if text == "1" else outcome_of(text) or INFO
+
+    def _not_found(self, at: int) -> OpType:
+        if self._sheet.given.get("missing") == "fail" or "from" in self._sheet:
+            return FAIL
+        self._absent.append(at)
+        return OK
+
+    def _of_read(self, at: int, *, stated: bool) -> OpType:
+        """Return the outcome of a read, whose result is a value unless the table shows that it may be an error."""
+        text = self._results.cells[at]
+        if (outcome := outcome_of(text)) in (OK, None) or plain(text) in ("false", "no"):
+            return OK
+        is_failure = plain(text) in words.FAILURES
+        if text.isdecimal() or text in self._written:
+            is_unclear = self._mixed and (is_failure if text in self._written else self._has_statuses)
+        elif is_missing(text):
+            return self._not_found(at)
+        elif is_failure and self._results is self._output and not stated:
+            return outcome or INFO
+        else:
+            is_unclear = True
+        if is_unclear and not stated:
+            self._unclear[at] = self._results
+        return OK
+
+    def _of_change(self, at: int, name: str, text: str) -> OpType:
+        """Return the outcome of a change, which may have returned an outcome, a value, a count or a version."""
+        outcome = None if text in self._written or (text.isdecimal() and name in _COUNTING) else outcome_of(text)
+        is_no = text not in self._written and plain(text) in ("false", "no", "0")
+        if is_no and (text != "0" or name in CAS or name == "acquire"):
+            return OK if name in DELETES else INFO if name in ("add", "insert") else FAIL
+        if outcome not in (OK, None) and (self._has_statuses or not text.isdecimal()):
+            return INFO if text.isdecimal() else outcome or INFO
+        if name in CAS:
+            is_yes = outcome_of(text) == OK or (text == "1" and text not in self._written)
+            is_unclear = not is_yes and text not in ("", self._sheet["expected"].cells[at])
+        else:
+            may_be_status = outcome is not None and text[0] in "45" and "outcome" not in self._sheet
+            is_unclear = may_be_status or (is_no and name not in DELETES | _COUNTING)
+        if is_unclear:
+            self._unclear[at] = self._output
+        return OK

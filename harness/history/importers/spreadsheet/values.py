@@ -1,0 +1,297 @@
+"""Turns the cells of a row into an operation as checkers know it: its name, its arguments, its result, its outcome."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Container, Iterable, Sequence
+from typing import Any, Final
+
+import numpy as np
+
+from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.op import FAIL, OK, OpType
+from quorumquake.harness.history.importers.spreadsheet import words
+from quorumquake.harness.history.importers.spreadsheet.alike import first_alike, firsts, groups, objects, pick
+from quorumquake.harness.history.importers.spreadsheet.columns import CellError, cells_of, has_results
+from quorumquake.harness.history.importers.spreadsheet.events import Entries, packed
+from quorumquake.harness.history.importers.spreadsheet.literals import decimal_sign, samples
+from quorumquake.harness.history.importers.spreadsheet.outcomes import Outcomes
+from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
+from quorumquake.harness.history.importers.spreadsheet.spellings import OPENING, Spellings
+from quorumquake.harness.history.importers.spreadsheet.words import CAS, DELETES, INCREMENTS, NULLS, READS, WRITES
+
+_BETWEEN: Final = re.compile(r"[,;|\s]+")
+_GROUPED: Final = re.compile(r"\d{1,3}([,.]\d{3}){1,250}")
+TRANSACTION: Final = 'a transaction is a list such as [["append", "x", 1], ["r", "y", null]]'
+_CHANGE: Final = re.compile(r"(?=.{1,200}$)(.+?)\s*(?:->|=>|→|[,;/|\s])\s*(.+)")
+_INTEGER: Final = re.compile(r"0|-?[1-9]\d{0,17}")
+
+_Places = Sequence[int]  # the positions of rows with the same operation and outcome
+_Operations = tuple[str, list[Any], list[Any]]  # their name, and the values of their invocations and completions
+
+
+class Values:
+    """The values of all rows. What the operations are together decides what a cell means."""
+
+    def __init__(self, sheet: Sheet, is_open: Mask) -> None:
+        self._sheet, self._names, self._known, self._output = sheet, sheet.names, sheet.known, sheet["output"]
+        self._given = sheet["value" if "value" in sheet else "amount"]
+        self._results = self._output if has_results(self._output, sheet) else self._given
+        outcomes = Outcomes(sheet, self._results)
+        self._outcomes, self._absent = outcomes.read(is_open), outcomes.absent
+        self._rows = firsts(outcomes.first)  # each stands for others with the same operation and outcome
+        self._row_of = np.searchsorted(self._rows, outcomes.first)
+        is_ok = (self._outcomes[self._rows] == OK)[self._row_of]
+        reads: list[int] = np.flatnonzero(self._named(READS) & is_ok & ~self._absent).tolist()
+        returned = pick(self._results.cells, reads)
+        self._of_lists = self._has_list(returned)
+        self._of_strings = "append" in self._known and not self._of_lists
+        self._counts = not self._of_lists and bool(self._known & {"add", *INCREMENTS})
+        self._keys, self._sign = self._read_keys(), self._read_sign()
+        if "" in returned and not self._of_lists and not self._of_strings and (self._named(WRITES) & is_ok).any():
+            self._check_empty_results(reads[returned.index("")], returned)
+        self._spellings = Spellings(self._sign)
+
+    def entries(self) -> Entries:
+        """Return all operations."""
+        sheet, names = self._sheet, self._names
+        tests = [at for _, at, _ in cells_of(sheet["expected"]) if names[at] in WRITES] if "expected" in sheet else []
+        if tests and sheet.choose("writes", f"the write in row {sheet.rows[tests[0]]} has an expected value") == "cas":
+            for at in tests:
+                names[at] = "cas"
+            self._rows, self._row_of = list(range(len(names))), np.arange(len(names))
+        keys = ((sheet["operation"].cells[at], names[at], self._outcomes[at], self._absent[at]) for at in self._rows)
+        alike = list(groups(first_alike(keys)[self._row_of]))
+        found = self._read_all(alike)
+        if self._counts or "transfer" in self._known:
+            return found  # these compute with numbers, however they are spelled
+        if self._spellings.has_other_integers():
+            self._spellings = Spellings(self._sign, notes_all=True)
+            found = self._read_all(alike)
+        if not self._spellings.may_clash():
+            return found
+        self._spellings = Spellings(self._sign, notes_all=True)
+        self._read_all(np.arange(len(names)).reshape(-1, 1))  # a question names the first spellings in the file
+        self._spellings = Spellings(self._sign, as_text=self._spellings.that_differ(sheet))
+        return self._read_all(alike)
+
+    def _named(self, names: Container[str]) -> Mask:
+        """Return which rows have one of these operations."""
+        return np.array([self._names[at] in names for at in self._rows])[self._row_of]
+
+    def _has_list(self, texts: Sequence[str]) -> bool:
+        """Whether a read returned a list. It may lack brackets if elements are added."""
+        if re.search(r"[\[{(]", "".join(texts)) and any(text.startswith(OPENING[:-1]) for text in texts):
+            return True
+        adds = bool({"add", "insert"} & self._known)
+        return adds and any(_BETWEEN.search(text) and not _GROUPED.fullmatch(text) for text in texts)
+
+    def _read_keys(self) -> list[Any]:
+        """Return the keys. Integers may be written as 5.0, unless another key is 5."""
+        keys = self._sheet["key"].cells
+        if "namespace" in self._sheet:
+            return ["/".join(filter(None, pair)) for pair in zip(self._sheet["namespace"].cells, keys, strict=True)]
+        texts = set(keys)
+        whole = {text: text if text.removesuffix(".0") in texts else text.removesuffix(".0") for text in texts}
+        numbers = {text: int(digits) for text, digits in whole.items() if _INTEGER.fullmatch(digits)}
+        return list(map(numbers.get, keys, keys))
+
+    def _read_sign(self) -> str:
+        """Return the decimal sign of the cells that may be single numbers."""
+        lists = (READS if self._of_lists else set[str]()) | (set() if "expected" in self._sheet else CAS)
+        own = [self._given, self._results, *(self._sheet[role] for role in ("expected", "amount"))]
+        columns = {id(column): column for column in own if not self._of_strings and any(column.cells)}.values()
+        places: list[int] = np.flatnonzero(~self._named(lists)).tolist()
+        clocks = (self._sheet[role] for role in ("start", "end", "duration"))
+        times = (cell for column in clocks for cell in samples(column, range(len(column.cells))))
+        return decimal_sign((cell for column in columns for cell in samples(column, places)), times)
+
+    def _check_empty_results(self, first: int, returned: Sequence[str]) -> None:
+        """Raise a CellError if the empty result at ``first`` may also be one that the file does not have."""
+        if not any(returned):
+            raise CellError(self._results, first, "no read has a result: write null where a read found nothing")
+        if any(text.lower() in NULLS for text in returned):
+            reason = "this read has no result, and others have null: write null if it found nothing"
+            raise CellError(self._results, first, reason)
+
+    def _read_all(self, alike: Iterable[Longs]) -> Entries:
+        """Return the operations of these groups of rows. Raise the CellError of the first row that has one."""
+        found = Entries.empty(np.array(self._sheet.rows, np.int64))
+        first: CellError | None = None
+        for places in alike:
+            try:
+                if first is None or places[0] < first.at:
+                    self._read_group(places, found)
+            except CellError as error:
+                error = self._first_error(places[places < error.at], found) or error
+                first = error if first is None or error.at < first.at else first
+        if first is not None:
+            raise first
+        return found
+
+    def _first_error(self, places: Longs, found: Entries) -> CellError | None:
+        try:
+            for place in places.reshape(-1, 1):
+                self._read_group(place, found)
+        except CellError as error:
+            return error
+        return None
+
+    def _read_group(self, places: Longs, found: Entries) -> None:
+        """Put the operations of rows that are alike into ``found``."""
+        rows: list[int] = places.tolist()
+        name, outcome = self._names[rows[0]], self._outcomes[rows[0]]
+        self._spellings.writing = name not in words.RETURNS
+        f, asked, answered = self._operations(name, rows, outcome)
+        found.f[places], found.type[places] = f, outcome
+        if outcome != OK:
+            errors, outcomes = self._sheet["error"].cells, self._sheet["outcome"].cells
+            said = [errors[at] or outcomes[at] for at in rows]
+            found.error[places] = [None if text.lower() in ("", "fail", "failed", "info") else text for text in said]
+        elif f == "dequeue":
+            empty = places[[value is None for value in answered]]
+            found.type[empty], found.error[empty] = FAIL, "empty"
+        is_same = asked is answered
+        if f not in ("txn", "transfer", *words.IDS):
+            keys = pick(self._keys, rows)
+            asked = _with_keys(keys, asked)
+            answered = asked if is_same else _with_keys(keys, answered)
+        elif f == "txn" and "transaction" not in self._sheet:
+            asked = packed(asked)
+            answered = asked if is_same else packed(answered)
+        found.asked[places], found.answered[places] = objects(asked), objects(answered)
+
+    def _operations(self, name: str, rows: _Places, outcome: OpType) -> _Operations:
+        """Return the operations without their keys."""
+        if name in ("txn", "transaction"):
+            return self._transactions(rows, outcome)
+        if name in READS:
+            return self._reads(rows, outcome)
+        if name in words.RETURNS or name in words.IDS:  # these take nothing and return something
+            nothing = [None] * len(rows)
+            return name, nothing, self._returned(name, rows) if outcome == OK else nothing
+        if name == "append" and self._of_lists:
+            pairs = zip(pick(self._keys, rows), self._arguments(rows), strict=True)
+            name, values = "txn", [[["append", key, value]] for key, value in pairs]
+        elif name == "transfer" and self._sheet.keys() & {"from", "amount"}:
+            columns = {"amount": self._given, **self._sheet}
+            roles = [role for role in ("from", "to", "amount") if role in columns]
+            each = zip(*(self._spellings.values(columns[role], rows) for role in roles), strict=True)
+            values = [dict(zip(roles, own, strict=True)) for own in each]
+        else:
+            name, values = self._writes(name, rows)
+        return name, values, values
+
+    def _returned(self, name: str, rows: _Places) -> list[Any]:
+        if name in words.IDS:
+            return [self._spellings.value(self._output if self._output.cells[at] else self._given, at) for at in rows]
+        texts = [""] * len(rows) if self._absent[rows[0]] else pick(self._results.cells, rows)
+        return self._lists(rows, texts) if name == "drain" else self._spellings.values(self._results, rows, texts)
+
+    def _writes(self, name: str, rows: _Places) -> tuple[str, list[Any]]:
+        """Return the name and the arguments of operations that change something."""
+        if name in CAS:
+            return "cas", self._changes(rows)
+        if name in ("acquire", "release", *words.BOUNDS) or (name in DELETES and not self._of_lists):
+            return "write" if name in DELETES else name, [None] * len(rows)
+        amount = self._sheet["amount"]
+        amounts = pick(amount.cells, rows)
+        if name in INCREMENTS or (name == "add" and all(amounts)):
+            texts = [text or self._given.cells[at] or "1" for at, text in zip(rows, amounts, strict=True)]
+            return "add", self._spellings.values(amount, rows, texts)
+        if name == "add" and any(amounts):
+            return "add", [self._writes(name, [at])[1][0] for at in rows]
+        if name in WRITES or (name == "insert" and "key" in self._sheet and not self._of_lists):
+            return "put" if self._of_strings else "write", self._arguments(rows)
+        known = {"insert": "add", "add": "add", "append": name, "enqueue": name, "transfer": name}
+        return known.get(name, self._sheet["operation"].cells[rows[0]]), self._arguments(rows)
+
+    def _arguments(self, rows: _Places) -> list[Any]:
+        column = self._given
+        if not (self._sheet.keys() & {"value", "amount"} or self._counts):
+            are_outcomes = {words.is_outcome(self._output.cells[at]) for at in rows}
+            if len(are_outcomes) > 1:
+                return [self._arguments([at])[0] for at in rows]
+            column = self._given if True in are_outcomes else self._output
+        texts = pick(column.cells, rows)
+        if "" in texts and self._outcomes[at := rows[texts.index("")]] != FAIL:
+            hint = "" if "value" in self._sheet else ": name its column with --columns value=NAME"
+            raise CellError(column, at, f"the {self._sheet['operation'].cells[at]} has no value{hint}")
+        return (
+            list(map(self._spellings.text, texts)) if self._of_strings else self._spellings.values(column, rows, texts)
+        )
+
+    def _reads(self, rows: _Places, outcome: OpType) -> _Operations:
+        is_absent = self._absent[rows[0]]
+        texts = [""] * len(rows) if is_absent else pick(self._results.cells, rows)
+        values = nothing = list[Any]([None]) * len(rows)
+        if outcome == OK and self._of_strings:
+            values = list(map(self._spellings.text, texts))
+        elif outcome == OK and self._of_lists:
+            values = packed(self._lists(rows, texts))
+        elif outcome == OK:
+            values = (
+                [0] * len(rows) if self._counts and is_absent else self._spellings.values(self._results, rows, texts)
+            )
+        if "append" in self._known and self._of_lists:
+            keys = pick(self._keys, rows)
+            answered = [[["r", key, value]] for key, value in zip(keys, values, strict=True)]
+            return "txn", [[["r", key, None]] for key in keys], answered
+        return "get" if self._of_strings else "read", nothing, values
+
+    def _transactions(self, rows: _Places, outcome: OpType) -> _Operations:
+        output = self._output
+        given = self._spellings.values(self._given if "value" in self._sheet else output, rows)
+        answered = [at for at in rows if output.cells[at].startswith(OPENING)] if outcome == OK else []
+        done = dict(zip(answered, self._spellings.values(output, answered), strict=True))
+        if not are_transactions(given):
+            at = next(at for at, value in zip(rows, given, strict=True) if not are_transactions([value]))
+            raise CellError(self._given, at, TRANSACTION)
+        asked = [[[f, key, None if f == "r" else value] for f, key, value in each] for each in given]
+        return "txn", asked, list(map(done.get, rows, given))
+
+    def _changes(self, rows: _Places) -> list[Any]:
+        """Return the expected and the new value of each compare-and-set."""
+        read = self._spellings.values
+        if "expected" in self._sheet:
+            return list(map(list, zip(read(self._sheet["expected"], rows), read(self._given, rows), strict=True)))
+        lists = [at for at in rows if self._given.cells[at].startswith(OPENING)]
+        values = map(dict(zip(lists, read(self._given, lists), strict=True)).get, rows)
+        pairs = zip(rows, values, strict=True)
+        return [value if type(value) is list and len(value) == 2 else self._change(at, value) for at, value in pairs]
+
+    def _change(self, at: int, value: Any) -> list[Any]:
+        """Return two values that are not written as a list. ``value`` is what else the cell has in brackets."""
+        text = self._given.cells[at]
+        match = _CHANGE.fullmatch(text)
+        if value is not None or match is None:
+            raise CellError(self._given, at, f"{text!r} is not the expected and the new value: write them as [3, 4]")
+        if _GROUPED.fullmatch(text):
+            raise CellError(self._given, at, f"{text!r} can be one number or two: write [3, 4] for two")
+        return [self._spellings.value(self._given, at, part) for part in match.groups()]
+
+    def _lists(self, rows: _Places, texts: Sequence[str]) -> list[Any]:
+        if all(text.startswith(OPENING) for text in texts):
+            return self._spellings.values(self._results, rows, texts)
+        return list(map(self._list, rows, texts))
+
+    def _list(self, at: int, text: str) -> Any:
+        if text.startswith(OPENING):
+            return self._spellings.value(self._results, at, text)
+        if _GROUPED.fullmatch(text):
+            raise CellError(self._results, at, f"{text!r} can be one number or several: write [1, 2] for several")
+        parts = list(filter(None, _BETWEEN.split(text)))
+        return self._spellings.values(self._results, [at] * len(parts), parts)
+
+
+def _with_keys(keys: Sequence[Any], values: Sequence[Any]) -> list[Any]:
+    return [value if key == "" else [key, value] for key, value in zip(keys, values, strict=True)]
+
+
+def are_transactions(values: Sequence[Any]) -> bool:
+    """Whether each value is a list of micro-operations."""
+    if set(map(type, values)) - {list}:
+        return False
+    micros = list(itertools.chain.from_iterable(values))
+    return set(map(type, micros)) <= {list} and set(map(len, micros)) <= {3}

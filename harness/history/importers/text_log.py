@@ -1,0 +1,246 @@
+"""Reads the text that Jepsen prints: ``history.txt``, ``jepsen.log`` and the logs of its oldest tests.
+
+An operation is ``PROCESS :type :f VALUE ERROR``, separated by tabs. In a log the time and the name of the logger come
+before it, and other messages between operations. There are no indices, and the time of a log only shows whether its
+lines are in order.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import itertools
+import re
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
+from typing import Any, Final
+
+import numpy as np
+
+from quorumquake.harness.core.op import FAIL, INFO, Op, OpType
+from quorumquake.harness.history.dialect import Dialect
+from quorumquake.harness.history.format import Block, Malformed, make_block
+from quorumquake.harness.history.importers.edn import END, Closed, EdnError, Unfinished, read_value
+from quorumquake.harness.history.importers.edn_columns import read_columns
+from quorumquake.harness.history.importers.entries import NO_TIMES, complete, parse_map
+from quorumquake.harness.history.other_fields import Moment
+from quorumquake.harness.history.source import Source
+
+_LEVEL: Final = rb"(?:[^\t\n]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\s"
+_LOGGED: Final = rb"(?:" + _LEVEL + rb"[^\t\n]*?jepsen[\w.$]{0,200}+(?:\s+-|:)\s+)?"
+_ENTRY: Final = re.compile(_LOGGED + rb"(:?\w[^\s:]*)\s+(:(?:invoke|ok|fail|info))\s+(:\S+)(\t|\s)\s*(.*)", re.DOTALL)
+# The same for many lines: the logger, the head, the value, and the rest from a tab on. Any other line has none of them.
+_IN_LINES: Final = rb"(" + _LOGGED + rb")(:?\w[^ \t-\r:]*\s+:(?:invoke|ok|fail|info)\s+:\S+\s+)([^\t\n]*+)(.*+)\n"
+_LINES: Final = re.compile(_IN_LINES.replace(rb"\s", rb"[^\S\n]") + rb"|.*\n|.+")
+_MESSAGE: Final = re.compile(_LEVEL + rb"(?!.*\t:)", re.DOTALL)
+_STAMP: Final = re.compile(rb"(?:[A-Z]+ +\[)?(\d{4})-(\d\d)-(\d\d)[ T](\d\d):(\d\d):(\d\d)[,.](\d{3})")
+_MISSHAPEN: Final = "not a line of Jepsen's log: PROCESS, :type, :f and a value, separated by tabs"
+_NUMBER: Final = re.compile(rb"0|[1-9]\d{0,5}")  # ``Dialect`` gives higher ones to clients with names
+_WORD: Final = re.compile(rb"\t:([\w-]+)\s*")
+
+
+class TextLog:
+    """The text that Jepsen prints.
+
+    ``nil`` is the value of a read without an answer, and ``[a b]`` that of a compare-and-set from a to b. In the oldest
+    logs an ``:info`` has the error ``:timed-out`` instead of a value.
+    """
+
+    title = "Jepsen's text log"
+    foreign = True
+
+    def __init__(self, dialect: Dialect) -> None:
+        self._dialect = dialect
+        self.dialect: Dialect | None = dialect
+        self._may_continue = False  # the next line may continue an error or a message
+
+    @staticmethod
+    def matches(sample: bytes) -> bool:
+        """Whether a file that begins like this has this format."""
+        first = sample.lstrip().partition(b"\n")[0]
+        return _ENTRY.match(first) is not None or _MESSAGE.match(first) is not None
+
+    def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
+        """See ``Format``. An incomplete last line becomes a warning."""
+        del time
+        source.assume(NO_TIMES)
+        end = start  # of the last span
+        for text in source.line_blocks(start):
+            lines = _Lines(text, first)
+            count, problem = self._read_unusual(lines, source)
+            kept = [at for at in range(count) if at not in lines.skipped] if lines.skipped else range(count)
+            if ops := self._place(lines, kept):
+                ends = start + lines.borders[1:][kept if lines.skipped else slice(count)]
+                yield make_block(ops, end, np.diff(ends, prepend=end))
+                first, end = first + len(ops), int(ends[-1])
+            if problem is not None and lines.line(count).endswith(b"\n"):
+                raise Malformed(start + int(lines.borders[count]), problem)
+            if problem is not None:
+                source.warn_of_incomplete_line()
+            start += len(text)
+
+    def _read_unusual(self, lines: _Lines, source: Source) -> tuple[int, str | None]:
+        """Read the unusual lines one by one. Return the number of lines before the first problem, and the problem."""
+        for before, at in itertools.pairwise([-1, *lines.unusual, len(lines.ops)]):
+            if before + 1 < at:  # there are usual lines between them
+                self._dialect.numbered(max(lines.processes[before + 1 : at]))
+                self._may_continue = bool(lines.rests[at - 1]) and lines.ops[at - 1].type in (FAIL, INFO)
+            if at == len(lines.ops):
+                break
+            line = lines.loggers[at] = lines.line(at)
+            try:
+                if self._is_other(line, source):
+                    lines.skipped.add(at)
+                else:
+                    lines.ops[at] = self.op(line, lines.first + at - len(lines.skipped))
+            except ValueError as error:
+                return at, str(error)
+        return len(lines.ops), None
+
+    def _place(self, lines: _Lines, kept: Sequence[int]) -> list[Op]:
+        """Return the operations in these lines with their indices, and note the times of the log."""
+        ops = [lines.ops[at] for at in kept]
+        for index, op in enumerate(ops if lines.skipped else (), lines.first):
+            op.index = index
+        for at in itertools.compress(kept, map(lines.loggers.__getitem__, kept)):
+            if stamp := _STAMP.match(lines.loggers[at]):
+                self._dialect.fields.moments[lines.ops[at].index] = _moment(stamp.groups())
+        return ops
+
+    def _is_other(self, line: bytes, source: Source) -> bool:
+        """Whether the line is no operation: it is blank, another message, or continues the text before it."""
+        match = _ENTRY.match(line)
+        if match is not None:
+            self._may_continue = match[2] in (b":fail", b":info") and b"\t" in match[5]
+            return False
+        if not line.strip():
+            return True
+        if not line.endswith(b"\n"):
+            raise ValueError(_MISSHAPEN)
+        if _MESSAGE.match(line):
+            source.assume("other messages of the log skipped")
+            self._may_continue = True
+        return self._may_continue
+
+    def op(self, text: bytes, index: int) -> Op:
+        """See ``Format``.
+
+        Raises:
+            ValueError: the line is not an operation.
+        """
+        match = _ENTRY.match(text, self.lead(text))
+        if match is None:
+            raise ValueError(_MISSHAPEN)
+        process, entry_type, f = (_only_value(column) for column in match.groups()[:3])
+        fields = {"process": process, "type": entry_type, "f": f}
+        may_fail = entry_type in (FAIL, INFO)
+        value, error = _split(match[5].rstrip(), tabs=match[4] == b"\t", may_fail=may_fail)
+        if error:
+            fields |= {"value": _only_value(value), "error": _error(error)}
+        else:
+            fields["error" if entry_type == INFO and value.startswith(b":") else "value"] = _only_value(value)
+        return complete(parse_map(fields), index, self._dialect)
+
+    def lead(self, text: bytes) -> int:
+        """See ``Format``. The operation is in the last line of its span."""
+        return text.rstrip().rfind(b"\n") + 1
+
+
+class _Lines:
+    """Many lines, of which the usual ones are read together: their client has a number, and JSON can spell their value.
+
+    Attributes:
+        first: the index of the first operation.
+        borders: where the lines begin, and where the last one ends.
+        loggers: for each line what stands before its operation.
+        rests: what stands behind its value.
+        processes: its process, if it is usual.
+        ops: its operation, if it is usual.
+        unusual: the other lines, which have a placeholder in ``ops``.
+        skipped: those that have turned out to be no operations.
+    """
+
+    def __init__(self, text: bytes, first: int) -> None:
+        self._text, self.first = text, first
+        ends = np.flatnonzero(np.frombuffer(text, np.uint8, len(text) - 1) == ord("\n")) + 1
+        self.borders = np.concatenate([[0], ends, [len(text)]])
+        found = _LINES.findall(text)
+        self.loggers, heads, columns, self.rests = (list(map(itemgetter(at), found)) for at in range(4))
+        known = {head: _head(head) for head in set(heads)}
+        # An ``:info`` may have its error in place of the value.
+        decoded = read_columns([column for column in dict.fromkeys(columns) if column and column[0] != ord(":")])
+        values = list(map(decoded.get, columns, itertools.repeat(END)))
+        parts = list(map(known.__getitem__, heads))
+        self.processes, types, names = (list(map(itemgetter(at), parts)) for at in range(3))
+        unusual = {at for at, value in enumerate(values) if value is END}
+        unusual.update(itertools.compress(itertools.count(), map((-1).__eq__, self.processes)))
+        errors: list[Any] = [None] * len(found)
+        for at in itertools.compress(itertools.count(), self.rests):
+            if parts[at][3] and at not in unusual:
+                errors[at] = _usual_error(self.rests[at])
+            else:
+                unusual.add(at)
+        self.ops = list(
+            map(Op, itertools.count(first), itertools.repeat(0), self.processes, types, names, values, errors)
+        )
+        self.unusual, self.skipped = sorted(unusual), set[int]()
+
+    def line(self, at: int) -> bytes:
+        """Return a line."""
+        return self._text[self.borders[at] : self.borders[at + 1]]
+
+
+@functools.lru_cache(maxsize=4096)
+def _head(text: bytes) -> tuple[int, OpType, str, bool]:
+    """Return the process, the type, f, and whether a tab follows. The process is -1 if the head is unusual."""
+    with contextlib.suppress(ValueError):
+        if (match := _ENTRY.match(text)) and _NUMBER.fullmatch(match[1]):
+            return int(match[1]), _only_value(match[2]), _only_value(match[3]), match[4] == b"\t"
+    return -1, INFO, "", False
+
+
+def _usual_error(text: bytes) -> str | list[Any] | None:
+    """Return the error behind a value as ``Op`` has it."""
+    if word := _WORD.fullmatch(text):
+        return word[1].decode()
+    error = _error(text.strip()) if text.strip() else None
+    return error if error is None or isinstance(error, (str, list)) else [error]
+
+
+@functools.lru_cache(maxsize=1)  # lines of one millisecond share it
+def _moment(stamp: tuple[bytes, ...]) -> Moment:
+    return Moment("log", int(b"".join(stamp)))
+
+
+def _split(text: bytes, *, tabs: bool, may_fail: bool) -> tuple[bytes, bytes]:
+    """Return the value and the error. Where blanks have replaced the tabs, the error follows the first value."""
+    if tabs or not may_fail:
+        value, _, error = text.partition(b"\t")
+        return value, error.strip()
+    _, end = _next_value(text, 0)
+    return text[:end], text[end:].strip()
+
+
+def _error(text: bytes) -> Any:
+    """Return an error: one value, or any text, such as the message of an exception."""
+    try:
+        return _only_value(text)
+    except ValueError:
+        return text.decode("utf-8", "replace")
+
+
+def _only_value(text: bytes) -> Any:
+    value, end = _next_value(text, 0)
+    if value is END or _next_value(text, end)[0] is not END:
+        raise ValueError("a column must have one value")
+    return value
+
+
+def _next_value(text: bytes, at: int) -> tuple[Any, int]:
+    try:
+        value, end = read_value(text + b" ", at)
+    except (EdnError, Unfinished) as error:
+        raise ValueError(str(error) or "not EDN: a value does not end") from None
+    if value is not END and isinstance(value, Closed):
+        raise ValueError("not EDN: a bracket closes nothing")
+    return value, end

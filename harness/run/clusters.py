@@ -1,0 +1,151 @@
+"""Makes the cluster that ``--cluster`` names, and the service above it. Nothing is started yet."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake.cluster.api import Capability, Cluster
+from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.hosts.listed.file import read_hosts
+from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.service import RemoteService, ServiceCluster
+from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.cluster.sql.cluster import SqlCluster
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.library import require_access
+from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.harness.check.claims import session_of
+from quorumquake.harness.config.option_types import ASGI, NONE
+from quorumquake.harness.config.options import RUNNING, UNNAMED_HOSTS, RunSpec
+from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.history.faults import OF_DISKS
+from quorumquake.nemesis.own_faults import OWN
+from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, NEMESES
+
+_NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
+
+
+def make_cluster(spec: RunSpec) -> Cluster:
+    """Make the cluster of a run.
+
+    Raises:
+        UsageError: there is no such bug, or the service does not go together with the cluster.
+    """
+    if spec.bug is not None and spec.bug not in BUGS:
+        raise unknown_name("bug", spec.bug, BUGS)
+    proxy = Proxy() if {CONNECTION_CUT, CLIENT_PARTITION} & set(spec.nemesis) else None  # it costs time
+    if spec.target:
+        return _with_service(spec, proxy)
+    cluster = _cluster_of(spec, proxy)
+    if links := getattr(cluster, "client_links", None):  # TiKV on any hosts
+        links.proxy = proxy
+    return cluster
+
+
+def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Any:
+    if spec.hosts and spec.cluster_choice.in_kubernetes:
+        raise UsageError("on Kubernetes the nodes are found by their labels: omit --hosts")
+    cluster = _without_hosts(spec, proxy)
+    if not spec.hosts:
+        return cluster
+    if spec.hosts == UNNAMED_HOSTS:
+        raise UsageError("this run had a hosts file, which a run folder cannot name: give --hosts again")
+    if not isinstance(cluster, ExternalCluster):
+        raise UsageError(f"--hosts needs {RUNNING}")
+    from quorumquake.cluster.with_hosts import ClusterWithHosts  # noqa: PLC0415 (only needed here)
+
+    return ClusterWithHosts(cluster, Path(spec.hosts))
+
+
+def _without_hosts(spec: RunSpec, proxy: Proxy | None) -> Cluster:
+    zones = Zones.of(spec.zones, spec.round_trips, spec.client_zone)
+    if zones and spec.cluster_choice.kind not in ("sim", "docker"):
+        raise UsageError("--zones needs --cluster sim or --cluster docker")
+    match spec.cluster_choice.kind:
+        case "sim":
+            bugs = frozenset({spec.bug} if spec.bug else ())
+            streams = Streams(spec.seed).below("cluster", *(["timing", spec.timing] if spec.timing else []))
+            return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency, deep=spec.deep, zones=zones)
+        case "docker":
+            return _in_docker(spec).in_zones(zones)
+        case "k8s":
+            return _in_kubernetes(spec, proxy)
+        case "sql":
+            return SqlCluster(session_of(spec), proxy)
+        case "pd" | "unknown":  # it refuses all URLs but its own
+            return ExternalCluster(spec.cluster, spec.client, proxy, _access_of(spec))
+        case "none":
+            return ExternalCluster("", spec.client, proxy)
+
+
+def _access_of(spec: RunSpec) -> Access:
+    if not spec.hosts or spec.hosts == UNNAMED_HOSTS:
+        return Access.of(spec)
+    access = Access.of(spec).knowing(read_hosts(Path(spec.hosts)).names())
+    require_access(spec.client, access)
+    return access
+
+
+def _in_docker(spec: RunSpec) -> Any:
+    from quorumquake.cluster.tikv_in_docker import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
+
+    if spec.docker is not None:
+        disks = spec.docker.disks or any(name in OF_DISKS for name in spec.nemesis)
+        return DockerCluster.new(
+            dataclasses.replace(spec.docker, disks=disks), client=spec.client, upgrade_to=spec.upgrade_to
+        )
+    return DockerCluster.existing(spec.cluster_choice.place, spec.client)
+
+
+def _in_kubernetes(spec: RunSpec, proxy: Proxy | None) -> Any:
+    from quorumquake.cluster.tikv_in_kubernetes import KubernetesCluster  # noqa: PLC0415 (only needed here)
+
+    if not spec.image:
+        raise UsageError(f"only a file names {spec.cluster}: give --image to allow a run there")
+    return KubernetesCluster(spec, proxy)
+
+
+def _with_service(spec: RunSpec, proxy: Proxy | None) -> Any:
+    """Make the cluster together with the service above it. The proxy stands before the service."""
+    if spec.uses_sql:
+        raise UsageError("a service uses its SQL database by itself: omit --cluster if you give --target")
+    cluster = _cluster_of(spec, None)
+    if not spec.target.startswith(ASGI):
+        if isinstance(cluster, SimCluster):
+            raise UsageError("a service at a URL cannot use --cluster sim; run it there with --target asgi:MODULE:APP")
+        return ServiceCluster(spec.target, RemoteService(spec.target, cluster.clock, proxy), cluster)
+    if not isinstance(cluster, SimCluster):
+        raise UsageError(f"--target {ASGI}MODULE:APP runs the service in the simulation; it needs --cluster sim")
+    from quorumquake.cluster.sim.service import SimService  # noqa: PLC0415 (slow, and only needed here)
+
+    streams = Streams(spec.seed).below("service")
+    return ServiceCluster(spec.target, SimService(spec.target.removeprefix(ASGI), cluster, streams), cluster)
+
+
+def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
+    """Return the nemeses that ``--nemesis`` names, with the own faults of a hosts file as the nemesis calls them.
+
+    Raises:
+        UsageError: the file is wrong, or the faults are not named one by one.
+    """
+    own = read_hosts(Path(path)).faults
+    if taken := [name for name in own if name in (*NEMESES, ALL, NONE)]:
+        raise UsageError(f"{path}: [faults.{taken[0]}] has the name of one of quorumquake's faults: choose another")
+    if names is None or ALL in names:
+        some = ",".join(own or ("partition", "kill", "pause"))
+        raise UsageError(f"with --hosts, name each fault that you allow, such as --nemesis {some}")
+    require_names("nemesis", [name for name in names if name not in NEMESES], [*own, *NEMESES])
+    return tuple(OWN + name if name in own else name for name in names)
+
+
+def obstacle(workload: Any, cluster: Cluster) -> str:
+    """Return why a workload, or its class, cannot run on this cluster; empty if it can."""
+    capabilities = cluster.capabilities()
+    found = [capabilities.get(need, _NO_SERVICE) for need in getattr(workload, "needs", ())]
+    lacking = [capability for capability in found if not capability.available]
+    return lacking[0].reason if lacking else ""

@@ -1,0 +1,280 @@
+"""Plans a run: resolves its options, makes the objects that take part, and draws the faults. Nothing is started yet."""
+
+from __future__ import annotations
+
+import dataclasses
+import secrets
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.checkers.models import require_known
+from quorumquake.cluster.service import SERVICE
+from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.cluster.tikv import pipelining
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.library import (
+    CLIENT_GO,
+    LibraryChoice,
+    choose_library,
+    describe_library,
+    require_access,
+)
+from quorumquake.harness.check.claims import for_database
+from quorumquake.harness.check.files import require_models
+from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.config.epoch_sizes import require_epochs
+from quorumquake.harness.config.given_options import cluster_in, read_options, run_fields, use_replacements
+from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
+from quorumquake.harness.core.interfaces import HasModes, StreamsChecks, Workload
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.traces import TRACEPARENT
+from quorumquake.harness.features.deep.feature import deep_defaults, elections_of, keeps_settings, require_depth
+from quorumquake.harness.run.clusters import faults_on_hosts, make_cluster, obstacle
+from quorumquake.harness.system.version import own_version
+from quorumquake.nemesis import short_runs
+from quorumquake.nemesis.clock_faults import StaleLease
+from quorumquake.nemesis.registry import ALL, FAULTS, Selection, expand, names_of, select
+from quorumquake.nemesis.restraint import narrow, require_allowed
+from quorumquake.nemesis.schedule import Schedule, complete_schedule, draw_schedule, shortest_limit_ns
+from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.upgrade import UpgradePlan
+from quorumquake.workloads.http import Http
+from quorumquake.workloads.parts.client import Keyspace
+from quorumquake.workloads.parts.modes import Modes
+from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistake_option, options_in_file
+from quorumquake.workloads.parts.registry import workload_options as resolve_options
+
+_FIXES_LENGTH: Final = frozenset(("time-limit", "target", "epoch-size"))
+MODES: Final = ("locks", "commit", "read-from", "staleness")  # the options about transactions
+
+
+class Plan(msgspec.Struct):
+    """A run that is ready to start. ``run_id`` is a part of the keys that the workload uses.
+
+    The ids of its traces follow from ``trace_seed``, which is empty if it sends none.
+    """
+
+    spec: RunSpec
+    run_id: str
+    cluster: Any
+    workload: Workload
+    selection: Selection
+    schedule: Schedule
+    trace_seed: str = ""
+
+
+def plan_run(spec: RunSpec) -> Plan:
+    """Make the cluster and the workload, and draw the fault schedule.
+
+    Raises:
+        UsageError: the options do not fit together.
+        EnvironmentFailure: the cluster cannot have one of the faults, or an SQL database does not answer.
+    """
+    require_depth(spec)
+    require_epochs(spec)
+    run_id = "sim" if spec.simulated else secrets.token_hex(6)
+    workload = make_workload(spec.workload, spec.workload_options, run_id)
+    if spec.target and SERVICE not in getattr(workload, "needs", ()):
+        raise UsageError(f"--target is for the workload http, not for {spec.workload}")
+    pipelining.check_options(spec, getattr(workload, "usual_locks", ""))
+    if spec.uses_library:
+        require_access(spec.client, Access.of(spec))
+    cluster = make_cluster(spec)
+    if reason := obstacle(workload, cluster):
+        raise UsageError(f"the workload {spec.workload} cannot run here: {reason}")
+    _require_models(spec, workload)
+    if spec.uses_sql:
+        spec = for_database(spec, workload)
+        cluster = make_cluster(spec)
+    set_modes(workload, spec)
+    is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
+    needs_overlap = is_drawn and spec.concurrency > 1 and getattr(workload, "has_transactions", False)
+    spec = dataclasses.replace(spec, needs_overlap=needs_overlap)
+    if spec.fail_fast and not isinstance(workload, StreamsChecks):
+        raise UsageError(f"--fail-fast does not work with {spec.workload}, which has no streaming checker")
+    if spec.fail_fast and spec.accepted:
+        raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
+    if spec.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in spec.nemesis:
+        raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
+    selection = select(spec.nemesis, cluster.capabilities(), cluster.nodes)
+    spec = _fitted(spec)
+    kinds = tuple(kind for kind in selection.kinds if names_of([kind])[0] in spec.nemesis)
+    selection = msgspec.structs.replace(selection, kinds=kinds) if spec.left_out else selection
+    topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
+    schedule = _schedule_of(spec, selection, topology)
+    if spec.is_guest:
+        schedule = _on_hosts(spec, schedule, cluster, Keyspace(workload.name, run_id))
+    if spec.upgrade_to and spec.docker:
+        upgrade = UpgradePlan.of(spec.docker.version, spec.upgrade_to, topology, spec.time_limit_ns)
+        schedule = msgspec.structs.replace(schedule, upgrade=upgrade)
+    return Plan(spec, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id))
+
+
+def _fitted(spec: RunSpec) -> RunSpec:
+    """Leave out the faults of ``all`` for which the run has no time. A stored run keeps its choice."""
+    if not spec.unnamed or spec.left_out or spec.faults is not None:
+        return spec
+    election_ns = short_runs.QUICK_ELECTION_NS if spec.deep and not keeps_settings(spec) else short_runs.ELECTION_NS
+    stream = Streams(spec.seed)("left out")
+    left_out = short_runs.choose_left_out(
+        spec.nemesis, spec.unnamed, stream, limit_ns=spec.time_limit_ns, election_ns=election_ns
+    )
+    kept = tuple(name for name in spec.nemesis if name not in left_out)
+    return dataclasses.replace(spec, nemesis=kept, left_out=left_out, unnamed=spec.unnamed if left_out else ())
+
+
+def _start_traces(workload: Workload, spec: RunSpec, run_id: str) -> str:
+    """Give a workload that sends traces their seed, and return it. Only a simulated run repeats its ids."""
+    if not isinstance(workload, Http) or workload.service.has_header(TRACEPARENT):
+        return ""
+    workload.trace_seed = f"{run_id}-{spec.seed}-{spec.timing}" if spec.simulated else run_id
+    return workload.trace_seed
+
+
+def _require_models(spec: RunSpec, workload: Workload) -> None:
+    """Raise a UsageError if the run could not decide the models of ``--model``."""
+    if not spec.model:
+        return
+    require_known(spec.model)
+    kind = getattr(workload, "kind", None)
+    if kind is None:
+        raise UsageError(f"the workload {spec.workload} is not judged by consistency models; omit --model")
+    require_models(spec.model, kind)
+    if spec.fail_fast:
+        raise UsageError("--fail-fast does not go together with --model: it checks the claim of the workload")
+
+
+def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology) -> Schedule:
+    """Return the faults that a scenario names, or draw them."""
+    if spec.faults is None:
+        if spec.simulated:
+            _require_time(spec, selection.kinds, topology)
+        streams = Streams(spec.seed).below("nemesis")
+        schedule = draw_schedule(
+            selection.kinds,
+            topology,
+            streams,
+            interval_ns=spec.interval_ns,
+            limit_ns=spec.time_limit_ns,
+            calm_start=spec.simulated,
+            elections=elections_of(spec),
+            calm_end_ns=short_runs.calm_end_ns(spec.time_limit_ns) if spec.left_out else 0,
+        )
+        schedule = short_runs.tightened(schedule) if spec.left_out else schedule
+        return schedule.with_parameters(StaleLease.kind, back_ms=round(spec.lease_step_s * 1000))
+    for fault in spec.faults:
+        if fault.kind in selection.skipped:
+            raise EnvironmentFailure(f"the fault {fault.kind} is not available here: {selection.skipped[fault.kind]}")
+    return complete_schedule(spec.faults, topology, spec.time_limit_ns)
+
+
+def _on_hosts(spec: RunSpec, schedule: Schedule, cluster: Any, keys: Keyspace) -> Schedule:
+    """Keep the faults within what the hosts file allows, and tell the cluster what they will need."""
+    if spec.faults is None:
+        schedule = narrow(schedule, cluster.hosts_file, spec.interval_ns)
+    else:
+        require_allowed(schedule, cluster.hosts_file)
+    needs = {need for fault in schedule.faults for need in FAULTS[fault.kind].needs}
+    cluster.expect(needs, (keys.start, keys.end) if spec.uses_library else (b"", b""))
+    return schedule
+
+
+def _require_time(spec: RunSpec, kinds: Sequence[str], topology: Topology) -> None:
+    """Raise a UsageError if the run is too short to have a fault of each kind: it could not end as valid."""
+    shortest_s = shortest_limit_ns(kinds, topology) / SECOND
+    if kinds and spec.time_limit_s < shortest_s:
+        what = f"{len(kinds)} kinds of faults" if len(kinds) > 1 else f"the fault {kinds[0]}"
+        raise UsageError(
+            f"--time-limit {spec.time_limit_s:g}s is too short for {what}: "
+            f"use at least {shortest_s:g}s, or fewer faults with --nemesis"
+        )
+
+
+def set_modes(workload: Workload, spec: RunSpec) -> None:
+    """Let the transactions of a workload lock, commit and read as the run asks for.
+
+    Raises:
+        UsageError: the workload has no transactions, or the client library cannot do it.
+    """
+    if isinstance(workload, HasModes) and workload.has_transactions:
+        workload.modes = Modes.of(spec, workload.usual_locks)
+    elif names := [f"--{name}" for name in MODES if getattr(spec, RUN[name].field) != RUN[name].off]:
+        raise UsageError(f"{names[0]} is for transactions, and the workload {spec.workload} has none")
+    if not spec.simulated and not spec.uses_sql and spec.client == "tikv-client":
+        for name in ("commit", "read-from"):
+            mode = getattr(spec, RUN[name].field)
+            if mode != RUN[name].off:
+                raise UsageError(f"--{name} {mode} does not work with tikv-client; add --client client-go")
+
+
+def used_client(spec: RunSpec) -> str:
+    """Return `` with client-go 2.0.8`` and the like, or how an SQL database is used; else nothing."""
+    if spec.server:
+        return f" ({spec.server}, {spec.isolation}{f', {spec.locks} locks' if spec.locks else ''})"
+    reason = f" ({spec.client_reason})" if spec.client_reason else ""
+    return f" with {describe_library(spec.client)}{reason}" if spec.uses_library else ""
+
+
+def make_spec(workload: str, workload_options: Mapping[str, Any] | None = None, **options: Any) -> RunSpec:
+    """Make the spec of a run. Options have the same defaults as on the command line.
+
+    Args:
+        workload: the name of the workload.
+        workload_options: options of the workload.
+        options: options of ``quorumquake run``, with underscores: ``seed=7, bug="unsynced-log", time_limit="2m"``.
+
+    Raises:
+        UsageError: a name or a value is wrong.
+    """
+    return spec_of(workload, {**read_options(options, RUN | SERVERS), "workload-opt": workload_options or {}}, {})
+
+
+def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) -> RunSpec:
+    """Make the spec of a run from the options of the command line and, where it has none, of the TOML file.
+
+    Raises:
+        UsageError: a name or a value is wrong.
+    """
+    typed, file = use_replacements(workload, typed), use_replacements(workload, file)
+    file["workload-opt"] = options_in_file(workload, file["workload-opt"])
+    if str(bug := typed.get("bug") or file.get("bug")).startswith(APPLICATION):  # works on every cluster
+        options = {**typed.get("workload-opt", {}), **mistake_option(workload, str(bug))}
+        typed, file = ({name: value for name, value in given.items() if name != "bug"} for given in (typed, file))
+        typed["workload-opt"] = options
+    if (chosen := {**file, **typed}).get("deep"):
+        file = deep_defaults(workload, new_servers=cluster_in(chosen).new_servers) | file
+    fields = run_fields(typed, file)
+    cluster, bug, names = parse_cluster(fields["cluster"]), fields["bug"], fields["nemesis"]
+    if bug is not None and bug not in BUGS:
+        raise unknown_name("bug", bug, BUGS)
+    if fields["hosts"]:
+        names = faults_on_hosts(fields["hosts"], names)
+    if cluster.in_kubernetes:
+        if ALL in (names or ()):
+            raise UsageError("on Kubernetes, name each fault that you allow, such as --nemesis partition,kill,pause")
+        fields["client"] = fields["client"] or CLIENT_GO  # the image has it
+        fields["image"] = fields["image"] or (
+            f"quorumquake:{own_version().partition('+')[0]}" if "cluster" in typed else ""
+        )
+    if names is None:
+        names = BUGS[bug].needs if bug else (ALL,) if cluster.owned else ()
+    if fields["client"] is None:
+        chosen = choose_library() if not fields["target"] else LibraryChoice(RUN["client"].off)
+        fields |= {"client": chosen.name, "client_reason": chosen.reason}
+    fields["workload_options"] = resolve_options(workload, fields["workload_options"])
+    fields["accepted"] = read_known(Path(fields["known"])) if fields["known"] else ()
+    # Elections of a real cluster take up to 20 s, so one minute may be too short for a verdict.
+    fields["extends"] = cluster.owned and not cluster.simulated and not _FIXES_LENGTH & {*typed, *file}
+    spec = RunSpec(workload=workload, **{**fields, "nemesis": ()})
+    if ALL not in names:
+        return dataclasses.replace(spec, nemesis=expand(names, {}))
+    made = make_cluster(spec)
+    nemesis = expand(names, made.capabilities(), made.nodes)
+    unnamed = tuple(name for name in nemesis if name not in names) if cluster.owned and not cluster.simulated else ()
+    return dataclasses.replace(spec, nemesis=nemesis, unnamed=unnamed)

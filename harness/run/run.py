@@ -1,0 +1,106 @@
+"""Carries out a planned run: records it, judges the history, writes the results and the report.
+
+Whatever fails on the way, the operations recorded until then are judged: an anomaly counts more than the failure.
+"""
+
+from __future__ import annotations
+
+import traceback
+from pathlib import Path
+
+import msgspec
+
+from quorumquake.harness.check.claims import claim_of
+from quorumquake.harness.check.stored_run import read_results, write_spec
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.harness.core.verdict import Results, code_of
+from quorumquake.harness.core.watcher import Watcher
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder, open_entries
+from quorumquake.harness.run.live import record_run
+from quorumquake.harness.run.plan import Plan
+from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.harness.run.stored import history_of, judge_recorded
+from quorumquake.harness.system.garbage import no_garbage_collection
+from quorumquake.reports.html import write_report
+
+
+class Finished(msgspec.Struct):
+    """A run that has ended. ``failure`` is the error that ended it early, in one sentence."""
+
+    folder: RunFolder
+    results: Results
+    history: History
+    code: ExitCode
+    failure: str = ""
+
+
+def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
+    """Carry out a plan: record, judge, report.
+
+    Raises:
+        EnvironmentFailure: there is no place to write, or the cluster failed before the first operation.
+    """
+    spec, watcher = plan.spec, watcher or Watcher()
+    folder = RunFolder.create(Path(spec.out), plan.workload.name, f"seed{spec.seed}")
+    watcher.say(f"recording to {folder.path}")
+    if not spec.cluster_choice.in_kubernetes:
+        return run_here(plan, folder, watcher)
+    from quorumquake.harness.run.kubernetes import run_in_job  # noqa: PLC0415 (only needed here)
+
+    run_in_job(plan, folder, watcher.say)
+    results = read_results(folder)
+    return Finished(folder, results, history_of(folder, spec), ExitCode(results.exit_code), results.failure)
+
+
+def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
+    """Do the same in this process, and in an empty folder."""
+    spec = plan.spec
+    write_spec(folder, spec, plan.cluster, plan.trace_seed)
+    claim = claim_of(spec, plan.workload)
+    folder.write_json(folder.results, Results(stage="running", workload=spec.workload, claim=claim))
+    recorded = record_run(plan, folder, watcher)
+    watcher.say("checking the history")
+    results, history = judge_recorded(folder, interrupted=recorded.interrupted)
+    results.warnings += recorded.warnings
+    failure = recorded.failure or faults_left(spec, folder)
+    _note_failure(results, failure)
+    try:
+        write_spec(folder, spec, plan.cluster, plan.trace_seed)  # again: the cluster can describe more of itself now
+        folder.write_json(folder.results, results)
+        if spec.faults is not None:
+            write_scenario(folder.scenario, scenario_of(spec, plan.schedule, results))
+        with no_garbage_collection():  # it would spend 0.3 s on the objects of pandas and matplotlib
+            write_report(folder, history)
+    except Exception as error:  # noqa: BLE001 (the verdict is still reported)
+        failure = failure or error
+        _note_failure(results, failure)
+    if failure and describe(failure)[1] == ExitCode.INTERNAL:
+        traceback.print_exception(failure)
+    return Finished(folder, results, history, ExitCode(results.exit_code), results.failure)
+
+
+def _note_failure(results: Results, failure: Exception | None) -> None:
+    """Add a failure to the results. For the exit code, an anomaly counts more than it, and it more than the rest."""
+    if failure is not None:
+        results.failure, code = describe(failure)
+        results.exit_code = worst_code([code_of(results.valid), code])
+
+
+def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
+    """An error if the cluster goes on running, and the journal has faults that may still be in force."""
+    left = open_entries(folder.journal) if spec.cluster_choice.kept or spec.is_guest else []
+    if not left:
+        return None
+    kinds = ", ".join(dict.fromkeys(entry.fault for entry in left))
+    if spec.cluster_choice.in_kubernetes:
+        return EnvironmentFailure(f"these faults were not seen to end: {kinds}. Their leases end them; check the pods")
+    if spec.hosts:
+        heal = f"`quorumquake cluster heal --hosts {spec.hosts}`"
+        return EnvironmentFailure(
+            f"these faults were not seen to end: {kinds}. Their leases end them; to be sure, run {heal}"
+        )
+    return EnvironmentFailure(
+        f"these faults may still be in force on {spec.cluster}: {kinds}. Run `quorumquake cluster heal {folder.path}`"
+    )

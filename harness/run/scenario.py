@@ -1,0 +1,261 @@
+"""Scenarios: a run as a TOML file that people read and edit.
+
+The options of the run come first, as in ``quorumquake.toml``. The operations follow, unless the workload draws them.
+Then come the faults. docs/scenarios.md describes the file.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, get_args
+
+import msgspec
+
+from quorumquake.cluster.api import Locks, ReadFrom
+from quorumquake.harness.config.given_options import cluster_in, read_options
+from quorumquake.harness.config.option_types import DURATION, MOMENT, choice, whole_number
+from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.config.toml_file import read_toml, toml_value
+from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
+from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.core.planned import PlannedFault, PlannedOp
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
+from quorumquake.harness.history.run_folder import open_regular, write_whole
+from quorumquake.harness.run.plan import spec_of
+from quorumquake.harness.system.version import own_version
+from quorumquake.nemesis.fault import LastingFault
+from quorumquake.nemesis.registry import FAULTS, names_of
+from quorumquake.nemesis.schedule import Schedule
+from quorumquake.workloads.parts.modes import MIXED_COMMITS
+from quorumquake.workloads.parts.registry import make_workload
+
+FORMAT: Final = 1
+# The list of faults replaces the first three. A scenario does not depend on the folder where it was recorded.
+_NOT_IN_FILE: Final = ("nemesis", "nemesis-interval", "lease-step", "out", "mapping", "known", "hosts", "image")
+_OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name not in _NOT_IN_FILE}
+_MODES: Final = {
+    "locks": choice(*get_args(Locks)),
+    "commit": choice(*MIXED_COMMITS),
+    "read_from": choice(*get_args(ReadFrom)),
+    "staleness_ms": whole_number(0),
+}
+_KEYS: Final = ("scenario", "recorded", "workload", "operations", "faults")  # besides the options
+
+
+class Recorded(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What a scenario says of the run that it was made from.
+
+    Attributes:
+        by: the version of quorumquake.
+        history: the SHA-256 of the history.
+        anomalies: the names of the anomalies that were found.
+    """
+
+    by: str
+    history: str = ""
+    anomalies: tuple[str, ...] = ()
+
+
+class Scenario(msgspec.Struct, frozen=True):
+    """A run that a file describes; ``plan_run(scenario.spec)`` plans it."""
+
+    spec: RunSpec
+    recorded: Recorded | None = None
+
+
+def scenario_of(spec: RunSpec, schedule: Schedule, results: Results | None = None) -> Scenario:
+    """Return the scenario that repeats a run, with its faults written out."""
+    recorded = None
+    if results is not None:
+        names = {*results.anomaly_names(), *(anomaly.name for anomaly in results.accepted())}
+        recorded = Recorded(own_version(), results.history_sha256, tuple(sorted(names)))
+    return Scenario(dataclasses.replace(spec, faults=schedule.faults), recorded)
+
+
+# Writing.
+
+
+def write_scenario(path: Path, scenario: Scenario) -> None:
+    """Write a scenario.
+
+    Raises:
+        EnvironmentFailure: the file cannot be written.
+    """
+    write_whole(path, scenario_text(scenario).encode())
+
+
+def scenario_text(scenario: Scenario) -> str:
+    """Return the content of the file."""
+    spec, recorded = scenario.spec, scenario.recorded
+    lines = ["# Repeat this run: quorumquake run --scenario FILE", f"scenario = {FORMAT}"]
+    if recorded is not None:
+        lines.append(f"recorded = {toml_value(msgspec.to_builtins(recorded))}")
+    lines += ["", f"workload = {toml_value(spec.workload)}"]
+    for name, option in _OPTIONS.items():
+        if (holder := spec if name in RUN else spec.docker) and option.applies(spec.cluster_choice):
+            value = getattr(holder, option.field)
+            if value is not None and value is not False and value not in ("", {}):
+                lines.append(f"{name} = {toml_value(_time(value * SECOND) if option.type is DURATION else value)}")
+    if spec.operations is not None:
+        lines += ["", _list("operations", map(_operation_table, spec.operations))]
+    lines += ["", _list("faults", map(_fault_table, spec.faults or ()))]
+    return "\n".join(lines) + "\n"
+
+
+def _list(name: str, tables: Iterable[Mapping[str, Any]]) -> str:
+    return "\n".join([f"{name} = [", *(f"  {toml_value(table)}," for table in tables), "]"])
+
+
+def _operation_table(op: PlannedOp) -> dict[str, Any]:
+    table = {"at": _time(op.start), "client": op.client, "do": op.f, "value": msgspec.json.encode(op.value).decode()}
+    return {**table, **op.modes}
+
+
+def _fault_table(fault: PlannedFault) -> dict[str, Any]:
+    """Return a fault as people write it: nodes that were drawn without a role stand where the role would."""
+    plan = dict(fault.plan)
+    if plan.get("on") in {"one", "some"}:
+        nodes = plan.pop("nodes")
+        plan["on"] = nodes[0] if len(nodes) == 1 else nodes
+    elif "shape" in plan and plan["on"] == plan["shape"]:
+        del plan["on"]
+    lasting = {"for": _time(fault.duration)} if fault.duration else {}
+    return {"at": _time(fault.start), **lasting, "kind": fault.kind, **plan}
+
+
+def _time(ns: float) -> str:
+    seconds, rest = divmod(round(ns), SECOND)
+    return f"{seconds}.{rest:09}".rstrip("0").rstrip(".") + "s"
+
+
+# Reading.
+
+
+def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
+    """Read a scenario.
+
+    Args:
+        path: the file.
+        typed: options that count more than those in the file. With another cluster, options that have no effect there
+            are left out, and the cluster gets as many stores as the one in the file.
+
+    Raises:
+        UsageError: the file is missing, damaged or of another version, or a value in it is wrong.
+    """
+    content = _load(path)
+    for name in ("nemesis", "nemesis-interval", "lease-step"):
+        if name in typed:
+            raise UsageError(f"--{name} does not go together with --scenario: the faults are in {path}")
+    where = f"{path}: "
+    given = {name: value for name, value in content.items() if name not in _KEYS}
+    options = _for_cluster(read_options(given, _OPTIONS, where, "key"), typed)
+    recorded = _recorded(content, where)
+    kinds = [fault.get("kind") for fault in _tables(content, "faults", where)]
+    options["nemesis"] = names_of(kind for kind in kinds if isinstance(kind, str))
+    spec = spec_of(_workload(content, where), typed, options)
+    operations = _tables(content, "operations", where) if "operations" in content else None
+    return Scenario(
+        dataclasses.replace(
+            spec,
+            faults=_read_faults(_tables(content, "faults", where), spec.time_limit_ns, where),
+            operations=None if operations is None else _read_operations(operations, spec, where),
+        ),
+        recorded,
+    )
+
+
+def _load(path: Path) -> dict[str, Any]:
+    content = read_toml(path, open_regular)
+    if "scenario" not in content:
+        raise UsageError(f"{path} is not a scenario: the line `scenario = {FORMAT}` is missing")
+    if content["scenario"] != FORMAT:
+        raise UsageError(
+            f"{path} has the format {content['scenario']!r}, and quorumquake {own_version()} reads only {FORMAT}"
+        )
+    return content
+
+
+def _workload(content: Mapping[str, Any], where: str) -> str:
+    if not isinstance(workload := content.get("workload"), str):
+        raise UsageError(f'{where}the workload is missing, such as `workload = "bank"`')
+    return workload
+
+
+def _recorded(content: Mapping[str, Any], where: str) -> Recorded | None:
+    try:
+        return msgspec.convert(content.get("recorded"), Recorded | None)
+    except msgspec.ValidationError as error:
+        raise UsageError(f"{where}recorded is wrong: {error}; you can delete this line") from None
+
+
+def _for_cluster(options: dict[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:
+    """Adapt the options of a file to the cluster that the command line asks for."""
+    cluster = cluster_in({**options, **typed})
+    stores = options.get("nodes", options.get("kv"))
+    adapted = {name: value for name, value in options.items() if _OPTIONS[name].applies(cluster)}
+    if stores is not None:  # the faults may name any of them
+        adapted |= {name: stores for name in ("nodes", "kv") if _OPTIONS[name].applies(cluster)}
+    return adapted
+
+
+def _tables(content: Mapping[str, Any], name: str, where: str) -> Sequence[Mapping[str, Any]]:
+    tables = content.get(name)
+    if tables is None:
+        raise UsageError(f"{where}the list of {name} is missing; write `{name} = []` if there are none")
+    if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
+        raise UsageError(f'{where}{name} must be a list of tables, such as `{{ at = "5s", ... }}`')
+    return tables
+
+
+def _read_faults(tables: Sequence[Mapping[str, Any]], limit: int, where: str) -> tuple[PlannedFault, ...]:
+    faults = []
+    for number, table in enumerate(tables, start=1):
+        place = f"{where}fault {number}: "
+        plan = dict(table)
+        kind, start = _take(plan, "kind", place), MOMENT.read(_take(plan, "at", place), f"{place}at")
+        if kind not in FAULTS:
+            raise UsageError(f"{place}{unknown_name('kind', str(kind), FAULTS)}")
+        # Without a duration, a lasting fault ends with the main phase.
+        usual = limit - start if isinstance(FAULTS[kind], LastingFault) else 0
+        duration = MOMENT.read(plan.pop("for"), f"{place}for") if "for" in plan else usual
+        faults.append(PlannedFault(number, kind, start, duration, plan))
+    return tuple(faults)
+
+
+def _read_operations(tables: Sequence[Mapping[str, Any]], spec: RunSpec, where: str) -> tuple[PlannedOp, ...]:
+    operations = []
+    client = whole_number(0, spec.concurrency - 1)
+    encoder = make_workload(spec.workload, spec.workload_options, "check").encoder()
+    for number, table in enumerate(tables, start=1):
+        place = f"{where}operation {number}: "
+        given = dict(table)
+        start, thread, f = (_take(given, name, place) for name in ("at", "client", "do"))
+        value = _json_value(given.pop("value", "null"), place)
+        require_names("key", given, ["at", "client", "do", "value", *_MODES], place)
+        modes = {name: _MODES[name].read(mode, f"{place}{name}") for name, mode in given.items()}
+        start, thread = MOMENT.read(start, f"{place}at"), client.read(thread, f"{place}client")
+        try:
+            encoder.encode(Op(0, start, thread, INVOKE, str(f), value))
+        except (ValueError, TypeError, LookupError) as error:
+            raise UsageError(f"{place}the workload cannot carry it out: {error}") from None
+        operations.append(PlannedOp(start, thread, str(f), value, modes))
+    return tuple(operations)
+
+
+def _json_value(text: Any, place: str) -> Any:
+    if isinstance(text, str) and is_too_deep(f"[{text}]".encode()):  # the operation is one more level
+        raise UsageError(f"{place}value: {TOO_DEEP}")
+    try:
+        return msgspec.json.decode(text)
+    except (msgspec.DecodeError, TypeError) as error:
+        raise UsageError(f"{place}value must be a string with JSON: {error}") from None
+
+
+def _take(table: dict[str, Any], name: str, place: str) -> Any:
+    if name not in table:
+        raise UsageError(f"{place}{name} is missing")
+    return table.pop(name)

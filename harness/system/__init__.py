@@ -1,0 +1,1 @@
+"""The operating system: processes, signals, memory, and the programs that quorumquake builds."""

@@ -1,0 +1,137 @@
+"""Cancelled calls of the Docker engine: the engine completes them, and later calls must wait for that."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from types import SimpleNamespace
+
+import docker.errors
+import pytest
+
+from quorumquake.cluster import tikv_in_docker as module
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.config.options import DockerOptions
+
+
+class SlowApi:
+    """An engine with one server. Starting a running server has no effect, and stopping it takes time."""
+
+    def __init__(self) -> None:
+        self.running = True
+        self.exists = True
+        self.needs_s = 1  # how long the server would take to end after SIGTERM
+        self.exit_code = 0
+        self.stopping = threading.Event()
+
+    def inspect_container(self, _container):
+        if not self.exists:
+            raise docker.errors.NotFound("no such container")
+        return {
+            "State": {"Running": self.running, "Paused": False, "Pid": 1, "ExitCode": self.exit_code, "StartedAt": ""}
+        }
+
+    def start(self, _container):
+        self.running = True
+
+    def stop(self, _container, timeout):
+        self.stopping.set()
+        time.sleep(0.3)
+        self.running = False
+        self.exit_code = 0 if self.needs_s < timeout else 137
+
+
+@pytest.fixture
+def api():
+    return SlowApi()
+
+
+@pytest.fixture
+def engine(api):
+    async def call(function, *arguments, **options):
+        return await asyncio.to_thread(function, *arguments, **options)
+
+    return SimpleNamespace(api=api, call=call, close=lambda: None)
+
+
+@pytest.fixture
+def layout():
+    options = DockerOptions(pd=1, kv=1, pd_image="pd", kv_image="kv", version="1", subnet="198.18.0.0/24")
+    return Layout.of("orders", options)
+
+
+@pytest.fixture
+def node(engine, layout):
+    return DockerCluster(engine, layout, "existing").servers["pd1"]
+
+
+def test_a_cancelled_stop_does_not_stop_a_server_that_starts_later(api, node):
+    async def main():
+        stop = asyncio.create_task(node.order("stop"))
+        await asyncio.to_thread(api.stopping.wait)
+        stop.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await stop
+        assert (await node.order("start")).status == "running"
+        await asyncio.sleep(0.5)
+        return await node.state()
+
+    assert asyncio.run(main()).status == "running"
+
+
+def test_a_call_that_is_cancelled_while_it_waits_has_no_effect(api, node):
+    async def main():
+        stop = asyncio.create_task(node.order("stop"))
+        await asyncio.to_thread(api.stopping.wait)
+        start = asyncio.create_task(node.order("start"))
+        await asyncio.sleep(0.01)
+        start.cancel()
+        assert (await stop).status == "dead"
+        return await node.state()
+
+    assert asyncio.run(main()).status == "dead"
+
+
+@pytest.mark.parametrize(("needs_s", "graceful"), [(22, True), (600, False)])
+def test_a_stop_waits_for_tikv_and_says_whether_it_was_graceful(api, engine, layout, needs_s, graceful):
+    api.needs_s = needs_s
+    cluster = DockerCluster(engine, layout, "existing")
+    evidence = asyncio.run(cluster.faults.stop("kv1"))
+    assert evidence.verified
+    assert evidence.measured["graceful"] is graceful
+
+
+def test_killing_a_missing_server_is_harmless(api, node):
+    api.exists = False
+    assert asyncio.run(node.order("kill")).status == "gone"
+
+
+def test_a_network_that_is_being_created_during_an_interruption_is_removed(engine, layout, monkeypatch):
+    begun, there = threading.Event(), []
+
+    def create_network(_engine, name, *_, **__):
+        begun.set()
+        time.sleep(0.3)
+        there.append(name)
+
+    async def ensure_images(*_):
+        pass
+
+    monkeypatch.setattr(module, "ensure_images", ensure_images)
+    monkeypatch.setattr(module, "create_network", create_network)
+    monkeypatch.setattr(module, "remove_cluster", lambda _engine, name: there.remove(name))
+    cluster = DockerCluster(engine, layout, "for a run")
+
+    async def main():
+        start = asyncio.create_task(cluster.start([]))
+        await asyncio.to_thread(begun.wait)
+        start.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await start
+        await cluster.stop()
+
+    cluster.run(main())
+    assert begun.is_set()
+    assert there == []

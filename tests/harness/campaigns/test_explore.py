@@ -1,0 +1,133 @@
+"""The command ``explore``, with its processes and with a dask cluster."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+
+import pytest
+
+from tests.support.forked import quorumquake
+
+EXPLORE = [sys.executable, "-m", "quorumquake", "explore", "append", "--format", "json"]
+
+
+def explore(folder, *options):
+    done = quorumquake(*EXPLORE[3:], *options, cwd=folder)
+    return done.returncode, done.stdout and json.loads(done.stdout), done.stderr
+
+
+def free_port():
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        return server.getsockname()[1]
+
+
+def test_a_scheduler_that_does_not_answer(tmp_path):
+    code, _, text = explore(tmp_path, "--scheduler", f"tcp://127.0.0.1:{free_port()}")
+    assert code == 4
+    assert "does not answer" in text.splitlines()[-1]
+    assert "Traceback" not in text
+
+
+@pytest.mark.long
+def test_ctrl_c_keeps_what_was_found(tmp_path):
+    command = [*EXPLORE, "--bug", "skip-write-conflict", "--seed", "1"]
+    running = subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True, start_new_session=True)
+    while not list(tmp_path.glob("runs/append/*/report.html")):
+        assert running.poll() is None
+        time.sleep(0.2)
+    os.killpg(running.pid, signal.SIGINT)
+    output, _ = running.communicate()
+    assert running.returncode == 1
+    assert json.loads(output)["findings"]
+
+
+def listens(host, port):
+    with socket.socket() as client:
+        return not client.connect_ex((host, port))
+
+
+@pytest.fixture
+def scheduler(tmp_path):
+    """A dask scheduler with two workers: its address, and the processes."""
+    address = f"tcp://127.0.0.1:{free_port()}"
+    dask = [sys.executable, "-m", "dask"]
+    host, port = address.removeprefix("tcp://").split(":")
+    commands = [[*dask, "scheduler", "--host", host, "--port", port, "--no-dashboard"]]
+    commands += 2 * [[*dask, "worker", address, "--nthreads", "1", "--no-nanny", "--no-dashboard"]]
+    running = [subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.DEVNULL) for command in commands]
+    while not listens(host, int(port)):
+        time.sleep(0.2)
+    yield address, running
+    for process in running:
+        process.kill()
+        process.wait()
+
+
+def start(folder, *options):
+    return subprocess.Popen(
+        [*EXPLORE, *options],
+        cwd=folder,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    )
+
+
+def begin(folder, *options):
+    """Start a search, and return when it has carried out some runs."""
+    running = start(folder, *options)
+    while "runs a second" not in running.stderr.readline():
+        assert running.poll() is None
+    return running
+
+
+@pytest.mark.long
+def test_a_dask_cluster_finds_the_same_although_a_worker_dies(tmp_path, scheduler):
+    address, (_, worker, *_) = scheduler
+    options = ["--seed", "2", "--runs", "12"]
+    from distributed import Client
+
+    with Client(address, set_as_default=False) as client:
+        client.wait_for_workers(2)
+        running = start(tmp_path, *options, "--scheduler", address)
+        while not all(client.processing().values()):  # until each worker has a run
+            assert running.poll() is None
+            time.sleep(0.1)
+    worker.kill()
+    output, _ = running.communicate()
+    assert (running.returncode, json.loads(output)) == explore(tmp_path, *options)[:2]
+
+
+@pytest.mark.long
+def test_a_scheduler_that_disappears(tmp_path, scheduler):
+    address, (process, *_) = scheduler
+    running = begin(tmp_path, "--scheduler", address)
+    process.kill()
+    output, text = running.communicate()
+    assert running.returncode == 4
+    assert "has disappeared" in text.splitlines()[-1]
+    assert "Traceback" not in text
+    assert json.loads(output)["runs"]
+
+
+@pytest.mark.long
+def test_ctrl_c_ends_a_search_on_a_dask_cluster(tmp_path, scheduler):
+    address, _ = scheduler
+    running = begin(tmp_path, "--scheduler", address)
+    for _ in range(3):
+        os.killpg(running.pid, signal.SIGINT)
+        time.sleep(0.1)
+    output, text = running.communicate(timeout=120)
+    assert running.returncode == 130
+    assert text.splitlines()[-1] == "interrupted"
+    found = json.loads(output)
+    assert found["interrupted"]
+    assert found["runs"]

@@ -1,0 +1,322 @@
+"""Gates for releases: one test with many seeds, and the pytest plugin."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import xml.etree.ElementTree as ET
+from concurrent.futures import Executor, Future
+from pathlib import Path
+
+import pytest
+
+from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.campaigns.gate import _runs, read_gate, run_gate
+from quorumquake.harness.config.option_types import SEEDS
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.harness.run import clusters
+from quorumquake.reports.text import count
+from tests.support.forked import quorumquake
+
+SHORT = ("--time-limit", "5", "--nemesis", "none")
+
+
+def run(folder, *words):
+    return quorumquake("run", "bank", "--out", folder, *words)
+
+
+def gate(folder, text, *words):
+    (folder / "gate.toml").write_text(text)
+    github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(folder / "summary.md")}
+    return quorumquake("gate", "gate.toml", *words, cwd=folder, **github)
+
+
+@pytest.mark.usefixtures("docker_engine")  # it says which faults there are
+def test_a_gate_upgrades_the_first_version_to_the_last(tmp_path):
+    file = tmp_path / "gate.toml"
+    file.write_text("""
+        workloads = ["append"]
+        versions = ["v8.5.3", "v8.5.4"]
+        upgrade = true
+        options = { cluster = "docker", time-limit = "5m" }
+    """)
+    specs = [spec for _, spec in _runs(read_gate(file), 1, {"out": "runs"})]
+    assert [(spec.docker.version, spec.upgrade_to, spec.out) for spec in specs] == [
+        ("v8.5.3", "", "runs/v8.5.3"),
+        ("v8.5.4", "", "runs/v8.5.4"),
+        ("v8.5.3", "v8.5.4", "runs/v8.5.3-to-v8.5.4"),
+    ]
+
+
+def test_a_gate_upgrades_each_of_its_versions(tmp_path):
+    (tmp_path / "gate.toml").write_text("""
+        workloads = ["bank"]
+        nemesis = ["partition"]
+        versions = ["v8.5.2", "v8.5.3"]
+        options = { cluster = "docker", upgrade-to = "v8.5.4", time-limit = "5m" }
+    """)
+    specs = [spec for _, spec in _runs(read_gate(tmp_path / "gate.toml"), 1, {})]
+    assert [(spec.docker.version, spec.upgrade_to) for spec in specs] == [("v8.5.2", "v8.5.4"), ("v8.5.3", "v8.5.4")]
+
+
+@pytest.mark.long
+def test_a_gate_runs_all_combinations_and_leaves_out_repetitions(tmp_path):
+    text = """
+        workloads = ["bank", "register"]
+        nemesis = ["none", "partition"]
+        seeds = "1-50"
+        budget = "1s"
+        options = {time-limit = "10s"}
+    """
+    done = gate(tmp_path, text, "--format", "json")
+    assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
+    names = {each["name"] for each in json.loads(done.stdout)}
+    assert names == {
+        f"{workload}, {nemesis}, seed 1" for workload in ("bank", "register") for nemesis in ("none", "partition")
+    }
+    assert "allowed 1 repetition of 50" in done.stderr
+
+
+@pytest.mark.long
+def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
+    text = """
+        workloads = ["register"]
+        nemesis = ["none"]
+        seeds = "1"
+        limits = ["p99 < 10s", "throughput > 100000"]
+        options = {time-limit = "20s"}
+    """
+    done = gate(tmp_path, text, "--junit", "junit.xml")
+    assert done.returncode == ExitCode.ANOMALY, done.stderr
+    assert "throughput > 100000, but it was" in done.stdout
+    assert "::error title=register" in done.stderr
+    [case] = ET.parse(tmp_path / "junit.xml").getroot()
+    assert case.find("failure").get("message") == "A limit was broken"
+    assert case.find("failure").get("type") == "broken limit"
+    assert "| register, none, seed 1 | broken limit |" in (tmp_path / "summary.md").read_text()
+    assert "1 run: 1 broken limit (exit code 1)" in done.stdout
+    assert "anomaly" not in done.stdout
+
+
+def test_the_gate_of_the_guide_runs_both_releases_alike(tmp_path):
+    page = Path(__file__).parents[3] / "docs" / "releases.md"
+    (tmp_path / "release.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])
+    specs = [spec for _, spec in _runs(read_gate(tmp_path / "release.toml"), 1, {"out": "results"})]
+    releases = {}
+    for spec in specs:
+        key = (spec.out, spec.docker.version, spec.upgrade_to)
+        releases.setdefault(key, []).append((spec.workload, spec.nemesis))
+    assert list(releases) == [
+        ("results/v8.5.3", "v8.5.3", ""),
+        ("results/v8.5.4", "v8.5.4", ""),
+        ("results/v8.5.3-to-v8.5.4", "v8.5.3", "v8.5.4"),
+    ]
+    old, new, upgraded = releases.values()
+    assert old == new == upgraded
+
+
+@pytest.mark.parametrize(
+    ("text", "hint"),
+    [
+        ("workloads = [", "not valid TOML"),
+        ("", "workloads"),
+        ("workloads = []", "at least one"),
+        ('workload = ["bank"]', "unknown key 'workload'; did you mean 'workloads'?"),
+        ('workloads = ["bank"]\ntime-limit = "9s"', "below the line [options]"),
+        ('workloads = ["bank"]\nknown = "missing.toml"', "known must be the path of an existing file"),
+        ('workloads = ["bnak"]', "bank"),
+        ('workloads = ["bank"]\nnemesis = ["kil"]', "kill"),
+        ('workloads = ["bank"]\nlimits = ["p98 < 3s"]', "p99"),
+        ('workloads = ["bank"]\nlimits = ["p99 < soon"]', "p99"),
+        ('workloads = ["bank"]\noptions = {sede = 3}', "seed"),
+        ('workloads = ["bank"]\nversions = ["v8.5.4"]', "docker"),
+        ('workloads = ["bank"]\nversions = ["v8.5.4"]\nupgrade = true', "the old release and the new one"),
+    ],
+)
+def test_a_wrong_gate_file_is_one_sentence(tmp_path, text, hint):
+    done = gate(tmp_path, text)
+    assert done.returncode == ExitCode.USAGE
+    assert hint in done.stderr
+    assert "gate.toml" in done.stderr
+    assert len(done.stderr.splitlines()) == 1
+
+
+PANICS = {
+    "known": '[2026/12/24 10:00:00.000 +00:00] [FATAL] [lib.rs:563] ["region 7 is out of bounds"] [backtrace="0: x"]',
+    "new": '[2026/12/24 10:00:00.000 +00:00] [FATAL] [lib.rs:563] ["no such peer"] [backtrace="0: x"]',
+}
+KNOWN = """
+[[known]]
+anomaly = "server-crash"
+text = "region * is out of bounds"
+link = "https://github.com/tikv/tikv/issues/12345"
+until = 2099-12-31
+
+[[known]]
+anomaly = "slow-recovery"
+text = "no operation had succeeded"
+link = "PAY-17"
+until = 2099-12-31
+"""
+
+
+class Inline(Executor):
+    """Carries out a run where it is submitted, so that the cluster of the test counts."""
+
+    def submit(self, function, /, *arguments):
+        future = Future()
+        future.set_result(function(*arguments))
+        return future
+
+
+class Crashing(SimCluster):
+    """A simulated cluster that passes for a real one. One of its servers panics, and is started again."""
+
+    deterministic = False
+    panics = ()
+
+    async def find_exits(self, _origin_ns):
+        return [ServerExit(at, "kv2", 1, "crash", [PANICS[each]], at + 1) for at, each in enumerate(self.panics)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "case",
+    [
+        (("known", "known"), [], ExitCode.VALID),
+        (("known", "new"), [], ExitCode.ANOMALY),
+        (("known",), ["throughput > 100000"], ExitCode.ANOMALY),
+    ],
+)
+def test_a_gate_with_a_known_panic_is_green_and_names_it(tmp_path, monkeypatch, capsys, case):
+    panics, limits, code = case
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(clusters, "SimCluster", Crashing)
+    monkeypatch.setattr(Crashing, "panics", panics)
+    monkeypatch.setattr("quorumquake.harness.campaigns.gate.processes", lambda **_: Inline())
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
+    Path("known.toml").write_text(KNOWN)
+    options = '[options]\ntime-limit = "3s"'
+    text = f'workloads = ["set"]\nnemesis = ["none"]\nseeds = "1"\nknown = "known.toml"\nlimits = {limits}\n{options}'
+    Path("gate.toml").write_text(text)
+    assert run_gate(Path("gate.toml"), {}, Path("junit.xml")) == code
+    out, err = capsys.readouterr()
+    out = " ".join(out.split())
+    words = f"{count(panics.count('known'), 'anomaly', 'anomalies')}, accepted until 2099-12-31"
+    assert f"known: tikv#12345 (server-crash): {words}" in out
+    assert "warning: PAY-17 (slow-recovery) is accepted, but there was no such anomaly" in out
+    assert "::warning title=known anomalies::PAY-17" in err
+    assert ("no such peer" in out) == ("new" in panics)
+    suite = ET.parse("junit.xml").getroot()
+    cases = {case.get("name"): case for case in suite}
+    assert (suite.get("tests"), suite.get("skipped"), suite.get("failures")) == ("3", "2", str(int(code)))
+    assert cases["known: tikv#12345 (server-crash)"].find("skipped").get("message") == words
+    summary = Path("summary.md").read_text()
+    assert f"| tikv#12345 (server-crash) | {words} |" in summary
+    if code == ExitCode.VALID:
+        assert "| set, none, seed 1 | valid | known: tikv#12345 |" in summary
+
+
+@pytest.mark.long
+def test_each_seed_is_a_run(tmp_path):
+    done = run(tmp_path, "--seeds", "3,5-6", "--format", "json", *SHORT)
+    assert done.returncode == ExitCode.VALID, done.stderr
+    runs = json.loads(done.stdout)
+    assert [each["name"] for each in runs] == ["bank, seed 3", "bank, seed 5", "bank, seed 6"]
+    assert {each["code"] for each in runs} == {ExitCode.VALID}
+    assert len(list(tmp_path.glob("bank/*-seed*/report.html"))) == 3
+
+
+@pytest.mark.long
+def test_the_summary_explains_what_is_not_valid(tmp_path):
+    done = run(tmp_path, "--seeds", "1-2", "--bug", "skip-write-conflict", "--time-limit", "5")
+    assert done.returncode == ExitCode.ANOMALY
+    first, *rest = done.stdout.splitlines()
+    assert first == "2 runs: 2 anomaly (exit code 1)"
+    assert "concurrent transactions updated the same version" in " ".join(" ".join(rest).split())
+    assert "bank, seed 2: Anomaly found" in done.stdout
+
+
+@pytest.mark.parametrize("value", ["", "5-2", "1-", "a", "1,,2", "-1", "1-999999999"])
+def test_wrong_seeds(value):
+    with pytest.raises(UsageError, match="such as 1-20"):
+        SEEDS.read(value, "--seeds")
+
+
+TESTS = """
+import pytest
+
+def test_without_it():
+    import sys
+    assert "quorumquake.harness.run.run" not in sys.modules
+
+@pytest.mark.quorumquake("bank", time_limit=5, nemesis="none", seeds="1-2")
+def test_green(quorumquake):
+    assert quorumquake().results.valid is True
+
+@pytest.mark.quorumquake("bank", time_limit=5, bug="skip-write-conflict", seed=1)
+def test_red(quorumquake):
+    quorumquake()
+
+def test_nameless(quorumquake):
+    quorumquake()
+
+@pytest.mark.quorumquake("bank", time_limit=5, seeds="1-")
+def test_wrong_seeds(quorumquake):
+    quorumquake()
+
+@pytest.mark.quorumquake("bank", time_limit=5, seeds=[])
+def test_no_seeds(quorumquake):
+    quorumquake()
+
+@pytest.mark.quorumquake("bank", nemeses="kill")
+def test_wrong_option(quorumquake):
+    quorumquake()
+
+@pytest.mark.quorumquake("bank", "1-5")
+def test_two_workloads(quorumquake):
+    quorumquake()
+
+OVERDRAWN = dict(nemesis="none", time_limit=20, bug="application:check-then-deduct", seed=1)
+
+@pytest.mark.quorumquake("withdraw", known="known.toml", **OVERDRAWN)
+def test_known(quorumquake):
+    assert quorumquake().results.known[0].count == 1
+"""
+
+
+@pytest.mark.long
+def test_the_plugin(tmp_path):
+    (tmp_path / "test_gate.py").write_text(TESTS)
+    known = KNOWN.replace("server-crash", "overdrawn").replace("region * is out of bounds", "left -* in account")
+    (tmp_path / "known.toml").write_text(known)
+    command = [sys.executable, "-m", "pytest", "-v", "-p", "no:cacheprovider", "--junit-xml", "junit.xml", "."]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=300)
+    for name, outcome in {
+        "test_green[seed1]": "PASSED",
+        "test_green[seed2]": "PASSED",
+        "test_red": "FAILED",
+        "test_nameless": "FAILED",
+        "test_without_it": "PASSED",
+        "test_wrong_seeds": "FAILED",
+        "test_no_seeds": "FAILED",
+        "test_wrong_option": "FAILED",
+        "test_two_workloads": "FAILED",
+        "test_known": "PASSED",
+    }.items():
+        assert f"test_gate.py::{name} {outcome}" in done.stdout, done.stdout
+    assert "lost update" in done.stdout
+    assert "the operations of the first anomaly:" in done.stdout
+    assert 'transfer {"id":' in done.stdout
+    assert "name a workload" in done.stdout
+    assert "seeds must be seeds such as 1-20 or 3,7,10-12, not '1-'" in done.stdout
+    assert "seeds is empty" in done.stdout
+    assert "unknown option 'nemeses'; did you mean 'nemesis'?" in done.stdout
+    assert "the marker takes one workload" in done.stdout
+    assert "known: tikv#12345 (overdrawn), in 1 test\n" in done.stdout
+    assert "warning: PAY-17 (slow-recovery) is accepted, but there was no such anomaly" in done.stdout
+    assert '<property name="known" value="tikv#12345 (overdrawn)"' in (tmp_path / "junit.xml").read_text()
+    assert "Traceback" not in done.stdout

@@ -1,0 +1,221 @@
+"""``quorumquake guarantees``: the table of promises."""
+
+import json
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from quorumquake.cluster import tikv_in_docker as docker_cluster
+from quorumquake.cluster.hosts.docker.objects import FoundCluster
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.harness.campaigns import guarantees as command
+from quorumquake.harness.campaigns.promises import GUARANTEES, WORKLOAD_FAULTS
+from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.nemesis.process_faults import Kill
+from quorumquake.nemesis.registry import FAULTS
+from quorumquake.reports.many_runs import RunOutcome
+from tests.support.forked import quorumquake
+
+
+def guarantees(folder, *words):
+    """Run the command; return the exit code, the rows by name, and the page."""
+    done = quorumquake("guarantees", "--out", folder, "--format", "json", *words)
+    [page] = folder.glob("guarantees/*/report.html")
+    return done.returncode, {row["name"]: row for row in json.loads(done.stdout)}, page
+
+
+@pytest.mark.long
+def test_a_mistake_turns_its_own_row_red(tmp_path):
+    names = "deductions,recovery,placement"
+    code, rows, page = guarantees(tmp_path, "--only", names, "--bug", "application:check-then-deduct", "--seed", "1")
+    assert code == ExitCode.ANOMALY
+    assert {name: row["verdict"] for name, row in rows.items()} == {
+        "deductions": "broken",
+        "recovery": "holds",
+        "placement": "not applicable",
+    }
+    assert "placement rules" in rows["placement"]["reason"]
+    text = page.read_text()
+    assert "<h1>Broken: A deduction never overdraws an account</h1>" in text
+    assert "cluster: simulated, 5 stores" in text
+    for row in rows.values():
+        assert row["promise"] in text
+        assert bool(row["runs"]) is (row["verdict"] != "not applicable")
+        assert all((page.parent / run / "report.html").is_file() for run in row["runs"])
+
+
+@pytest.mark.long
+def test_a_known_bug_breaks_no_promise(tmp_path):
+    keys = ("anomaly = 'overdrawn'", "text = 'a withdrawal left'", "link = 'PAY-17'", "until = 2099-12-31")
+    (tmp_path / "known.toml").write_text("\n".join(["[[known]]", *keys]))
+    words = ("--only", "deductions", "--bug", "application:check-then-deduct", "--seed", "1", "--time-limit", "20")
+    code, rows, page = guarantees(tmp_path, *words, "--known", str(tmp_path / "known.toml"))
+    assert (code, rows["deductions"]["verdict"], rows["deductions"]["known"]) == (ExitCode.VALID, "holds", "PAY-17")
+    assert "Apart from what is known: PAY-17." in page.read_text()
+
+
+@pytest.mark.long
+def test_the_longest_recovery_can_be_chosen(tmp_path):
+    _, rows, page = guarantees(tmp_path, "--only", "recovery", "--max-recovery", "2m", "--seed", "1")
+    [run] = rows["recovery"]["runs"]
+    assert json.loads((page.parent / run / "spec.json").read_text())["workload_options"]["max_recovery"] == 120
+
+
+def test_a_cluster_of_others_is_not_changed(tmp_path):
+    cluster = ("--cluster", "pd://127.0.0.1:1", "--client", "client-go")
+    code, rows, _ = guarantees(tmp_path, "--only", "old-snapshots,replicas,placement", *cluster)
+    assert code == ExitCode.UNKNOWN
+    assert {row["verdict"] for row in rows.values()} == {"not applicable"}
+
+
+@pytest.fixture
+def planned(tmp_path, monkeypatch, capsys):
+    """Test promises on a cluster in Docker without starting one; return the rows, and the specs of the runs."""
+
+    class Engine:
+        def close(self):
+            pass
+
+    specs = {}
+
+    def fail_all(runs, _, on_end):
+        specs.update(runs)
+        for name in runs:
+            on_end(name, RunOutcome(ExitCode.UNKNOWN, "", "Unknown", f"{name} was not carried out."))
+
+    def call(**typed):
+        command.guarantees({"cluster": "docker", "client": "client-go", "out": tmp_path, "format": "json", **typed})
+        output, messages = capsys.readouterr()
+        return {row["name"]: row for row in json.loads(output)}, specs, messages
+
+    monkeypatch.setattr(docker_cluster, "Engine", Engine)
+    monkeypatch.setattr(docker_cluster.distance, "shares_machine", lambda _: True)
+    monkeypatch.setattr(NodeNetworks, "capabilities", lambda _: {})  # which would need root
+    monkeypatch.setattr(command, "run_all", fail_all)
+    return call
+
+
+@pytest.mark.long
+def test_deep_guarantees_have_four_stores_and_the_promise_about_deletions(planned):
+    assert "deletions" not in planned()[0]
+    rows, specs, _ = planned(deep=True)
+    assert (len(rows), specs["deletions 0"].workload) == (len(GUARANTEES) + 1, "scans")
+    assert {(spec.deep, spec.docker.deep, spec.docker.kv) for spec in specs.values()} == {(True, True, 4)}
+
+
+@pytest.mark.parametrize(("given", "stores"), [({}, 4), ({"kv": 1}, 4), ({"kv": 5}, 5)])
+def test_a_cluster_in_docker_has_as_many_stores_as_the_promise_needs(planned, given, stores):
+    rows, specs, messages = planned(only=("placement", "transfers"), **given)
+    assert {name: spec.docker.kv for name, spec in specs.items()} == {
+        "placement 0": stores,
+        "transfers 0": given.get("kv", 3),
+    }
+    assert all(spec.extends for spec in specs.values())
+    for row in rows.values():
+        assert row["reason"] == f"{row['name']} 0 was not carried out."
+        assert f"unknown        {row['promise']} {row['reason']}\n" in messages
+
+
+def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkeypatch):
+    nodes = [("pd1", "pd", "10.9.0.2"), *((f"kv{k}", "tikv", f"10.9.0.{2 + k}") for k in (1, 2, 3))]
+    options = DockerOptions(pd=1, kv=3, pd_image="", kv_image="", version="", subnet="10.9.0.0/24")
+    found = FoundCluster("small", json.dumps(vars(options)), tuple(nodes))
+    monkeypatch.setattr(docker_cluster, "find_cluster", lambda *_: found)
+    rows, specs, messages = planned(only=("placement",), cluster="docker:small")
+    reason = "Placement needs more than 3 stores; use `quorumquake cluster up` with --kv 4."
+    assert (rows["placement"]["verdict"], rows["placement"]["reason"], specs) == ("not applicable", reason, {})
+    assert reason in messages
+
+
+@pytest.fixture
+def ended(tmp_path, monkeypatch, capsys):
+    """Let all runs end in one way; return the exit code, the rows by name, what was printed, and the page."""
+
+    def call(only, code=ExitCode.VALID, **seen):
+        outcome = RunOutcome(code, "", "", "As the run says.", **seen)
+        monkeypatch.setattr(command, "run_all", lambda runs, _, on_end: [on_end(name, outcome) for name in runs])
+        result = command.guarantees({"out": tmp_path, "only": only.split(",")})
+        [table] = tmp_path.glob("guarantees/*seed*/guarantees.json")
+        rows = {row["name"]: row for row in json.loads(table.read_text())}
+        return result, rows, "".join(capsys.readouterr()), table.with_name("report.html").read_text()
+
+    return call
+
+
+def test_a_promise_about_a_fault_is_not_tested_without_faults(ended):
+    code, rows, printed, page = ended("transfers,acknowledged-writes,placement,timestamps")
+    assert code == ExitCode.UNKNOWN
+    assert [row["verdict"] for row in rows.values()] == ["holds", "not tested", "not applicable", "holds"]
+    assert "--only" in rows["acknowledged-writes"]["reason"]
+    assert "--only transfers,timestamps\n" in printed
+    assert "holds, without faults: Timestamps grow." in printed
+    assert "holds, without faults</span>" in page
+    assert "faults were injected" not in page
+
+
+@pytest.mark.parametrize(
+    ("name", "seen", "verdict", "code"),
+    [
+        ("acknowledged-writes", {"faults": {"kill": 1}}, "holds", ExitCode.VALID),
+        ("acknowledged-writes", {"faults": {"clock-skew": 3, "upgrade": 6}}, "not tested", ExitCode.UNKNOWN),
+        ("acknowledged-writes", {"code": ExitCode.ANOMALY}, "broken", ExitCode.ANOMALY),
+        ("acknowledged-writes", {"code": ExitCode.ENVIRONMENT}, "unknown", ExitCode.ENVIRONMENT),
+        ("recovery", {"faults": {"split": 2}}, "not tested", ExitCode.UNKNOWN),
+        ("two-phase-payments", {"faults": {"kill": 1}, "info_errors": {"timeout": 4}}, "not tested", ExitCode.UNKNOWN),
+        ("two-phase-payments", {"info_errors": {"coordinator-crashed": 4}}, "holds", ExitCode.VALID),
+        ("transfers,placement", {}, "holds", ExitCode.VALID),
+    ],
+)
+def test_only_its_own_faults_test_a_promise(ended, name, seen, verdict, code):
+    result, rows, _, _ = ended(name, **seen)
+    assert (rows[name.partition(",")[0]]["verdict"], result) == (verdict, code)
+
+
+def test_a_promise_says_what_its_runs_left_unchecked(ended):
+    _, _, printed, _ = ended("transfers", faults={"kill": 1}, assumed=["no final read"])
+    assert "A transfer is atomic across regions. No final read.\n" in printed
+
+
+def test_all_faults_have_a_wording_and_promises_name_existing_ones():
+    assert [kind for kind, fault in FAULTS.items() if not fault.wording] == []
+    assert {kind for each in GUARANTEES for kind in each.faults} <= {*FAULTS, *WORKLOAD_FAULTS}
+
+
+def test_upgrades_and_faults_of_users_are_counted_in_words(ended, monkeypatch):
+    monkeypatch.setitem(FAULTS, "bounce", type("Bounce", (Kill,), {"kind": "bounce", "wording": None})())
+    faults = {"upgrade": 6, "lost-commit": 2, "lost-reply": 3, "bounce": 2, "kill": 1}
+    code, _, _, page = ended("transfers", faults=faults)
+    assert code == ExitCode.VALID
+    assert "6 upgraded servers, 5 broken connections, 2 bounce faults, 1 crash<" in page
+
+
+@pytest.mark.long
+def test_all_promises_hold(tmp_path):
+    code, rows, _ = guarantees(tmp_path, "--seed", "0", "--time-limit", "30")
+    others = {row["reason"] for name, row in rows.items() if row["verdict"] != "holds" and name != "placement"}
+    assert (code, others, len(rows)) == (ExitCode.VALID, set(), len(GUARANTEES))
+
+
+@pytest.mark.long
+def test_sigterm_ends_all_runs_and_leaves_the_table(tmp_path):
+    program = Path(sys.executable).with_name("quorumquake")
+    command = [program, "guarantees", "--out", str(tmp_path), "--time-limit", "1h"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as running:
+        try:
+            deadline = time.monotonic() + 300
+            while not list(tmp_path.glob("guarantees/*/*/*/history.jsonl")):
+                assert time.monotonic() < deadline
+                time.sleep(0.1)
+            time.sleep(1)
+            running.terminate()
+            _, messages = running.communicate(timeout=300)
+        finally:
+            running.kill()
+    assert running.returncode == ExitCode.INTERRUPTED
+    assert "interrupted before its end" in messages
+    [page] = tmp_path.glob("guarantees/*/report.html")
+    assert "A transfer is atomic across regions." in page.read_text()

@@ -1,0 +1,65 @@
+"""The table of planted bugs, and the tally of runs without a bug."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from quorumquake.cluster.sim.bugs.bug import planted
+from quorumquake.cluster.sim.bugs.transactions import SKIP_WRITE_CONFLICT
+from quorumquake.harness.campaigns import selftest as selftesting
+from quorumquake.harness.campaigns import soak as soaking
+from quorumquake.harness.campaigns.selftest import selftest
+from quorumquake.harness.campaigns.soak import soak
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.run.scenario import read_scenario
+
+
+@pytest.mark.long  # it shrinks three runs
+def test_selftest_updates_the_rows_of_the_bugs_that_it_tested(tmp_path, capsys, monkeypatch):
+    table = tmp_path / "table.md"
+    assert selftest(["conflict-with-itself"], None, tmp_path, table) == ExitCode.VALID
+    monkeypatch.setattr(selftesting, "processes", lambda **_: ThreadPoolExecutor(1))  # which begins at once
+    table.write_text("# Bugs\n\n" + table.read_text().replace("`G1a`", "not found"))
+    assert selftest(["old-primary-asked"], "json", None, table) == ExitCode.VALID
+    assert "not found" in table.read_text()
+    assert selftest(["conflict-with-itself"], None, None, table) == ExitCode.VALID
+    text = table.read_text()
+    assert text.startswith("# Bugs\n\n| bug |")
+    assert text.count("\n| `") == 2
+    assert "not found" not in text
+    assert read_scenario(tmp_path / "conflict-with-itself.toml", {}).spec.bug == "conflict-with-itself"
+    assert "1 of 1 planted bug found" in capsys.readouterr().out
+
+
+def test_selftest_refuses_unknown_bugs():
+    with pytest.raises(UsageError, match="skip-write-conflict"):
+        selftest(["skip-write-conflicts"], None, None, None)
+
+
+@pytest.mark.long
+def test_soak_goes_on_where_it_ended(tmp_path):
+    tally = tmp_path / "tally.json"
+    assert soak(3, tally, None) == ExitCode.VALID
+    assert soak(2, tally, None) == ExitCode.VALID
+    (commit,) = json.loads(tally.read_text()).values()
+    assert commit["runs"] == 5
+    assert commit["operations"] > 500
+    tally.write_text("[]")
+    with pytest.raises(UsageError, match=r"tally\.json has no tally"):
+        soak(1, tally, None)
+
+
+@pytest.mark.long
+def test_soak_reports_anomalies(tmp_path, monkeypatch):
+    monkeypatch.setattr(soaking, "processes", lambda **_: ThreadPoolExecutor(1))  # the bug is planted in this process
+    tally = tmp_path / "tally.json"
+    with planted([SKIP_WRITE_CONFLICT]):
+        assert soak(12, tally, None) == ExitCode.ANOMALY
+    (commit,) = json.loads(tally.read_text()).values()
+    assert commit["findings"]
+
+
+@pytest.mark.long
+def test_soak_finds_nothing_in_any_workload_of_a_sound_cluster():
+    assert soak(len(soaking._searches()), None, None) == ExitCode.VALID

@@ -1,0 +1,133 @@
+"""The table of options: what the command line, a TOML file and Python make of it is the same."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+import msgspec
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.cli.parser import cli
+from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.config.given_options import read_file
+from quorumquake.harness.config.options import IN_FILE, RUN, RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.run.plan import make_spec, spec_of
+from tests.support.properties import examples
+
+NAMES = st.text("abcdefgh-/._ '\"$", min_size=1, max_size=12).filter(lambda text: text[0] != "-")
+COMMON = {
+    "nemesis_interval": st.integers(1, 10**7).map(lambda ms: f"{ms}ms"),
+    "time_limit": st.floats(0.01, 30 * 86_400).map(lambda seconds: round(seconds, 3)),
+    "concurrency": st.integers(1, 10_000),
+    "rate": st.floats(0, 1_000_000).map(lambda rate: round(rate, 3)),
+    "seed": st.integers(0, 2**53 - 1),
+    "fail_fast": st.booleans(),
+}
+SIM = {"nodes": st.integers(3, 50), "bug": st.sampled_from([None, "unsynced-log", "tso-fallback"])}
+REAL = {"readback": st.floats(0, 1), "client_anomalies": st.sampled_from(["unknown", "fail", "ignore"])}
+DOCKER = {"pd": st.integers(1, 9), "kv": st.integers(1, 50), "kv_image": NAMES, "version": NAMES}
+GIVEN = st.one_of(
+    st.fixed_dictionaries({"nemesis": st.sampled_from(["none", "kill", "kill,clock"])}, optional=COMMON | SIM),
+    st.fixed_dictionaries(
+        {"cluster": st.just("docker"), "nemesis": st.sampled_from(["none", "kill"])}, optional=COMMON | REAL | DOCKER
+    ),
+    st.fixed_dictionaries({"cluster": st.just("pd://10.0.0.1:2379")}, optional=COMMON | REAL),
+)
+
+
+def parse(line: str) -> RunSpec:
+    """The spec that a command line gives."""
+    words = shlex.split(line)
+    assert words[:2] == ["quorumquake", "run"]
+    params = cli.commands["run"].make_context("run", words[2:]).params
+    typed = {name: params[name.replace("-", "_")] for name in IN_FILE}
+    return spec_of(params["workload"], {name: value for name, value in typed.items() if value is not None}, {})
+
+
+@pytest.mark.long
+@settings(deadline=None, max_examples=examples(60))
+@given(GIVEN, st.integers(2, 30))
+def test_the_printed_command_line_gives_the_same_spec(options, accounts):
+    spec = make_spec("bank", {"accounts": accounts}, **options)
+    assert parse(spec.command_line()) == spec
+
+
+@settings(deadline=None, max_examples=examples(30))
+@given(GIVEN)
+def test_a_file_gives_the_same_spec_as_python(tmp_path_factory, options):
+    file = tmp_path_factory.mktemp("toml") / "options.toml"
+    options = {"seed": 1, **{name: value for name, value in options.items() if value is not None}}
+    file.write_text("".join(f"{name} = {msgspec.json.encode(value).decode()}\n" for name, value in options.items()))
+    assert spec_of("bank", {}, read_file(file, tmp_path_factory.getbasetemp())) == make_spec("bank", **options)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "sentence"),
+    [
+        (["--kv-image", "mycorp/tikv", "--version", "v99"], "--kv-image and --version need --cluster docker"),
+        (["--subnet", "10.0.0.0/24", "--cluster", "docker:mine"], "--subnet needs --cluster docker"),
+        (["--nodes", "4", "--cluster", "docker"], "--nodes needs --cluster sim"),
+        (["--readback", "1"], "--readback needs a real cluster (--cluster docker or pd://HOST:PORT)"),
+    ],
+)
+def test_options_without_effect_on_the_cluster_are_refused(arguments, sentence):
+    with pytest.raises(UsageError) as caught:
+        invoke(["run", "bank", "--dry-run", *arguments])
+    assert str(caught.value) == sentence
+
+
+def test_one_file_can_serve_several_clusters(tmp_path):
+    file = tmp_path / "quorumquake.toml"
+    file.write_text("kv-image = 'mycorp/tikv'\nnodes = 4\n")
+    options = read_file(None, tmp_path)
+    with pytest.raises(UsageError, match="--kv-image needs --cluster docker"):
+        spec_of("bank", {}, options)
+    assert spec_of("bank", {"cluster": "sim"}, options).nodes == 4
+    docker = spec_of("bank", {"cluster": "docker", "nemesis": ()}, options).docker
+    assert docker is not None
+    assert docker.kv_image == "mycorp/tikv"
+
+
+@pytest.mark.parametrize("name", RUN)
+def test_every_default_is_valid(name):
+    option = RUN[name]
+    if option.default is not None:
+        assert option.read(option.default) is not None
+
+
+def test_the_help_of_run_has_examples_and_each_option_in_one_group(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    invoke(["run", "--help"])
+    text = capsys.readouterr().out
+    assert max(map(len, text.splitlines())) <= 80
+    top, *parts = re.split(r"^(\w+):$", text, flags=re.MULTILINE)
+    assert len(re.findall(r"^    quorumquake run ", top, re.MULTILINE)) == 3
+    listed = [re.findall(r"^  --(?!help)([a-z-]+) ", part, re.MULTILINE) for part in parts[1::2]]
+    assert parts[::2] == ["Options", "Cluster", "Faults", "Load", "Checks", "Output"]
+    assert listed[0] == ["seed", "config", "seeds", "repeat", "scenario"], "a new option needs a group"
+    assert sorted(name for names in listed for name in names) == sorted(
+        each.opts[0].removeprefix("--") for each in cli.commands["run"].params[1:]
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "place", "properties"),
+    [
+        ("sim", "", {"owned", "simulated"}),
+        ("docker", "", {"owned", "new_servers", "real_tikv"}),
+        ("docker:mine", "mine", {"owned", "kept", "real_tikv"}),
+        ("pd://docker:2379", "docker:2379", {"real_tikv"}),
+        ("mysql://me@docker/test?ssl-mode=required", "mysql://me@docker/test", {"sql"}),
+        ("none", "", set()),
+        ("dockerd://of/a/later/version", "of/a/later/version", {"real_tikv"}),
+    ],
+)
+def test_a_cluster_has_the_properties_of_its_kind(text, place, properties):
+    choice = parse_cluster(text)
+    assert choice.place == place
+    assert {name for name, value in vars(choice).items() if value is True} == properties

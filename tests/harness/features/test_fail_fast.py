@@ -1,0 +1,126 @@
+"""A run that stops at the first violation, and says so."""
+
+import json
+
+import pytest
+
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.generators import is_taken, repeat
+from quorumquake.harness.core.interfaces import Context
+from quorumquake.harness.core.op import INVOKE, OK, Op
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.features.fail_fast import FailFast
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.epoch_folder import EpochFolder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.recorder import MemoryRecorder
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.workers.sequencer import Sequencer
+from tests.harness.features.epochs.runs import Listener, Run
+from tests.workloads.saboteurs import DropsWrites
+
+
+def run(tmp_path, capsys, *options):
+    arguments = ["run", "bank", *options, "--out", str(tmp_path), "--format", "json"]
+    code = invoke(arguments)
+    return code, json.loads(capsys.readouterr().out), History.load(tmp_path / "bank" / "latest")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("bug", "seed"), [("skip-write-conflict", "1"), ("minority-leader", "1")])
+def test_a_planted_bug_ends_the_run(tmp_path, capsys, bug, seed):
+    code, said, history = run(tmp_path, capsys, "--bug", bug, "--seed", seed, "--fail-fast")
+    assert code is ExitCode.ANOMALY
+    assert said["interrupted"] is False
+    assert history.time[-1] < 55e9
+    results = json.loads((tmp_path / "bank" / "latest" / "results.json").read_text())
+    assert any("--fail-fast stopped the run" in warning for warning in results["warnings"])
+    assert "--fail-fast stopped the run" in (tmp_path / "bank" / "latest" / "report.html").read_text()
+    assert "--fail-fast" in json.loads((tmp_path / "bank" / "latest" / "spec.json").read_text())["command"]
+
+
+@pytest.mark.long
+def test_a_valid_run_continues_to_its_end(tmp_path, capsys):
+    code, said, history = run(tmp_path, capsys, "--seed", "3", "--nemesis", "kill", "--time-limit", "20", "--fail-fast")
+    assert (code, said["valid"]) == (ExitCode.VALID, True)
+    assert history.time[-1] > 20e9
+    results = json.loads((tmp_path / "bank" / "latest" / "results.json").read_text())
+    assert results["warnings"] == []
+
+
+class Broken:
+    violation = None
+    figures = {}  # noqa: RUF012
+
+    def observe(self, op):
+        raise KeyError(op.index)
+
+    def finish(self):
+        raise NotImplementedError
+
+
+def test_a_crashing_checker_does_not_stop_the_run():
+    follower = FailFast(Broken)
+    observe = follower.observer()
+    for index in range(2):
+        observe(Op(index, 0, 0, "invoke", "read"))
+    assert not follower.found()
+    assert follower.reason == "--fail-fast gave up: KeyError: 0"
+
+
+def proved_at(history, workload):
+    """Return the time of the first entry after which the streaming checker can see an anomaly."""
+    checker = workload.streaming()
+    for op in history.ops():
+        checker.observe(op)
+        if checker.finish().valid is False:
+            return op.time
+    raise AssertionError("the history has no anomaly")
+
+
+class DropsWritesInEpochOne(Listener):
+    async def commit(self, txn, keys):
+        return await self.commit_without(txn, keys if self.epoch and self.strikes < 3 else [])
+
+
+@pytest.mark.parametrize(
+    ("workload", "rate", "epoch"),
+    [("bank", 0.3, 0), ("register", 2, 0), pytest.param("bank", 5, 1, marks=pytest.mark.long)],
+)
+def test_a_slow_run_starts_nothing_five_seconds_after_the_proof(tmp_path, workload, rate, epoch):
+    options = {"fail_fast": True, "time_limit": 100, "rate": rate, "epoch_size": 100 if epoch else None}
+    slow = Run(tmp_path, workload, DropsWritesInEpochOne() if epoch else DropsWrites(), **options)
+    assert slow.results.valid is False
+    assert slow.recorded.warnings[0].startswith(f"--fail-fast stopped the run{' in epoch 1' * epoch}:")
+    own = History.load(EpochFolder(slow.folder, epoch).path) if epoch else slow.history
+    last = max(op.time for op in History.load(slow.folder.path).ops() if op.type == INVOKE)
+    assert last <= proved_at(own, plan_run(make_spec(workload)).workload) + 5 * SECOND
+
+
+class Blockwise(Broken):
+    """Reports an anomaly, but only when it is asked to settle."""
+
+    def observe(self, op):
+        pass
+
+    def settle(self):
+        self.violation = Anomaly("wrong-total", [], "it is wrong")
+
+
+def test_while_a_frozen_client_holds_the_history_back_no_operation_starts():
+    follower, complete_until, started = FailFast(Blockwise), 0, []
+    recorder = MemoryRecorder(PlainEncoder(), follower.observer())
+    sequencer = Sequencer(recorder, lambda: complete_until, follower.recorded_until)
+    generator = follower.paced(repeat("read"))
+    for op in (Op(0, 1, 0, INVOKE, "read"), Op(0, 2, 1, INVOKE, "read"), Op(0, 3, 1, OK, "read")):
+        sequencer.record(op)
+    for second in range(1, 30):
+        context = Context(second * SECOND, (1,), {1: 1}, Streams(1))
+        complete_until = context.time if second >= 22 else 0  # then the pool has killed the process
+        sequencer.write()
+        assert follower.found() is (second >= 22)
+        started += [second] * is_taken(generator.next(context), context)
+    assert started == [1, 2, 3, 4]

@@ -1,0 +1,133 @@
+"""The safe point of a deep run stays below every timestamp that is in use."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from quorumquake.cluster.api import LOGICAL_BITS
+from quorumquake.cluster.bounds import Bounds
+from quorumquake.cluster.sim import percolator, wire
+from quorumquake.harness.campaigns.shrink import simulate_and_judge
+from quorumquake.harness.core.op import COLLECT, FAIL, INFO, INVOKE, OK, Op
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.features.deep.safe_point import Collector, SafePoint
+from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.workers.pool import WorkerPool
+from quorumquake.workloads.set import Set
+from tests.harness.workers.badly_behaved import BadlyBehaved
+from tests.support.properties import examples
+
+STALENESS_MS = 12_000
+# Each step: a process begins or ends an operation, or PD is asked (None); the seconds before it; a jump of PD's clock.
+STEPS = st.tuples(st.sampled_from([0, 1, 2, None]), st.integers(0, 6), st.sampled_from([0, 0, 0, 600]))
+
+
+@settings(max_examples=examples(500))
+@given(st.lists(STEPS, min_size=20, max_size=60))
+def test_no_timestamp_in_use_is_ever_below_the_safe_point(steps):
+    safe_point, now, ts, collected = SafePoint(STALENESS_MS), 0, 10**9 << LOGICAL_BITS, 0
+    running: dict[int, int] = {}  # the start_ts of each open operation
+    ended: list[tuple[int, int]] = []  # the end of its prewrites, and its start_ts
+    for process, pause_s, jump_s in steps:
+        now, ts = now + pause_s * SECOND, ts + 1 + ((pause_s + jump_s) * 1000 << LOGICAL_BITS)
+        if process is None:
+            safe_point.learn(ts)
+        elif process in running:
+            safe_point.observe(Op(0, now, process, INFO, "write"))
+            ended.append((now + 8 * SECOND, running.pop(process)))
+        else:
+            safe_point.observe(Op(0, now, process, INVOKE, "write"))
+            running[process] = ts
+        before, collected = collected, safe_point.advance(now)
+        assert before <= collected
+        for each, start_ts in running.items():
+            assert collected <= safe_point.bounds_of(each).oldest_ts <= start_ts - (STALENESS_MS << LOGICAL_BITS)
+        assert all(collected < start_ts for until, start_ts in ended if until >= now)
+
+
+def test_an_operation_that_hangs_holds_the_safe_point_until_some_time_after_its_end():
+    safe_point = SafePoint()
+
+    def at(second):
+        safe_point.learn((1000 + second) * 1000 << LOGICAL_BITS)
+        return (safe_point.advance(second * SECOND) >> LOGICAL_BITS) // 1000 - 1000
+
+    at(0)
+    assert at(20) == 10
+    safe_point.observe(Op(0, 20 * SECOND, 0, INVOKE, "write"))
+    assert at(50) == 10
+    safe_point.observe(Op(0, 50 * SECOND, 0, INFO, "write"))
+    assert (at(55), at(60)) == (20, 50)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("workload", "seed"), [("bank", 1), ("backup", 2), ("time-travel", 3)])
+def test_no_server_gets_a_read_or_a_prewrite_below_the_safe_point(monkeypatch, workload, seed):
+    """PD's clock jumps by minutes in these runs, and operations hang."""
+    raised, margins = [0], []
+    for kind in (wire.Get, wire.BatchGet, wire.Scan, wire.Prewrite, wire.PessimisticLock, wire.ScanLocks):
+
+        def spy(mvcc, command, right=percolator.EVALUATE[kind]):
+            if isinstance(command, wire.ScanLocks):  # the first step of a collection
+                raised.append(command.max_ts)
+            else:
+                margins.append((getattr(command, "ts", 0) or command.start_ts) - max(raised))
+            return right(mvcc, command)
+
+        monkeypatch.setitem(percolator.EVALUATE, kind, spy)
+    spec = make_spec(workload, deep=True, seed=seed, nemesis="clock,pause", time_limit=50, rate=12, staleness=15)
+    results, _ = simulate_and_judge(spec)
+    assert results.valid is True
+    assert max(raised) > 0
+    assert min(margins) >= 0
+
+
+def test_a_workload_cannot_read_a_snapshot_that_may_be_collected(monkeypatch):
+    first = []
+
+    async def read_the_first_snapshot(self, client, f, value):
+        if f != "add" or value % 2:
+            return await self.transact(client, f, value)
+        first.append(await client.store.current_timestamp())
+        await client.store.snapshot(first[0])
+        return await self.transact(client, f, value)
+
+    monkeypatch.setattr(Set, "perform", read_the_first_snapshot)
+    _, history = simulate_and_judge(make_spec("set", deep=True, seed=1, nemesis="none", time_limit=18, rate=4))
+    adds = [op for op in history.ops() if op.f == "add" and op.type != INVOKE and not op.value % 2]
+    collected_at = min(op.time for op in history.nemesis_ops() if op.f == COLLECT and "safe_point" in op.value)
+    assert adds[0].type == OK
+    assert {(op.type, op.error_word) for op in adds if op.time > collected_at} == {(FAIL, "too-old")}
+
+
+@pytest.mark.long
+def test_the_bounds_of_each_operation_reach_its_client_process():
+    pytest.importorskip("tikv_client")
+    oldest = {0: 10, 1: 20}
+
+    async def main():
+        workload = BadlyBehaved({}, "run")
+        pool = WorkerPool(workload, "run", 6, 30 * SECOND, bounds_of=lambda process: Bounds(oldest[process]))
+        try:
+            await pool.start(("127.0.0.1:1",))
+            clients = [await pool.open_client(process) for process in oldest]
+
+            async def refused():
+                done = [await each.invoke(Op(0, 0, each.process, INVOKE, "snapshot", 15)) for each in clients]
+                return [op.error_word == "too-old" for op in done]
+
+            assert await refused() == [False, True]
+            oldest[0] = 16
+            assert await refused() == [True, True]
+            for connection in pool._alive():
+                connection.kill("client-killed")
+            failed = await Collector(pool, None).invoke(Op(0, 0, "nemesis", INFO, COLLECT, {"safe_point": 5}))
+            assert (failed.error_word, failed.value) == ("unavailable", {"safe_point": 5})
+        finally:
+            await pool.close()
+
+    asyncio.run(main())

@@ -1,0 +1,74 @@
+"""Without a planted bug every run is valid, whatever the nemesis does: neither a false alarm nor an unknown outcome.
+
+This is the one sweep of clean seeds. Each case has a seed of its own; QUORUMQUAKE_SEEDS=10 gives it ten.
+"""
+
+import zlib
+
+import numpy as np
+import pytest
+
+from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.campaigns.promises import GUARANTEES
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.run.clusters import obstacle
+from quorumquake.workloads.parts.registry import WORKLOADS
+from tests.support import properties
+
+NAMES = [name for name, each in WORKLOADS.items() if not obstacle(each, SimCluster(Streams(1)))]
+TRANSACTIONAL = [name for name in NAMES if WORKLOADS[name].has_transactions]
+PROMISED = {
+    name for each in GUARANTEES for name, _ in each.workloads
+}  # tests/harness/campaigns/test_guarantees.py runs these
+MIXED = {"locks": "mixed", "commit": "mixed", "read_from": "mixed"}
+OF_THE_BANK = [
+    {"nodes": 3},
+    {"nodes": 7},
+    {"concurrency": 30},
+    {"concurrency": 5, "rate": 0},
+    {"workload_options": {"accounts": 3}},
+    {"locks": "optimistic"},
+    {"locks": "pessimistic"},
+    {"nemesis_interval": "2s"},
+]
+CASES = [
+    *({"workload": name} for name in NAMES if properties.SEEDS > 1 or name not in PROMISED),
+    *({"workload": name, "read_from": "stale", "time_limit": 20} for name in TRANSACTIONAL),
+    # tests/harness/run/test_same_histories.py has shorter runs of the others with all modes.
+    *({"workload": name, **MIXED} for name in ("append", "bank", "set", "register")),
+    *({**options, "time_limit": 30} for options in OF_THE_BANK),
+]
+
+
+@pytest.fixture(params=range(properties.SEEDS))
+def valid_run(request, judged):
+    """Run under all faults, and return the history."""
+
+    def run(**options):
+        seed = zlib.crc32(f"{request.param} {options}".encode())
+        results, history = judged(seed=seed, nemesis="all", **options)
+        notes = [verdict.note for verdict in results.verdicts if verdict.note]
+        assert results.valid is True, (seed, [anomaly.explanation for anomaly in results.anomalies()], notes)
+        return history
+
+    return run
+
+
+@pytest.mark.long
+def test_the_bank_is_valid_with_many_transfers_and_faults(valid_run):
+    history = valid_run(time_limit=60, rate=100)
+    assert np.count_nonzero((history.f == history.f_names.index("transfer")) & (history.type == 0)) >= 500
+    assert sum(op.f.startswith("start-") for op in history.nemesis_ops()) >= 2 * 4
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("options", CASES, ids=lambda options: "-".join(f"{k}={v}" for k, v in options.items()))
+def test_every_workload_mode_and_option_is_valid(valid_run, options):
+    assert any(op.f.startswith("start-") for op in valid_run(**options).nemesis_ops())
+
+
+@pytest.mark.parametrize("workload", [name for name in NAMES if name != "recovery"])  # which needs a fault
+def test_final_operations_count_in_a_run_without_faults(judged, workload):
+    results, _ = judged(workload=workload, nemesis="none", time_limit=3, seed=1)
+    assert results.valid is True
+    assert results.details_of("coverage")["ok_final"] >= 1

@@ -1,3 +1,0 @@
-from tests.kubernetes.site import node, site
-
-__all__ = ["node", "site"]

@@ -1,0 +1,452 @@
+"""What the pages say about the program is compared with the program."""
+
+import re
+import shlex
+import tomllib
+from pathlib import Path
+from typing import get_args
+
+import click
+import pytest
+
+from quorumquake.checkers import models
+from quorumquake.checkers.kinds import KINDS
+from quorumquake.checkers.stats import Stats
+from quorumquake.cluster.proxy import Proxy
+from quorumquake.cluster.sim import client_locks, client_rpc, network, node, pd, peer
+from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.cluster.sim.states import STATES
+from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.harness.campaigns.promises import GUARANTEES
+from quorumquake.harness.cli.parser import VARIED, cli, invoke
+from quorumquake.harness.config.given_options import read_file
+from quorumquake.harness.config.options import EXPLORE, IN_FILE, SERVERS
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history import run_folder
+from quorumquake.harness.run import live as execution
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.nemesis.registry import FAULTS, NEMESES, expand
+from quorumquake.nemesis.targets import Aim
+from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, workload_class
+from tests.project import anomalies_page
+
+ROOT = Path(__file__).resolve().parents[2]
+DOCS = ROOT / "docs"
+PAGES = sorted([*ROOT.glob("*.md"), *DOCS.glob("*.md")])
+
+OPTIONS = (DOCS / "options.md").read_text()
+
+
+def rows(text):
+    """The cells of all rows of the tables of a page."""
+    lines = [line for line in text.splitlines() if line.startswith("| `") or re.match(r"\| \d", line)]
+    return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines]
+
+
+def row_of(text, first):
+    found = [row for row in rows(text) if row[0] == first]
+    assert len(found) == 1, f"one row for {first}, please, not {len(found)}"
+    return found[0]
+
+
+# Commands.
+
+
+def command_lines():
+    for page in PAGES:
+        section = ""
+        for number, raw in enumerate(page.read_text().splitlines(), start=1):
+            section = raw if raw.startswith("## ") else section
+            if page.name == "CONTRIBUTING.md" and section.startswith("## Add"):
+                continue  # tests/project/test_recipes.py runs these, after what they need was added
+            if not raw.startswith("    ") or raw.endswith("[options]"):
+                continue  # prose, or a pattern
+            line = raw.strip().removeprefix("- ").removeprefix("run: ").removeprefix(".venv/bin/")
+            for part in re.split(r" · ", line):
+                if part.startswith("quorumquake "):
+                    yield pytest.param(part, id=f"{page.name}:{number}")
+
+
+def parse(line):
+    """Parse the command line, callbacks and all, without running the command."""
+    line = line.partition("  #")[0].partition(" >")[0].replace("[", "").replace("]", "")
+    line = line.replace("--hosts hosts.toml", f"--hosts {__file__}")  # the reader has drafted it
+    line = re.sub(r"(--(?:cacert|cert|key)) \S+", lambda given: f"{given[1]} {__file__}", line)
+    line = re.sub(r"\$\{\{.+?\}\}|\$\w+", "7", line)
+    words = shlex.split(line, comments=True)[1:]
+    name, command, rest = cli.resolve_command(click.Context(cli), words)
+    assert name is not None
+    assert command is not None
+    if isinstance(command, click.Group) and rest:
+        name, command, rest = command.resolve_command(click.Context(command), rest)
+    with command.make_context(name, list(rest)) as context:
+        return name, context.params
+
+
+LINES = list(command_lines())
+
+
+def test_the_documentation_has_command_lines():
+    assert len(LINES) > 15
+
+
+@pytest.mark.parametrize("line", LINES)
+def test_command_lines_are_valid(line):
+    name, given = parse(line)
+    if name != "run" or given["workload"] in (None, "WORKLOAD"):  # a scenario has a workload of its own
+        return
+    assert workload_class(given["workload"])
+    assert given["bug"] is None or given["bug"] in {**BUGS, **mistakes()}
+    for nemesis in given["nemesis"] or ["all"]:
+        assert nemesis in {*NEMESES, "all", "none"}
+
+
+@pytest.mark.parametrize(
+    "line", ["quorumquake run bank --sede 7", "quorumquake rune bank", "quorumquake check", "quorumquake cluster dwon"]
+)
+def test_a_wrong_command_line_is_detected(line):
+    with pytest.raises(click.ClickException):
+        parse(line)
+
+
+def quoted_commands(text):
+    """The command lines between backticks; they may lack arguments, and have placeholders."""
+    return re.findall(r"`(quorumquake [a-z][^`]*)`", " ".join(text.split()))
+
+
+def wrong_word(line):
+    """The first word that is no command, no option of its command or no choice of its argument; None if all are."""
+    command, words = cli, line.split()[1:]
+    while words and isinstance(command, click.Group) and words[0].islower():
+        if words[0] not in command.commands:
+            return words[0]
+        command = command.commands[words.pop(0)]
+    options = {name for parameter in command.params for name in parameter.opts}
+    choices = getattr(command.params[0].type, "choices", ()) if command.params else ()
+    if choices and words and re.fullmatch(r"[a-z]+", words[0]) and words[0] not in choices:
+        return words[0]
+    return next((word for word in words if word.startswith("--") and word not in options), None)
+
+
+def test_commands_in_sentences_of_pages_help_texts_and_messages_exist():
+    texts = [page.read_text() for page in PAGES]
+    for package in (path for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()):
+        sources = (path.read_text() for path in package.resolve().rglob("*.py"))
+        texts += [source for source in sources if "`quorumquake " in source]
+    lines = {line for text in texts for line in quoted_commands(text)}
+    assert {"quorumquake list faults", "quorumquake cluster down {name}"} <= lines
+    assert {line: word for line in lines if (word := wrong_word(line))} == {}
+
+
+@pytest.mark.parametrize("words", ["lsit", "list fault", "cluster hael", "check --seed"])
+def test_a_wrong_command_in_a_sentence_is_detected(words):
+    assert wrong_word(f"quorumquake {words}") == words.split()[-1]
+
+
+def test_list_takes_the_names_of_its_row(capsys):
+    names = re.findall(r"`(\w+)`", row_of(OPTIONS, "`quorumquake list [WHAT]`")[1])
+    assert len(names) == 6
+    for name in names:
+        assert invoke(["list", name]) == ExitCode.VALID
+    capsys.readouterr()
+    invoke(["list", "faults"])
+    assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == list(NEMESES)
+
+
+def test_the_readme_starts_with_the_two_make_commands():
+    lines = [line.strip() for line in (ROOT / "README.md").read_text().splitlines() if line.startswith("    ")]
+    assert [line.split("  ")[0] for line in lines[:2]] == ["make demo", "make test"]
+    makefile = (ROOT / "Makefile").read_text()
+    for page in PAGES:
+        for target in re.findall(r"`make ([\w-]+)`", page.read_text()):
+            assert f"\n{target}:" in makefile, f"{page.name} names make {target}"
+
+
+# Files and links.
+
+
+def anchors(page):
+    """The links to the headings of a page, as GitHub makes them."""
+    headings = [line.lstrip("# ").lower() for line in page.read_text().splitlines() if line.startswith("#")]
+    return {re.sub(r"[^\w\- ]", "", heading).replace(" ", "-") for heading in headings}
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_links_lead_to_files_and_headings(page):
+    for target, heading in re.findall(r"\]\(([^)#]*)#?([^)]*)\)", page.read_text()):
+        if "://" not in target:
+            there = page.parent / target if target else page
+            assert there.exists(), target
+            assert not heading or heading in anchors(there), f"{target}#{heading}"
+
+
+def test_the_index_has_every_page():
+    index = (DOCS / "README.md").read_text()
+    assert [page.name for page in DOCS.glob("*.md") if f"| [{page.name}]" not in index] == ["README.md"]
+
+
+def test_the_command_for_each_extra_names_its_packages():
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    page = (DOCS / "install.md").read_text()
+    for extra in extras.keys() - {"dev"}:
+        names = " ".join(re.split(r"[^\w-]", each)[0] for each in extras[extra])
+        assert f"| `{extra}` | `pip install {names}` |" in page
+
+
+# Options.
+
+
+RUN = {parameter.opts[0]: parameter for parameter in cli.commands["run"].params if isinstance(parameter, click.Option)}
+
+
+@pytest.mark.parametrize("option", RUN)
+def test_every_option_of_run_has_a_row_with_its_default(option):
+    default = row_of(OPTIONS, f"`{option}`")[1].strip("`")
+    entry = IN_FILE.get(option.removeprefix("--"))
+    if entry and entry.default:
+        assert default == str(entry.default)
+    else:
+        assert default in {
+            "",
+            "none",
+            "drawn",
+            "the server's",
+            "its claim",
+            "one for small machines",
+            "all`; at a URL `none",
+            "client-go` if possible",
+            "the workload's",
+        }
+
+
+def test_the_cluster_commands_and_their_options_are_documented():
+    page = (DOCS / "real-clusters.md").read_text()
+    for name, command in cli.commands["cluster"].commands.items():
+        row = next(row for row in rows(page) if row[0].startswith(f"`quorumquake cluster {name}"))
+        for parameter in command.params:
+            if isinstance(parameter, click.Option):
+                assert f"`{parameter.opts[0]}`" in (page if name == "up" else row[2])
+
+
+def test_the_options_of_the_other_commands_are_documented():
+    for name, command in cli.commands.items():
+        if name in ("run", "guarantees", "explore", "isolation"):
+            continue
+        row = next(row for row in rows(OPTIONS) if row[0].startswith(f"`quorumquake {name}"))
+        for parameter in command.params:
+            if isinstance(parameter, click.Option):
+                option = f"`{parameter.opts[0]}`"
+                assert option in row[2] or ("below" in row[2] and row_of(OPTIONS, option))
+    assert len(cli.commands) == 19
+
+
+def test_the_options_of_isolation_are_documented():
+    page = (DOCS / "databases.md").read_text()
+    for parameter in cli.commands["isolation"].params[1:]:
+        assert f"`{parameter.opts[0]}`" in page
+
+
+def test_every_promise_and_its_workloads_are_documented():
+    page = (DOCS / "guarantees.md").read_text()
+    for guarantee in GUARANTEES:
+        workloads = ", ".join(f"`{name}`" for name in dict.fromkeys(name for name, _ in guarantee.workloads))
+        assert row_of(page, f"`{guarantee.name}`")[1:] == [guarantee.promise, workloads]
+    for parameter in cli.commands["guarantees"].params:
+        if parameter.opts[0] not in {f"--{name}" for name in (*SERVERS, "format")}:
+            assert f"`{parameter.opts[0]}`" in page
+
+
+def test_every_key_of_the_file_is_an_option():
+    once = {"--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
+    assert {f"--{key}" for key in IN_FILE} == set(RUN) - once
+
+
+def test_the_scenario_in_the_documentation_is_valid(tmp_path):
+    blocks = re.findall(r"```toml\n(.*?)```", (DOCS / "scenarios.md").read_text(), re.DOTALL)
+    shrunk, by_hand, operations = blocks
+    (tmp_path / "c.toml").write_text(f'scenario = 1\nworkload = "bank"\n{shrunk}')
+    assert len(plan_run(read_scenario(tmp_path / "c.toml", {}).spec).schedule.faults) == 2
+    (tmp_path / "a.toml").write_text(by_hand)
+    assert len(plan_run(read_scenario(tmp_path / "a.toml", {}).spec).schedule.faults) == 2
+    (tmp_path / "b.toml").write_text(f'scenario = 1\nworkload = "append"\n{operations}\nfaults = []')
+    assert len(read_scenario(tmp_path / "b.toml", {}).spec.operations or ()) == 2
+
+
+def test_every_parameter_of_a_fault_is_documented():
+    page = (DOCS / "scenarios.md").read_text()
+    for fault in FAULTS.values():
+        for parameter in fault.parameters:
+            assert f"`{parameter.name}`" in row_of(page, f"`{fault.kind}`")[1]
+    for role in get_args(Aim)[2:]:
+        assert row_of(page, f'`"{role}"`')
+
+
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_every_option_of_a_workload_has_a_row_with_its_default(workload):
+    own = {row[1]: row[2:] for row in rows(OPTIONS) if row[0] == f"`{workload}`"}
+    assert own.keys() == {f"`{option.name}`" for option in WORKLOADS[workload].OPTIONS}
+    for option in WORKLOADS[workload].OPTIONS:
+        default, meaning = own[f"`{option.name}`"]
+        assert default == f"`{option.default}`"
+        for choice in option.choices:
+            assert f"`{choice}`" in meaning
+
+
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_every_workload_is_described(workload):
+    page = (DOCS / "workloads.md").read_text()
+    assert f"\n## `{workload}`\n" in page
+    assert (
+        WORKLOADS[workload].claim.replace("-", " ") in page.partition(f"\n## `{workload}`\n")[2].partition("\n## ")[0]
+    )
+
+
+def test_the_usual_locks_of_workloads_are_documented():
+    unusual = {name: each.usual_locks for name, each in WORKLOADS.items() if each.usual_locks != "optimistic"}
+    assert dict(re.findall(r"`([\w-]+)` is `(mixed|pessimistic)`", OPTIONS)) == unusual
+    assert all(f"{locks} for {name}" in IN_FILE["locks"].help for name, locks in unusual.items())
+
+
+def test_the_faults_of_a_cluster_at_a_url_are_documented():
+    capabilities = ExternalCluster("pd://127.0.0.1:2379", "client-go", Proxy()).capabilities()
+    assert re.findall(r"`([\w-]+)`", row_of(OPTIONS, "`pd://`, SQL")[1]) == list(expand(["all"], capabilities))
+
+
+def test_every_nemesis_has_a_row_with_its_kinds():
+    for name, nemesis in NEMESES.items():
+        row = row_of(OPTIONS, f"`{name}`")
+        assert re.findall(r"`([^`]+)`", row[1]) == list(nemesis.kinds)
+    assert {kind for nemesis in NEMESES.values() for kind in nemesis.kinds} == set(FAULTS)
+
+
+def test_one_table_has_all_exit_codes():
+    tables = [page.name for page in PAGES if re.search(r"^\| 130 \|", page.read_text(), flags=re.MULTILINE)]
+    assert tables == ["options.md"]
+    assert [row[0] for row in rows(OPTIONS) if row[0].isdigit()] == [str(int(code)) for code in ExitCode]
+
+
+def test_the_example_in_the_docs_is_that_of_the_file():
+    config = read_file(ROOT / "examples" / "quorumquake.toml", ROOT)
+    assert config["workload-opt"]["accounts"] == 12
+
+
+# Bugs, anomalies, files, constants.
+
+
+def test_every_planted_bug_is_documented():
+    assert [row[0] for row in rows((DOCS / "found-bugs.md").read_text())] == [f"`{name}`" for name in BUGS]
+
+
+def test_every_rare_state_is_documented():
+    found = rows((DOCS / "exploring.md").read_text())
+    assert [(f"`{name}`", text) for name, text in STATES.items()] == [tuple(row) for row in found if len(row) == 2]
+
+
+def test_every_option_of_the_search_has_a_row():
+    page = (DOCS / "exploring.md").read_text()
+    assert [row[0] for row in rows(page) if row[0].startswith("`--")] == [f"`--{name}`" for name in sorted_options()]
+    assert set(re.findall(r"`--([\w-]+)`", page)) >= set(VARIED)
+
+
+def sorted_options():
+    return [*(name for name in EXPLORE if name != "format"), "format"]
+
+
+def test_the_page_of_anomalies_is_that_of_the_table():
+    text = (DOCS / "anomalies.md").read_text()
+    assert text == anomalies_page.page(), "run `.venv/bin/python tests/project/anomalies_page.py`"
+
+
+def test_every_consistency_model_is_documented():
+    page = (DOCS / "checking.md").read_text()
+    for model in models.ALL_MODELS:
+        assert model in page
+
+
+def test_every_kind_of_history_is_documented():
+    page = (DOCS / "checking.md").read_text()
+    for name in KINDS:
+        assert row_of(page, f"`{name}`")
+
+
+def test_every_documented_benchmark_exists():
+    page = (DOCS / "performance.md").read_text()
+    named = re.findall(r"`bench_(\w+)\.py([^`]*)`", page)
+    assert len(named) >= 8
+    for name, arguments in named:
+        script = (ROOT / "benchmarks" / f"bench_{name}.py").read_text()
+        for option in re.findall(r"--\w+", arguments):
+            assert option in script, (name, option)
+
+
+def test_every_checker_of_the_bank_is_explained():
+    page = (DOCS / "checking.md").read_text()
+    options = {option.name: option.default for option in WORKLOADS["bank"].OPTIONS}
+    for checker in [*WORKLOADS["bank"](options, "docs").checkers(), Stats()]:
+        assert f"| `{checker.name}` |" in page
+    minimums = WORKLOADS["bank"].MINIMUMS
+    assert f"fewer than {minimums['main']} `ok` operations in the main phase" in page
+    assert minimums["final"] == 1
+    assert CheckContext().claim.replace("-", " ")[:6] in page
+
+
+def test_every_file_and_field_of_a_run_is_explained():
+    page = (DOCS / "history.md").read_text()
+    for name in (
+        run_folder.SPEC,
+        run_folder.HISTORY,
+        run_folder.COLUMNS,
+        run_folder.CLIENTS,
+        run_folder.JOURNAL,
+        run_folder.LEADERS,
+        f"{run_folder.LOGS}/{run_folder.ORIGIN}",
+        run_folder.RESULTS,
+        run_folder.REPORT,
+        *(f"`{field}`" for field in (*Op.__struct_fields__, *Results.__struct_fields__)),
+    ):
+        if name not in {"`schema_version`", "`took_s`"}:
+            assert name in page, name
+
+
+def test_constants_agree_with_the_code():
+    page = (DOCS / "simulation.md").read_text()
+    kv, pds = peer.RAFT_CONFIG, pd.RAFT_CONFIG
+
+    def s(ns):
+        return f"{ns / SECOND:g} s"
+
+    def raft(config):
+        e = config.election_ns
+        return f"{s(config.heartbeat_ns)}, {s(e)} (drawn from {s(e)} to {s(2 * e)}), {s(config.lease_ns)}"
+
+    def latencies(table):
+        return f"{(table[31] + table[32]) / 2 / MILLISECOND:.2g} ms, {max(table) / MILLISECOND:.3g} ms"
+
+    ttl = client_locks.PESSIMISTIC_TTL_MS * MILLISECOND
+    for value in (
+        raft(kv),
+        raft(pds),
+        f"{pd.UPDATE_INTERVAL_NS // MILLISECOND} ms, {s(pd.SAVE_INTERVAL_MS * MILLISECOND)}",
+        s(pd.TAKEOVER_NS),
+        s(client_locks.COMMIT_TTL_MS * MILLISECOND),
+        f"{s(ttl)}, {s(ttl // 2)}",
+        f"{s(client_rpc.RPC_TIMEOUT_NS)}, {s(client_rpc.CALL_BUDGET_NS)}",
+        s(execution.DEADLINE_NS),
+        latencies(network.LATENCY_NS),
+        latencies(node.FSYNC_NS),
+    ):
+        assert f"| {value} |" in page, value
+
+
+# The pages themselves.
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_lines_have_at_most_120_columns(page):
+    if page.name not in ("found-bugs.md", "anomalies.md"):  # a program writes these
+        assert [line for line in page.read_text().splitlines() if len(line) > 120] == []

@@ -1,0 +1,94 @@
+"""The examples run as they are."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from hatchling.builders.sdist import SdistBuilder
+from hatchling.builders.wheel import WheelBuilder
+
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.core.errors import ExitCode, UsageError
+from tests.support.forked import quorumquake
+
+EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
+
+
+def files_in(folder):
+    found = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
+    return {
+        path.as_posix(): (folder / path).read_bytes()
+        for path in found
+        if not {"__pycache__", ".pytest_cache", "runs"} & set(path.parts)
+    }
+
+
+def test_new_examples_copies_all_of_them_and_replaces_nothing(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert invoke(["new", "examples"]) == ExitCode.VALID
+    assert "'fastapi>=" in capsys.readouterr().out
+    assert files_in(tmp_path / "examples") == files_in(EXAMPLES)
+    (tmp_path / "examples" / "tickets.py").write_text("mine")
+    with pytest.raises(UsageError, match="exists already"):
+        invoke(["new", "examples"])
+    assert (tmp_path / "examples" / "tickets.py").read_text() == "mine"
+
+
+@pytest.mark.parametrize("builder", [WheelBuilder, SdistBuilder])
+def test_the_examples_are_distributed(builder):
+    shipped = {file.distribution_path for file in builder(str(EXAMPLES.parent)).recurse_included_files()}
+    assert {f"quorumquake/examples/{name}" for name in files_in(EXAMPLES)} <= shipped
+
+
+def test_pages_that_run_an_example_say_how_to_get_it():
+    for page in (EXAMPLES.parent / "README.md", *EXAMPLES.parent.glob("docs/*.md")):
+        text = page.read_text()
+        if any(line.startswith("    ") and "examples" in line for line in text.splitlines()):
+            assert "quorumquake new examples" in text, page.name
+
+
+@pytest.mark.long
+def test_the_example_finds_its_planted_bug(tmp_path):
+    script = EXAMPLES / "find_a_planted_bug.py"
+    done = subprocess.run(
+        [sys.executable, script, "runs"], cwd=tmp_path, capture_output=True, text=True, check=False, timeout=120
+    )
+    assert done.returncode == 1, done.stderr
+    assert done.stderr == ""
+    assert "valid: False" in done.stdout
+    assert "'lost-update'" in done.stdout
+    report = Path(done.stdout.splitlines()[-1].removeprefix("report: "))
+    assert (tmp_path / report).read_text().startswith("<!doctype html>")
+
+
+@pytest.mark.long
+def test_the_workload_of_the_example_finds_a_planted_bug(tmp_path):
+    command = ["run", "examples.tickets:Tickets", "--seed", "1", "--time-limit", "10", "--out", tmp_path]
+    for more, code in (([], 0), (["--bug", "skip-write-conflict"], 1)):
+        done = quorumquake(*command, *more, cwd=EXAMPLES.parent)
+        assert done.returncode == code, done.stdout + done.stderr
+        assert ("sold-twice" in done.stdout) is bool(code)
+
+
+def test_the_example_file_of_options_gives_a_schedule(tmp_path):
+    command = ["run", "bank", "--config", EXAMPLES / "quorumquake.toml", "--seed", "7", "--dry-run"]
+    done = quorumquake(*command, cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert "--time-limit 120 --concurrency 20 --rate 150 --seed 7" in done.stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("page", ["python.md", "ci.md", "own-tests.md"])
+def test_python_examples_in_the_docs_run(page, tmp_path):
+    text = (EXAMPLES.parent / "docs" / page).read_text()
+    blocks = [block.partition("```")[0] for block in text.split("```python\n")[1:]]
+    assert blocks
+    for number, block in enumerate(blocks):
+        script = tmp_path / f"test_{number}.py"
+        script.write_text(block)
+        runner = ["-m", "pytest", "-q", "-p", "no:cacheprovider"] if "def test_" in block else []
+        done = subprocess.run(
+            [sys.executable, *runner, script], cwd=tmp_path, capture_output=True, text=True, check=False, timeout=120
+        )
+        assert done.returncode == 0, done.stdout + done.stderr

@@ -1,0 +1,54 @@
+"""The faults of the clients on a cluster in Docker."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.op import INVOKE, NEMESIS, OK
+from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.history import History
+from tests.support.docker.shell import SUBNET
+
+pytestmark = pytest.mark.long
+
+SCENARIO = """
+scenario = 1
+workload = "set"
+cluster = "docker"
+client = "client-go"
+client-anomalies = "ignore"
+pd-image = "{pd}"
+kv-image = "{kv}"
+version = "{version}"
+subnet = "{subnet}"
+pd = 1
+kv = 1
+rate = 40
+concurrency = 6
+time-limit = "24s"
+faults = [
+  {{ at = "1s", kind = "lost-reply" }},
+  {{ at = "3s", kind = "commit-deadline" }},
+  {{ at = "6s", kind = "client-partition", on = "kv1", for = "2s" }},
+  {{ at = "11s", kind = "client-partition", on = "pds", for = "2s" }},
+]
+"""
+
+
+def test_each_fault_is_verified_and_no_operation_gets_past_a_partition(shell, standin_images):
+    pd, kv, version = standin_images
+    (shell.folder / "faults.toml").write_text(SCENARIO.format(pd=pd, kv=kv, version=version, subnet=SUBNET))
+    ran = shell.run_until_known("run", "--scenario", "faults.toml")
+    assert ran.returncode == ExitCode.VALID, ran.stdout + ran.stderr  # so each nemesis has a verified fault
+    history = History.load(shell.newest().path)
+    ops = list(history.ops())
+    assert any("commit_deadline_us" in (op.ext or {}) for op in ops)
+    steps = [op for op in ops if op.process == NEMESIS and op.f.endswith("client-partition")]
+    for started in (op for op in steps if op.f.startswith("start-") and "evidence" in op.value and not op.error):
+        stops = next(op for op in steps if op.index > started.index and op.f.startswith("stop-"))
+        inside = ops[started.index : stops.index]
+        begun = {op.index for op in inside if op.type == INVOKE and op.process != NEMESIS}
+        assert [op for op in inside if op.type == OK and history.pair[op.index] in begun] == []
+    assert all(fault.removal_verified for fault in faults_of(history) if fault.lasting and fault.verified)
+    assert shell.clusters() == []

@@ -1,0 +1,171 @@
+"""Faults of disks in Docker, with a real PD and the stand-in's store (tests/support/standin/README.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from pathlib import Path
+
+import pytest
+
+from quorumquake.cluster.hosts.docker.disk_folders import ROOT
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.config.given_options import docker_options
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.registry import select
+from tests.support.docker.shell import SMALL, SMALLEST, cleaning
+from tests.support.needs import need_disks
+
+pytestmark = pytest.mark.long
+TWO_NODES = ("--kv", "1", *SMALLEST)
+
+
+@pytest.fixture(autouse=True)
+def _disks():
+    need_disks()
+
+
+def scenario(shell, workload, limit_s, *faults):
+    """Write a scenario; return the words that run it."""
+    text = f'scenario = 1\nworkload = "{workload}"\ncluster = "docker"\ntime-limit = "{limit_s}s"\nfaults = [\n'
+    (shell.folder / "faults.toml").write_text(text + "".join(f"  {{ {fault} }},\n" for fault in faults) + "]\n")
+    return "run", "--scenario", "faults.toml", "--client", "client-go", *shell.images
+
+
+def traces_of(cluster):
+    """The folders, mounts and loop devices of a cluster."""
+    texts = Path("/proc/self/mounts").read_text().splitlines()
+    for file in Path("/sys/block").glob("loop*/loop/backing_file"):
+        try:
+            texts.append(file.read_text())
+        except OSError:  # that of another test
+            continue
+    return [*ROOT.glob(f"*/{cluster}"), *(text for text in texts if str(ROOT) in text and f"/{cluster}/" in text)]
+
+
+async def verified(fault):
+    evidence = await fault
+    assert evidence.verified, evidence
+    return evidence.measured
+
+
+async def inject_all_at_once(cluster):
+    faults = cluster.faults
+    await cluster.find_networks()
+    await verified(faults.slow_disk("kv1", 20))
+    filled = await verified(faults.fill_disk("kv1", True, 100))
+    assert filled["reserve_mb"] > filled["free_mb"][0] > filled["reserve_mb"] / 2 > filled["free_mb"][1] > 0
+    await verified(faults.fill_disk("kv1", False))
+    await verified(faults.stall_disk("kv1", True))
+    # Each of these would wait for ever for a thread that waits for its disk.
+    if cluster.capabilities()["skew"].available:
+        await verified(faults.skew("kv1", SECOND))
+    await verified(faults.pause("kv1"))
+    await verified(faults.cut_power("kv1"))
+    await cluster.servers["kv1"].order("start")  # it cannot answer while its disk is stalled
+    await verified(faults.fill_disk("pd1", True))
+    assert [each for each in await cluster.find_exits(0) if each.cause == "full"] == []
+    await cluster.close()
+
+
+async def fill_without_a_fault(cluster):
+    await cluster.find_networks()
+    files = cluster.hosts["kv1"].disk.files
+    files.fill(files.reserve() // 2)
+    (files.mount_point / "filler").rename(files.data / "large")
+    assert [each.node for each in await cluster.find_exits(0) if each.cause == "full"] == ["kv1"]
+    await cluster.close()
+
+
+def test_faults_outlast_a_restart_and_another_process_heals_them(shell):
+    name = f"disks-{SMALL[1].split('.')[2]}"
+    up = shell.run("cluster", "up", "--name", name, "--disks", "--pd", "1", "--kv", "1", *SMALL[:2], *shell.images)
+    assert up.returncode == 0, up.stderr
+
+    def in_force():
+        (status,) = json.loads(shell.run("cluster", "status", name, "--format", "json").stdout)
+        return {words for words in status["in force"] if words.startswith("the disk")}
+
+    asyncio.run(inject_all_at_once(DockerCluster.existing(name)))
+    assert in_force() == {"the disk of kv1 is stalled", "the disk of kv1 is slow", "the disk of pd1 is full"}
+    healed = shell.run("cluster", "heal", name)
+    assert healed.returncode == 0, healed.stderr
+    assert in_force() == set()
+    asyncio.run(fill_without_a_fault(DockerCluster.existing(name)))
+    assert shell.run("cluster", "down", name).returncode == 0
+    assert traces_of(name) == []
+
+
+@pytest.mark.parametrize(
+    ("disks", "shares_machine", "user", "sentence"),
+    [
+        (True, False, 0, "need a Docker engine that shares this machine"),
+        (True, True, 1000, "need root"),
+        (False, True, 0, "create the cluster with --disks"),
+    ],
+)
+@pytest.mark.usefixtures("docker_engine")
+def test_what_the_faults_lack_is_said_in_one_sentence(monkeypatch, disks, shares_machine, user, sentence):
+    layout = Layout.of("unused", docker_options({"disks": disks}))
+    cluster = DockerCluster(Engine(), layout, "existing", shares_machine=shares_machine)
+    monkeypatch.setattr(cluster.networks, "capabilities", dict)
+    monkeypatch.setattr("os.geteuid", lambda: user)
+    with pytest.raises(EnvironmentFailure, match=f"^nemesis 'power-loss' is not available here: [^.]*{sentence}[^.]*$"):
+        select(["power-loss"], cluster.capabilities())
+    asyncio.run(cluster.close())
+
+
+@cleaning
+def test_clean_removes_the_disks_of_a_harness_that_was_killed_among_its_faults(shell):
+    faults = ('kind = "disk-slow", on = "pd1"', 'kind = "disk-full", on = "pd1"', 'kind = "disk-stall", on = "kv1"')
+    run = shell.start(*scenario(shell, "set", 600, *(f'at = "1s", {fault}' for fault in faults)), *TWO_NODES)
+    deadline = time.monotonic() + 300
+    while (
+        sum(file.read_text().count('"verified":true') for file in shell.folder.glob("runs/*/*seed*/history.jsonl")) < 3
+    ):
+        assert run.poll() is None, run.communicate()
+        assert time.monotonic() < deadline
+        time.sleep(0.2)
+    (name,) = shell.clusters()
+    pid = asyncio.run(DockerCluster.existing(name).hosts["pd1"].state()).pid
+    groups = [line.split(":", 2) for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines()]
+    run.kill()
+    run.communicate()
+    assert len(traces_of(name)) == 5  # a folder, two mounts and two loop devices
+    cleaned = shell.run("cluster", "clean")
+    assert cleaned.returncode == 0, cleaned.stderr
+    assert traces_of(name) == shell.clusters() == []
+    assert not any(
+        Path(f"/sys/fs/cgroup/{kind}/{group}").exists() for _, kind, group in groups if kind in ("blkio", "")
+    )
+
+
+def until_anomaly(shell, *words):
+    """The kernel may write back by itself before the power is cut, so a run may miss the loss."""
+    for _ in range(4):
+        done = shell.run(*words, limit_s=600)
+        if done.returncode not in (ExitCode.VALID, ExitCode.UNKNOWN):
+            break
+    assert done.returncode == ExitCode.ANOMALY, done.stdout + done.stderr
+    return " ".join(done.stdout.split())
+
+
+def test_pd_does_not_survive_a_power_loss_soon_after_a_restart(shell):
+    """See docs/findings.md. If this fails after an upgrade of the stand-in's PD, the bug may be fixed."""
+    fault = 'at = "0s", for = "1s", kind = "power-loss", on = "pd2", after_start_ms = 8000'
+    said = until_anomaly(shell, *scenario(shell, "register", 10, fault), "--kv", "1", *SMALL)
+    assert "server cannot start from its data" in said
+    assert "leveldb: manifest corrupted" in said
+    assert "leveldb: manifest corrupted" in shell.newest().report.read_text()
+    assert shell.run("check", str(shell.newest().path)).returncode == ExitCode.ANOMALY
+
+
+def test_a_store_that_does_not_sync_loses_acknowledged_writes_in_a_power_loss(shell):
+    (shell.folder / "kv.toml").write_text("[standin]\nsync-writes = false\n")
+    fault = 'at = "3s", for = "1s", kind = "power-loss", on = "stores"'
+    until_anomaly(shell, *scenario(shell, "set", 12, fault), "--kv-config", "kv.toml", *TWO_NODES)
+    assert any("lost" in name for verdict in shell.results()["verdicts"] for name in verdict.get("counts", ()))

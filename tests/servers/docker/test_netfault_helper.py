@@ -1,0 +1,322 @@
+"""Network faults without root, by a user who may only use Docker, on nodes whose servers do nothing.
+
+The tests switch to such a user in a child process, and check the result as root.
+"""
+
+import asyncio
+import contextlib
+import encodings.idna  # noqa: F401 (the other user may not be able to import it later)
+import io
+import json
+import multiprocessing
+import os
+import shutil
+import signal
+import socket
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from quorumquake.cluster.api import Cut, Degradation
+from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.hosts.docker import helper as helper_container
+from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.helper import HelpedNamespace, local_capabilities
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, ensure_pause_image, pause_archive
+from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, NODE, PART
+from quorumquake.cluster.hosts.docker.objects import create_network, find_cluster, remove_cluster
+from quorumquake.cluster.hosts.docker.ownership import own_identity
+from quorumquake.cluster.linux.netns import is_privileged
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.cli import cluster_commands
+from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
+from tests.cluster.linux.namespaces import delay_processes, inside, require
+from tests.support.docker.shell import cleaning
+
+pytestmark = [pytest.mark.long, cleaning]
+
+NAME = "netfault"
+IMAGE = "quorumquake-test/idle"
+NO_WRITER = 65534
+ENGINE_SOCKET = Path("/var/run/docker.sock")
+CUT = Cut.between(["pd1"], ["kv1"])
+
+
+@pytest.fixture(scope="module")
+def engine(docker_engine):
+    require("iptables", "tc", "ip")
+    engine = Engine()
+    ensure_pause_image(engine)
+    engine.api.import_image_from_data(idle_servers(), repository=IMAGE, tag="1")
+    yield engine
+    engine.api.remove_image(f"{IMAGE}:1")
+    engine.close()
+    for path in Path(tempfile.gettempdir()).glob("quorumquake-*"):
+        if path.stat().st_uid == NO_WRITER:  # left by a killed harness
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+
+def idle_servers():
+    """An image in which PD and TiKV do nothing."""
+    with tarfile.open(fileobj=io.BytesIO(pause_archive())) as archive:
+        program = archive.extractfile(PAUSE_PROGRAM.lstrip("/")).read()
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for name in ("pd-server", "tikv-server"):
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode = len(program), 0o755
+            archive.addfile(entry, io.BytesIO(program))
+    return buffer.getvalue()
+
+
+@pytest.fixture
+def nodes(engine):
+    """Two nodes of a cluster whose creator has ended."""
+    options = DockerOptions(pd=1, kv=1, subnet="198.18.62.0/24", pd_image=IMAGE, kv_image=IMAGE, version="1")
+    made = DockerCluster(engine, Layout.of(NAME, options), "existing").hosts.values()
+
+    async def make():
+        for host in made:
+            await host.create("/empty", b"")
+            await host.order("start")
+
+    try:
+        create_network(engine, NAME, options.subnet, msgspec.json.encode(options), as_user(own_identity))
+        asyncio.run(make())
+        yield [host.network for host in made]
+    finally:
+        remove_cluster(engine, NAME)
+
+
+def as_user(work):
+    """Run ``work`` in a process of a user who may use Docker, but is not root; None if the process was killed."""
+    context = multiprocessing.get_context("fork")
+    ours, theirs = context.Pipe()
+
+    def body():
+        os.setgroups([ENGINE_SOCKET.stat().st_gid])
+        os.setresgid(NO_WRITER, NO_WRITER, NO_WRITER)
+        os.setresuid(NO_WRITER, NO_WRITER, NO_WRITER)
+        try:
+            theirs.send(work())
+        except BaseException as error:  # noqa: BLE001 (raised below)
+            theirs.send(error)
+
+    process = context.Process(target=body)
+    process.start()
+    theirs.close()
+    with ours:
+        try:
+            result = ours.recv() if ours.poll(100) else TimeoutError()
+        except EOFError:
+            result = None
+    if isinstance(result, TimeoutError):
+        process.kill()
+    process.join()
+    process.close()
+    if isinstance(result, BaseException):
+        raise result
+    return result
+
+
+def with_networks(use):
+    """Call ``use`` with the nodes' networks, as a run would reach them."""
+
+    async def main():
+        cluster = DockerCluster.existing(NAME)
+        cluster.networks.cut_s = 0.1
+        try:
+            await cluster.find_networks()
+            return await use(cluster.networks)
+        finally:
+            await cluster.close()
+
+    return asyncio.run(main())
+
+
+def open_links(nodes):
+    """The links over which a connection attempt is answered."""
+    found = set()
+    for a, b in (nodes, nodes[::-1]):
+        with inside(a.pid, lambda: socket.socket(socket.AF_INET, socket.SOCK_STREAM)) as stream:
+            stream.settimeout(0.3)
+            with contextlib.suppress(TimeoutError):
+                with contextlib.suppress(ConnectionRefusedError):  # an answer
+                    stream.connect((b.address, b.port))
+                found.add((a.name, b.name))
+    return found
+
+
+def helpers(engine):
+    """All helpers except those of other clusters on this machine."""
+    found = engine.api.containers(all=True, filters={"label": f"{PART}={HELPER_PART}"})
+    return [helper for helper in found if helper["Labels"].get(CLUSTER) in (NAME, None)]
+
+
+def test_a_user_without_root_can_cut_and_heal(engine, nodes):
+    both = {("pd1", "kv1"), ("kv1", "pd1")}
+    assert open_links(nodes) == both
+    made = as_user(lambda: with_networks(lambda networks: networks.partition(CUT)))
+    assert made.verified, made
+    assert made.measured["before"] == {"datagrams": 2, "connections": 2}
+    assert open_links(nodes) == set()
+    assert helpers(engine) == []  # the cut stays without them
+    healed = as_user(lambda: with_networks(lambda networks: networks.heal(CUT)))
+    assert healed.verified, healed
+    assert open_links(nodes) == both
+    assert as_user(lambda: with_networks(lambda networks: networks.residue())) == []
+
+
+def test_a_user_without_root_can_degrade_the_network(nodes):
+    for how in (Degradation(loss_ppm=300_000), Degradation(kbit=2000), Degradation()):
+        made = as_user(lambda how=how: with_networks(lambda networks: networks.degrade(["kv1"], how)))
+        assert made.verified, made
+
+
+def test_a_user_without_root_can_keep_zones_apart(nodes):
+    async def main():
+        cluster = DockerCluster.existing(NAME)
+        try:
+            await cluster.find_networks()
+            await cluster.delays.place(Zones.of("near,far", "100ms"), {"pd1": "near", "kv1": "far"})
+            evidence = await cluster.delays.measure([("clients", "kv1"), ("kv1", "pd1")])
+            await cluster.delays.end()
+            return evidence, await cluster.delays.residue()
+        finally:
+            await cluster.close()
+
+    evidence, residue = as_user(lambda: asyncio.run(main()))
+    assert evidence.verified, evidence
+    assert {found["planned_ms"] for link, found in evidence.measured.items() if link != "silent"} == {100}
+    assert residue == []
+    assert delay_processes(nodes) == []
+
+
+def test_a_user_without_root_needs_helpers_and_cannot_change_clocks(nodes):
+    def try_host_runner():
+        try:
+            asyncio.run(nodes[0].run(["true"]))
+        except EnvironmentFailure as failure:
+            return is_privileged(), str(failure), dict(local_capabilities())
+        return None
+
+    privileged, refusal, capabilities = as_user(try_host_runner)
+    assert not privileged
+    assert "the network namespace of pd1 is gone" in refusal
+    assert "needs root on the host" in capabilities["clock"].reason
+    assert capabilities["partition"].available
+    assert capabilities["loss"].available
+    assert capabilities["kill, stop, pause"].available
+
+
+def test_a_helper_has_the_labels_of_its_node_and_few_rights(engine, nodes, monkeypatch):
+    node = nodes[1]
+    runner = HelpedNamespace(engine, node.name, node.address, f"qq-{NAME}-kv1-net")
+
+    async def main():
+        rights = await runner.run(["grep", "CapEff", "/proc/self/status"])
+        assert int(rights.out.split()[1], 16) == 1 << 12 | 1 << 13  # NET_ADMIN, NET_RAW
+        assert (await runner.run(["touch", "/usr/bin/mine"])).complaint.endswith("Read-only file system")
+        assert (await runner.run(["cat", "-"], "three\nlines\n$x")).out == "three\nlines\n$x"
+        (found,) = helpers(engine)
+        assert {name: found["Labels"][name] for name in (CLUSTER, NODE)} == {CLUSTER: NAME, NODE: "kv1"}
+        assert found["Names"][0].startswith(f"/qq-{NAME}-kv1-helper-")
+        with monkeypatch.context() as patch, pytest.raises(EnvironmentFailure, match="sleep did not end within"):  # noqa: PT012
+            patch.setattr(helper_container, "COMMAND_S", 0.5)
+            await runner.run(["sleep", "20"])
+        engine.api.remove_container(found["Id"], force=True)
+        sockets = await runner.open_sockets(250)  # creates a new helper
+        assert len(sockets) == 251
+        assert {each.getsockname()[0] for each in sockets} == {node.address}
+        for each in sockets:
+            each.close()
+        (second,) = helpers(engine)
+        runner._replace_at = 0.0
+        assert (await runner.run(["true"])).status == 0  # replaces the second one, which is too old
+        (third,) = helpers(engine)
+        assert len({found["Id"], second["Id"], third["Id"]}) == 3
+        await runner.close()
+        assert helpers(engine) == []
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("container", "message"),
+    [(f"qq-{NAME}-kv1-net", "cannot use the address 198.18.62.2"), ("none", "the network namespace of pd1 is gone")],
+)
+def test_a_helper_in_another_network_is_not_used(engine, nodes, container, message):
+    runner = HelpedNamespace(engine, "pd1", nodes[0].address, container)
+    with pytest.raises(EnvironmentFailure, match=message):
+        asyncio.run(runner.run(["true"]))
+    assert helpers(engine) == []
+    asyncio.run(runner.close())
+
+
+def test_a_helper_never_changes_the_network_of_the_host(engine, monkeypatch):
+    done = []
+    execute = helper_container.HelperContainer.execute
+    monkeypatch.setattr(
+        helper_container.HelperContainer, "execute",
+        lambda self, command, *more, **options: done.append(command[0]) or execute(self, command, *more, **options),
+    )  # fmt: skip
+    host_config = engine.api.create_host_config(network_mode="host", auto_remove=True)
+    made = engine.api.create_container(PAUSE_IMAGE, entrypoint=[PAUSE_PROGRAM], host_config=host_config)["Id"]
+    runner = HelpedNamespace(engine, "n1", "127.0.0.1", made)
+    try:
+        engine.api.start(made)
+        with pytest.raises(EnvironmentFailure, match="n1 has no network namespace of its own: nothing was changed"):
+            asyncio.run(runner.run(["iptables-save"]))
+    finally:
+        remove_container(engine, made)
+        asyncio.run(runner.close())
+    assert done == ["readlink"]
+    assert helpers(engine) == []
+
+
+def test_a_user_without_root_can_heal_and_remove_what_a_killed_harness_left(engine, nodes):
+    def cut_and_crash():
+        async def use(networks):
+            evidence = await networks.partition(CUT)
+            assert evidence.verified
+            os.kill(os.getpid(), signal.SIGKILL)
+
+        with_networks(use)
+
+    def status():
+        output = io.StringIO()
+        with contextlib.redirect_stdout(output):
+            assert cluster_commands.status(NAME, {"format": "json"}) == ExitCode.VALID
+        return json.loads(output.getvalue())[0]
+
+    assert as_user(cut_and_crash) is None
+    assert open_links(nodes) == set()
+    assert len(helpers(engine)) == 2
+    assert as_user(status)["in force"] == ["pd1 drops all packets from kv1", "kv1 drops all packets from pd1"]
+    assert as_user(lambda: cluster_commands.heal(NAME)) == ExitCode.VALID
+    assert len(open_links(nodes)) == 2
+    assert as_user(status)["in force"] == []
+    assert as_user(lambda: cluster_commands.clean(everything=False)) == ExitCode.VALID
+    assert find_cluster(engine, NAME) is None
+    assert helpers(engine) == []
+
+
+def test_without_working_helpers_the_capabilities_give_the_reason(engine, monkeypatch):
+    monkeypatch.setattr(sys, "_base_executable", "/no/such/python")
+    options = DockerOptions(pd=1, kv=1, subnet="198.18.62.0/24", pd_image=IMAGE, kv_image=IMAGE, version="1")
+
+    def plan():
+        found = DockerCluster.new(options).capabilities()
+        return {found[name].reason for name in ("partition", "degrade", "loss", "rate")}
+
+    (reason,) = as_user(plan)
+    assert reason.startswith("a helper container cannot use the address 127.0.0.1: ")
+    assert "/no/such/python" in reason
+    assert "\n" not in reason
+    assert helpers(engine) == []

@@ -1,0 +1,283 @@
+"""client-go under faults, on the stand-in. This says nothing about TiKV itself.
+
+``tests/contract`` tests it without faults.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+from collections import Counter
+from typing import Any, cast
+
+import pytest
+
+from quorumquake.cluster.api import LOGICAL_BITS
+from quorumquake.cluster.api.errors import (
+    Aborted,
+    BelowSafePoint,
+    RefusedByServer,
+    UnavailableBeforeCommit,
+    Undetermined,
+)
+from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
+from quorumquake.cluster.tikv.clients.client_go import build
+from quorumquake.cluster.tikv.clients.client_go.store import GoStore
+from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.pd_api import PdApi
+from tests.servers.standin.test_tikv_client import (
+    read_when_it_works,
+    write,
+    write_while_pd_restarts,
+    write_while_stores_are_killed,
+)
+from tests.support.needs import GO_ENVIRONMENT, need_go
+from tests.support.processes import ends_within, has_ended
+
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("client-go")]
+
+COMMITS = ("two-phase", "async", "one-phase")
+
+
+def go_process(store: Any) -> Any:
+    """The process of client-go that this store uses."""
+    return cast("GoStore", store).process()
+
+
+@pytest.mark.parametrize("program", build.PROGRAMS, ids=lambda program: program.name)
+def test_the_tests_of_the_programs_pass(program):
+    for command in (["vet", "./..."], ["test", "-vet=off", "./..."]):
+        done = subprocess.run(
+            [need_go(), *command], cwd=program.sources, env=GO_ENVIRONMENT, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_program_needs_no_c_compiler_on_macos():
+    """Otherwise no other machine could build the wheels for it."""
+    template = "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}"
+    environment = {**os.environ, "GOOS": "darwin", "CGO_ENABLED": "1"}
+    command = [need_go(), "list", "-deps", "-f", template, "."]
+    done = subprocess.run(
+        command, cwd=build.CLIENT.sources, env=environment, capture_output=True, text=True, check=True
+    )
+    assert done.stdout == ""
+
+
+def test_modes_that_the_cluster_refuses_fall_back_to_two_phases(standin):
+    async def work(cluster: ExternalCluster):
+        store = cluster.store("a")
+        seen = []
+        for mode in COMMITS:
+            txn = await store.begin("optimistic", mode)
+            await txn.put(b"mode", mode.encode())
+            commit_ts = await txn.commit()
+            assert txn.start_ts < commit_ts
+            seen.append(txn.committed_by)
+        return seen
+
+    assert set(standin.in_client(work, client="client-go")) <= set(COMMITS)
+
+
+def test_reads_name_the_store_that_answered(standin):
+    async def work(cluster: ExternalCluster):
+        store = cluster.store("a")
+        await write(store, "optimistic", source=b"1")
+        txn = await store.begin("optimistic")
+        await txn.get(b"source")
+        await txn.get(b"source")  # client-go answers it itself
+        snapshot = await store.snapshot(await store.current_timestamp(), "stale")
+        await snapshot.get(b"source")
+        return txn.read_sources, snapshot.read_sources
+
+    [read], stale = standin.in_client(work, client="client-go")
+    assert read.served_as == "leader"
+    assert read.store.startswith("127.0.0.1:")
+    assert {source.store for source in stale} == {read.store}
+
+
+def test_keys_that_were_read_ahead_have_the_values_of_ordinary_reads(standin):
+    async def work(cluster: ExternalCluster):
+        store = cluster.store("a")
+        await write(store, "optimistic", ahead1=b"1", ahead2=b"2", ahead3=b"3")
+        keys = [b"ahead1", b"ahead2", b"ahead3", b"ahead-absent"]
+        txn = await store.begin("optimistic")
+        await txn.read_ahead(keys)
+        requests = len(txn.read_sources)
+        await write(store, "optimistic", ahead1=b"later")
+        await txn.put(b"ahead2", b"own")
+        await txn.delete(b"ahead3")
+        found = [await txn.get(key) for key in keys]
+        await txn.rollback()
+        return requests, found
+
+    assert standin.in_client(work, client="client-go") == (4, [b"1", b"own", None, None])
+
+
+def test_the_stand_in_accepts_a_safe_point_but_cannot_compact(standin):
+    """So ``time-travel`` is unknown there, and says why."""
+
+    async def work(cluster: ExternalCluster):
+        store = cast("GoStore", cluster.store("a"))
+        for value in (b"1", b"2", b"3"):
+            await write(store, "optimistic", versions=value)
+        now = await store.current_timestamp()
+        assert await store.count_old_versions([b"versions"], now) == 2
+        safe_point = now - (60_000 << LOGICAL_BITS)
+        assert await store.collect_garbage(safe_point) == safe_point
+        api = PdApi(cluster.pd_addresses, 20)
+        assert await api.safe_point() == safe_point
+        guarded = GuardedStore(store, SafePointWatch(api.safe_point))
+        with pytest.raises(BelowSafePoint):
+            await (await guarded.snapshot(safe_point - 1)).get(b"versions")
+        assert await (await guarded.snapshot(now)).get(b"versions") == b"3"
+        await api.close()
+        with pytest.raises(RefusedByServer, match=r"the store at 127\.0\.0\.1:\d+ cannot compact on request"):
+            await store.compact()
+
+    standin.in_client(work, client="client-go")
+
+
+def test_an_answer_of_the_leader_is_not_one_of_its_replica(standin_of_three):
+    """Followers of the stand-in refuse to answer."""
+
+    async def work(cluster: ExternalCluster):
+        store = cast("GoStore", cluster.store("a"))
+        await write(store, "optimistic", replicated=b"1")
+        now = await store.current_timestamp()
+        found = []
+        for replica in range(3):
+            try:
+                found.append((await store.read_replica(replica, [b"replicated", b"absent"], now)).values)
+            except UnavailableBeforeCommit as error:
+                assert "was to answer, but the one at" in str(error)  # noqa: PT017
+        return found
+
+    assert standin_of_three.in_client(work, client="client-go") == [{b"replicated": b"1"}]
+
+
+def test_close_rolls_back_open_and_cancelled_transactions(standin):
+    async def work(cluster: ExternalCluster):
+        other = cluster.store("b")
+        await write(other, "optimistic", connected=b"1")
+        store = cluster.store("a")
+        txn = await store.begin("pessimistic")
+        await txn.get_for_update(b"open_go")
+        blocked = await store.begin("pessimistic")
+        waiting = asyncio.create_task(blocked.get_for_update(b"open_go"))
+        await asyncio.sleep(0.1)
+        waiting.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await waiting
+        with pytest.raises(Aborted, match="ended"):
+            await blocked.put(b"open_go", b"2")
+        await store.close()
+        await write(other, "optimistic", open_go=b"1")  # raises LockTimeout if a lock remains
+
+    standin.in_client(work, client="client-go")
+
+
+def test_outcomes_are_true_when_stores_are_killed(standin_of_three):
+    """Failed writes are invisible, and acknowledged writes are complete."""
+    outcomes, found = write_while_stores_are_killed(standin_of_three, "client-go")
+    counts = Counter(word for _, word in outcomes)
+    allowed = {"ok": {2}, "info": {0, 2}}  # how many of its two keys a transaction has written
+    seen = {name: (name.encode() in found) + (b"z" + name.encode() in found) for name, _ in outcomes}
+    wrong = [(name, word, seen[name]) for name, word in outcomes if seen[name] not in allowed.get(word, {0})]
+    assert not wrong, counts
+    assert counts["ok"] > 50, counts
+    assert counts.total() - counts["ok"] > 0, counts  # otherwise the faults had no effect
+
+
+def test_errors_are_definite_until_the_commit_is_sent(standin):
+    async def work(cluster: ExternalCluster):
+        store = cluster.store("a")
+        await write(store, "optimistic", frozen_go=b"0")
+        prewritten = await store.begin("optimistic")
+        await prewritten.put(b"frozen_go", b"1")
+        assert await prewritten.get(b"other") is None
+        standin.pd.signal(signal.SIGSTOP)
+        try:
+            blocked = await store.begin("optimistic")
+            with pytest.raises(UnavailableBeforeCommit):
+                await blocked.get(b"frozen_go")
+            # It gets no commit_ts. tikv-client cannot prove that nothing was committed; client-go sends no commit.
+            with pytest.raises(UnavailableBeforeCommit):
+                await prewritten.commit()
+        finally:
+            standin.pd.signal(signal.SIGCONT)
+        return await read_when_it_works(store, [b"frozen_go"])
+
+    assert standin.in_client(work, client="client-go") == {b"frozen_go": b"0"}
+
+
+def test_a_lost_response_to_a_commit_is_undetermined(standin):
+    async def work(cluster: ExternalCluster):
+        store = cluster.store("a")
+        await write(store, "optimistic", lost_go=b"0")
+        txn = await store.begin("optimistic", "async")
+        await txn.put(b"lost_go", b"1")
+        assert await txn.get(b"other") is None
+        standin.stores[0].signal(signal.SIGSTOP)
+        try:
+            with pytest.raises(Undetermined):  # the prewrite of an async commit is the commit
+                await txn.commit()
+        finally:
+            standin.stores[0].signal(signal.SIGCONT)
+
+    standin.in_client(work, client="client-go")
+
+
+def test_when_client_go_dies_only_a_commit_is_undetermined(standin):
+    async def work(cluster: ExternalCluster):
+        store = cluster.store("a")
+        await write(store, "optimistic", died=b"0")
+        reading, committing, idle = [await store.begin("optimistic") for _ in range(3)]
+        for txn in (committing, idle):
+            await txn.put(b"died", b"1")
+            assert await txn.get(b"other") is None
+        process = go_process(store)
+        os.kill(process.pid, signal.SIGSTOP)
+        open_ones = asyncio.gather(reading.get(b"died"), committing.commit(), return_exceptions=True)
+        await asyncio.sleep(0.1)
+        os.kill(process.pid, signal.SIGKILL)
+        outcomes = [type(outcome) for outcome in await open_ones]
+        with pytest.raises(UnavailableBeforeCommit):
+            await idle.get(b"died")
+        await write(store, "optimistic", died=b"2")  # by a new process
+        return outcomes
+
+    assert standin.in_client(work, client="client-go") == [UnavailableBeforeCommit, Undetermined]
+
+
+LEAVE_BEHIND = """
+import asyncio, sys
+from quorumquake.cluster.tikv.clients.library import store_opener
+
+async def main():
+    store = store_opener("client-go", sys.argv[1:])()
+    await store.current_timestamp()
+    print(store.process().pid, flush=True)
+    await asyncio.sleep(60)
+
+asyncio.run(main())
+"""
+
+
+def test_client_go_ends_with_its_killed_parent(standin):
+    with subprocess.Popen(
+        [sys.executable, "-c", LEAVE_BEHIND, standin.pd_address], stdout=subprocess.PIPE, text=True
+    ) as parent:
+        assert parent.stdout is not None
+        pid = int(parent.stdout.readline())
+        assert not has_ended(pid)
+        parent.kill()
+    assert ends_within(10, pid)
+
+
+def test_client_go_reconnects_to_a_restarted_pd(standin, tmp_path):
+    down_s = 9  # longer than the time limit of a request
+    assert write_while_pd_restarts(standin, tmp_path, "client-go", down_s).endswith("-+++")

@@ -1,0 +1,95 @@
+"""The command line with the stand-in's images. Each process of pytest is a lane with subnets of its own."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import time
+import warnings
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.objects import find_clusters
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.history.run_folder import RunFolder
+from tests.support.forked import quorumquake
+
+ROOT = Path(__file__).parents[3]
+LANE = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+SUBNET, OTHER_SUBNET = (f"198.18.{90 + 2 * LANE + more}.0/24" for more in (0, 1))
+SMALL = ("--subnet", SUBNET, "--rate", "40", "--concurrency", "6")
+SMALLEST = ("--pd", "1", *SMALL)  # where PD is not the subject
+REMOVAL_S = 20  # an interrupted start may create containers after its network is gone, and then removes them
+# `cluster clean` removes what a dead process has left in any lane. Tests that call it or leave something take turns.
+cleaning = pytest.mark.xdist_group("cluster-clean")
+
+
+class Shell:
+    """Runs the command line in its own folder, with the images of the stand-in."""
+
+    def __init__(self, folder: Path, images: tuple[str, str, str]) -> None:
+        self.folder = folder
+        pd, kv, version = images
+        self.processes: list[subprocess.Popen[str]] = []
+        self.images = ("--pd-image", pd, "--kv-image", kv, "--version", version)
+        self._others = {name for name, subnet in subnets().items() if subnet not in (SUBNET, OTHER_SUBNET)}
+
+    def start(self, *words: str) -> subprocess.Popen[str]:
+        # Tests that run in the background of a shell ignore interrupts, and what they start would inherit that.
+        command = ["env", "--default-signal=INT", sys.executable, "-m", "quorumquake", *words]
+        environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+        process = subprocess.Popen(
+            command, cwd=self.folder, env=environment, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE
+        )
+        self.processes.append(process)
+        return process
+
+    def run(self, *words: str, limit_s: float = 300) -> subprocess.CompletedProcess[str]:
+        return quorumquake(*words, cwd=self.folder, timeout=limit_s, PYTHONPATH=str(ROOT))
+
+    def run_until_known(self, *words: str) -> subprocess.CompletedProcess[str]:
+        """Run, and repeat a run that proves nothing, at most twice. An anomaly or an error is never repeated.
+
+        The seed does not determine what real servers do under faults. On a busy machine too few operations may succeed,
+        and the stand-in's PD has stayed without a leader for minutes. A defect that makes each run unknown still fails.
+        """
+        for _ in range(2):
+            done = self.run(*words, limit_s=600)
+            if done.returncode != ExitCode.UNKNOWN:
+                return done
+            warnings.warn(f"a run is repeated: {done.stdout}", stacklevel=2)
+        return self.run(*words, limit_s=600)
+
+    def newest(self) -> RunFolder:
+        return RunFolder.open(self.folder / "runs" / "latest")
+
+    def results(self) -> dict[str, Any]:
+        return json.loads(self.newest().results.read_text())
+
+    def clusters(self) -> list[str]:
+        """The clusters of the tests, not those of other lanes or of other users of this machine.
+
+        One without a network may be of any lane, so it counts only if it stays. It does not if it is being removed.
+        """
+        deadline, found = time.monotonic() + REMOVAL_S, subnets()
+        while (unclear := {name for name in found.keys() - self._others if not found[name]}) and (
+            time.monotonic() < deadline
+        ):
+            time.sleep(0.2)
+            found = {name: subnet for name, subnet in subnets().items() if subnet or name in unclear}
+        ours = (SUBNET, OTHER_SUBNET, None)
+        return [name for name, subnet in found.items() if name not in self._others and subnet in ours]
+
+
+def subnets() -> dict[str, str | None]:
+    """The subnet of each cluster; None if its network is missing."""
+    engine = Engine()
+    try:
+        return {found.name: json.loads(found.options or "{}").get("subnet") for found in find_clusters(engine)}
+    finally:
+        engine.close()

@@ -1,0 +1,250 @@
+"""Finds workloads by name.
+
+A name is one of these:
+
+- that of a module in ``workloads/``: ``rw-register`` is in ``rw_register.py``;
+- that of an entry point of an installed package, in the group ``quorumquake.workloads``;
+- ``my_package.my_module:MyWorkload``, found in the current folder or in an installed package.
+"""
+
+from __future__ import annotations
+
+import importlib
+import os
+import pkgutil
+import sys
+import traceback
+from collections.abc import Callable, Iterator, Mapping
+from importlib.metadata import entry_points
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake import workloads
+from quorumquake.harness.config.given_options import resolve_workload_options
+from quorumquake.harness.core.errors import UsageError, unknown_name
+from quorumquake.harness.core.interfaces import Workload
+from quorumquake.harness.core.replaced import warn_replaced
+from quorumquake.harness.core.user_errors import explain, method_of
+from quorumquake.workloads.parts.base import MISTAKE, TxnWorkload
+from quorumquake.workloads.parts.class_checks import check_checkers, check_class
+
+GROUP: Final = "quorumquake.workloads"
+APPLICATION: Final = "application:"  # begins the value of --bug if it is a mistake of the application
+
+
+def workload_class(name: str) -> type[Workload]:
+    """Find a workload.
+
+    Raises:
+        UsageError: there is none of that name, or its module cannot be imported.
+    """
+    if ":" in name:
+        return _by_path(name)
+    if name.endswith(".py"):
+        raise _choose(name.removesuffix(".py").strip("./").replace("/", "."), name)
+    try:
+        return WORKLOADS[name]
+    except KeyError:
+        raise unknown_name("workload", name, WORKLOADS) from None
+
+
+def make_workload(name: str, options: Mapping[str, Any], run_id: str) -> Workload:
+    """Make the workload of a run with the options that ``spec.json`` has.
+
+    Raises:
+        UsageError: an option is missing or wrong.
+    """
+    found = workload_class(name)
+    if missing := [each.name for each in found.OPTIONS if each.name not in options and each.name != MISTAKE]:
+        raise UsageError(f"the spec of the run has no value for the workload option {missing[0]}")
+    workload = _create(found, resolve_workload_options(found.OPTIONS, options), run_id)
+    if not callable(encoder := workload.encoder):  # workloads for the first release have an encoder, and make none
+        workload.encoder = lambda: encoder
+    return workload
+
+
+def workload_options(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
+    """All options of a workload, checked, defaults filled in."""
+    found = workload_class(name)
+    options = resolve_workload_options(found.OPTIONS, given)
+    check_checkers(_create(found, options, "check"))  # it may refuse a combination of options
+    return options
+
+
+def options_in_file(name: str, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options in a file without those that only other workloads have: one file may serve several."""
+    own = {option.name for option in workload_class(name).OPTIONS}
+    foreign = [option for option in given if option.replace("-", "_") not in own]
+    others = {each.name for workload in WORKLOADS.values() for each in workload.OPTIONS} if foreign else set()
+    return {
+        option: value
+        for option, value in given.items()
+        if option not in foreign or option.replace("-", "_") not in others
+    }
+
+
+def _create(found: type[Workload], options: Mapping[str, Any], run_id: str) -> Workload:
+    try:
+        workload = found(options, run_id)
+    except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
+        raise explain(error, found) from None
+    if isinstance(workload, TxnWorkload) and not hasattr(workload, "unique"):
+        raise UsageError(f"{method_of(found, '__init__')} must call super().__init__(options, run_id)")
+    return workload
+
+
+def mistakes(only: str = "") -> dict[str, str]:
+    """Return the mistakes of applications that can be planted, by their names for ``--bug``.
+
+    Args:
+        only: the name of a workload; empty: all.
+    """
+    return {
+        f"{APPLICATION}{mistake}": f"{text} ({name})"
+        for name, workload in ({only: WORKLOADS[only]} if only else WORKLOADS).items()
+        for mistake, text in getattr(workload, "MISTAKES", {}).items()
+    }
+
+
+def mistake_option(workload: str, bug: str) -> dict[str, str]:
+    """Return the workload option that plants ``application:NAME``.
+
+    Raises:
+        UsageError: the workload has no such mistake.
+    """
+    name = bug.removeprefix(APPLICATION)
+    known = getattr(workload_class(workload), "MISTAKES", {})
+    if not known:
+        raise UsageError(f"the workload {workload} has no application mistakes; see `quorumquake list bugs`")
+    if name not in known:
+        raise unknown_name(f"application mistake of the workload {workload}", name, known)
+    return {"mistake": name}
+
+
+def summary(workload: type[Workload]) -> str:
+    """Return the first line of its docstring."""
+    return (workload.__doc__ or "").strip().partition("\n")[0].rstrip(".")
+
+
+class _Workloads(Mapping[str, type[Workload]]):
+    """The workloads that have a name of their own. A look-up imports only the module that it needs."""
+
+    def __init__(self) -> None:
+        self._added: dict[str, type[Workload]] = {}
+
+    def __setitem__(self, name: str, workload: type[Workload]) -> None:
+        """Add a workload, as programs for the first release do."""
+        warn_replaced("adding to WORKLOADS", "MODULE:CLASS as the name of the workload")
+        self._added[name] = workload
+
+    def __getitem__(self, name: str) -> type[Workload]:
+        found = self._added.get(name) or _built_in(name) or _installed(name)
+        if found is None:
+            raise KeyError(name)
+        return found
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(dict.fromkeys([*_module_names(), *self._added, *sorted(entry_points(group=GROUP).names)]))
+
+    def __len__(self) -> int:
+        return len(list(iter(self)))
+
+
+WORKLOADS: Final[Mapping[str, type[Workload]]] = _Workloads()
+
+
+def _module_names() -> list[str]:
+    return [module.name.replace("_", "-") for module in pkgutil.iter_modules(workloads.__path__) if not module.ispkg]
+
+
+def _built_in(name: str) -> type[Workload] | None:
+    """Find the class of that name in the module of that name."""
+    if name not in _module_names():
+        return None
+    module = importlib.import_module(f"{workloads.__name__}.{name.replace('-', '_')}")
+    classes = [value for value in vars(module).values() if hasattr(value, "OPTIONS") and hasattr(value, "claim")]
+    return next((each for each in classes if getattr(each, "name", None) == name), None)
+
+
+def _installed(name: str) -> type[Workload] | None:
+    for entry in entry_points(group=GROUP, name=name):
+        return _checked(entry.value, _import(entry.value, entry.load))
+    return None
+
+
+def _by_path(path: str) -> type[Workload]:
+    module_name, _, class_name = path.partition(":")
+    _add_to_path(str(Path.cwd()))
+    module = _import(path, lambda: importlib.import_module(module_name))
+    if not hasattr(module, class_name):
+        raise _choose(module_name, f"{module_name} ({getattr(module, '__file__', 'built in')})", class_name)
+    return _checked(path, getattr(module, class_name))
+
+
+def _choose(module_name: str, shown: str, class_name: str = "") -> UsageError:
+    """Return the error for a module without a class, or without this one, which names the workloads in there."""
+    _add_to_path(str(Path.cwd()))
+    module = _import(shown, lambda: importlib.import_module(module_name))
+    found = [
+        f"{module_name}:{name}"
+        for name, each in vars(module).items()
+        if isinstance(each, type) and issubclass(each, TxnWorkload) and each.__module__ == module_name
+    ]
+    if not found:
+        missing = f"class {class_name!r}" if class_name else "workload"
+        return UsageError(f"{shown} has no {missing}: derive one from quorumquake.TxnWorkload")
+    missing = f"{shown} has no class {class_name!r}" if class_name else f"name the class of the workload in {shown}"
+    return UsageError(f"{missing}: use {' or '.join(found)}")
+
+
+def is_built_in(workload: Workload) -> bool:
+    """Return whether a workload is a part of quorumquake, and not a user's own."""
+    return type(workload).__module__.startswith(f"{workloads.__name__}.")
+
+
+def judges_only_timestamps(workload: Workload) -> bool:
+    """Return whether no checker knows what the operations of a workload promise."""
+    return (
+        isinstance(workload, TxnWorkload) and workload.kind is None and type(workload).checkers is TxnWorkload.checkers
+    )
+
+
+def _import(path: str, load: Callable[[], Any]) -> Any:
+    try:
+        return load()
+    except (Exception, SystemExit) as error:  # noqa: BLE001 (the user's module may raise anything)
+        last = traceback.extract_tb(error.__traceback__)[-1]
+        where = "" if "importlib" in last.filename else f" ({last.filename}, line {last.lineno})"
+        raise UsageError(f"cannot import the workload {path}: {type(error).__name__}: {error}{where}") from None
+
+
+def _checked(path: str, found: Any) -> type[Workload]:
+    if isinstance(found, type) and issubclass(found, TxnWorkload):
+        check_class(found, TxnWorkload)
+        return found
+    needed = ("name", "claim", "OPTIONS", "MINIMUMS", "client", "generator", "checkers")
+    if not isinstance(found, type) or not all(hasattr(found, each) for each in needed):
+        raise UsageError(f"{path} is not a workload: derive it from quorumquake.TxnWorkload")
+    return found
+
+
+# A run folder names the folder of the user's module, so that commands find it from everywhere.
+
+
+def source_folder(name: str) -> str:
+    """Return the folder from which ``my_package.my_module:MyWorkload`` was imported; empty for other names."""
+    if ":" not in name:
+        return ""
+    package = sys.modules[name.partition(":")[0].partition(".")[0]]
+    return str(Path(next(iter(getattr(package, "__path__", [package.__file__])))).parent)
+
+
+def use_source_folder(folder: str) -> None:
+    """Import modules from this folder, too, if it belongs to the user: anybody can write a run folder."""
+    if Path(folder).is_dir() and Path(folder).stat().st_uid == os.getuid():
+        _add_to_path(folder)
+
+
+def _add_to_path(folder: str) -> None:
+    if folder not in sys.path:
+        sys.path.append(folder)  # at the end, so that it cannot hide a library
