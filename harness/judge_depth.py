@@ -12,10 +12,10 @@ from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.op import COLLECT, READBACK, SAFE_POINT, UNCONFIRMED_TS, Op
+from quorumquake.harness.core.text import either
 from quorumquake.harness.features.deep.feature import keeps_settings
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.reports.text import either
 from quorumquake.workloads.parts.modes import Modes
 
 

@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, listed
 from quorumquake.reports.change import (
     Change,
     geometric_mean,
@@ -19,7 +20,6 @@ from quorumquake.reports.change import (
     rounded,
     seeds_needed,
 )
-from quorumquake.reports.text import count, listed
 from quorumquake.reports.upgrade import NodeCost
 
 ERROR: Final = 0.01  # probability that a comparison of equal releases shows a difference

@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.change import Change, percent, rounded
@@ -16,7 +17,6 @@ from quorumquake.reports.comparison import BETTER, THROUGHPUT, TOO_FEW, WORSE, C
 from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import runs_headline
 from quorumquake.reports.terminal import Page
-from quorumquake.reports.text import count, duration, listed
 from quorumquake.reports.upgrade import COST_HEADS
 
 INTERVALS: Final = (

@@ -10,10 +10,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from quorumquake.checkers.stats import Outage
+from quorumquake.harness.core.text import count, duration, listed, period, printable
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery
-from quorumquake.reports.text import count, duration, listed, period, printable
 
 _LIMIT: Final = 200  # characters of a plan
 _ITEMS: Final = 8  # values of a list

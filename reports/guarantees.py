@@ -10,9 +10,9 @@ from rich.table import Table
 from rich.text import Text
 
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.reports.html import render_page
 from quorumquake.reports.live import LiveDisplay
-from quorumquake.reports.text import count, printable, upper_first
 
 WAITING: Final = "testing"
 _REASON: Final = 300  # characters of a reason in a table

@@ -16,12 +16,14 @@ import msgspec
 from markupsafe import Markup
 
 from quorumquake.checkers.client_blame import CLIENT_CHECKERS
+from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.models import is_model
 from quorumquake.checkers.outline import LongHistory
 from quorumquake.checkers.stats import by_kind
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.text import count, duration, either, instant, length, listed, period, printable
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
@@ -41,7 +43,6 @@ from quorumquake.reports.long_run import (
     slowest_faults,
 )
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
-from quorumquake.reports.node_names import node_names
 from quorumquake.reports.plots import performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import reach_section
@@ -52,7 +53,6 @@ from quorumquake.reports.server_exits import describe_equal, exits_in
 from quorumquake.reports.settings import applied_command, applied_settings
 from quorumquake.reports.statistics import Overview, begin_of_epoch, completed, overview
 from quorumquake.reports.story import list_steps
-from quorumquake.reports.text import count, duration, either, instant, length, listed, period, printable
 from quorumquake.reports.timeline import draw_timeline, window_around
 from quorumquake.reports.traces import Traces
 from quorumquake.reports.upgrade import upgrade_section

@@ -13,6 +13,7 @@ from urllib.parse import quote
 import msgspec
 
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.run_folder import (
     HISTORY,
@@ -29,7 +30,6 @@ from quorumquake.reports.explorer.embed import inline_script
 from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.run_facts import DATE, merged_facts, run_facts
-from quorumquake.reports.text import count, printable, upper_first
 
 INDEX: Final = "index.html"
 _SCRIPT: Final = Path(__file__).parent / "templates" / "index.js"

@@ -21,9 +21,9 @@ from quorumquake.checkers.txn.freshness import MISSED_COMMIT
 from quorumquake.cluster.sql.claims import LevelClaim
 from quorumquake.cluster.sql.predicates import G2, HERMITAGE, PMP, PMP_WRITE, Trial
 from quorumquake.harness.core.errors import ExitCode, worst_code
+from quorumquake.harness.core.text import listed, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Results, Validity, worst
 from quorumquake.reports.isolation_predicates import FOUND, PredicateRow, predicate_rows
-from quorumquake.reports.text import listed, upper_first
 from quorumquake.reports.wording import describe_anomaly
 
 HELD, BROKEN, UNKNOWN = "held", "broken", "unknown"

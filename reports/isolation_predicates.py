@@ -9,7 +9,7 @@ import msgspec
 
 from quorumquake.cluster.sql.claims import LevelClaim
 from quorumquake.cluster.sql.predicates import ANOMALIES, Step, Trial, permits, shows_anomaly, story_of
-from quorumquake.reports.text import upper_first
+from quorumquake.harness.core.text import upper_first
 
 FOUND, NOT_FOUND, NOT_TESTED = "found", "not found", "not tested"
 EVIDENCE: Final = "predicates.json"  # all trials of a level, in its folder

@@ -11,7 +11,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from quorumquake.reports.text import escaped
+from quorumquake.harness.core.text import escaped
 
 
 class LiveDisplay(ABC):

@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from quorumquake.checkers.outline import EpochRow, Outline
 from quorumquake.checkers.stats import Stats
+from quorumquake.harness.core.text import duration, listed, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.epoch_folder import EpochFolder
@@ -21,7 +22,6 @@ from quorumquake.reports.epoch_words import EPOCHS, epoch_lines, invalid_epochs
 from quorumquake.reports.fault_wording import in_force_words
 from quorumquake.reports.plots import FAILED, MUTED, OKAY, UNSURE, WRONG, add_legend, figure_of
 from quorumquake.reports.proofs import ShownAnomaly
-from quorumquake.reports.text import duration, listed, upper_first
 
 _ROWS: Final = 100  # of epochs without an anomaly; and as many with one
 _MARKED: Final = 300  # epochs with an anomaly in the figure

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from quorumquake.reports.text import escaped
+from quorumquake.harness.core.text import escaped
 
 # What can begin markup in a cell, for CommonMark and GitHub: also formulas, emojis and links without brackets.
 _MARKUP: Final = re.compile(r"[\\`*\[\]<>&~$@]|(?<![^\W_])_|_(?![^\W_])|:(?=\S)|(?<=[wW]{3})\.")

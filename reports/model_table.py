@@ -19,8 +19,8 @@ from quorumquake.checkers.models import (
     weakest_broken,
 )
 from quorumquake.checkers.register.levels import MODELS
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, Validity
-from quorumquake.reports.text import listed
 
 ORDERS: Final = ("any order", "by session", "in real time")  # the columns of ``checkers.models.TABLE``
 # What PostgreSQL and TiDB call the levels. The repeatable read of others is another one, see docs/checking.md.

@@ -15,11 +15,11 @@ from typing import BinaryIO, Final
 
 import msgspec
 
+from quorumquake.harness.core.text import instant, period, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.run_folder import RunFolder, open_regular, read_regular
 from quorumquake.reports.operations import OpView
-from quorumquake.reports.text import instant, period, printable
 
 AROUND_NS: Final = SECOND  # before and after a moment
 LINES: Final = 20  # of one node, around one moment

@@ -9,9 +9,9 @@ import msgspec
 
 from quorumquake.checkers.txn.explain import micro_op_text
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.text import ELLIPSIS, instant, period, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.reports.text import ELLIPSIS, instant, period, printable
 from quorumquake.reports.traces import NO_TRACES, Trace, Traces
 
 _FACTS: Final = 6

@@ -18,11 +18,11 @@ from markupsafe import Markup
 
 from quorumquake.checkers.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.text import duration
 from quorumquake.harness.core.time import MILLISECOND, SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.leaders import Term
 from quorumquake.reports.statistics import Balances, Frame, Series
-from quorumquake.reports.text import duration
 
 INK, MUTED, GRID, OKAY, FAILED, UNSURE, BAND, WRONG = (f"#0f1e0{digit}" for digit in range(8))
 _VARIABLES: Final = {

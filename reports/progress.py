@@ -25,9 +25,9 @@ from quorumquake.harness.core.op import (
     REQUESTS,
     Op,
 )
+from quorumquake.harness.core.text import count, length, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.watcher import Watcher
-from quorumquake.reports.text import count, length, printable
 
 _LIVE_EVERY: Final = 0.1  # seconds between two updates of the live line
 _PLAIN_EVERY: Final = 5.0  # seconds between two plain lines

@@ -7,13 +7,13 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident, Results
 from quorumquake.harness.history.history import History
 from quorumquake.reports import wording
 from quorumquake.reports.fault_wording import in_force_words
 from quorumquake.reports.node_logs import LogWindow, LogWindows
 from quorumquake.reports.operations import OpView, views
-from quorumquake.reports.text import listed
 from quorumquake.reports.traces import Traces
 from quorumquake.reports.upgrade import anomaly_words
 

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from quorumquake.harness.core import reach as rows
 from quorumquake.harness.core.reach import ROWS, Reach
+from quorumquake.harness.core.text import listed, printable, upper_first
 from quorumquake.harness.core.verdict import Results
-from quorumquake.reports.text import listed, printable, upper_first
 
 _MEANINGS: Final = {
     rows.ELECTIONS: "A region elected a leader, also because PD moved it.",

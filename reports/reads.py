@@ -16,15 +16,15 @@ import numpy as np
 
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.stats import clients_work
-from quorumquake.cluster.api import ReadFrom
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.harness.config.option_types import ROUND_TRIPS, ZONES
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.op import ReadFrom
+from quorumquake.harness.core.text import duration, listed
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.reports.text import duration, listed
 
 WAYS: Final = get_args(ReadFrom)
 _QUANTILES: Final = {"p50": 0.5, "p95": 0.95, "p99": 0.99}

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import RunFolder, read_regular
-from quorumquake.reports.text import count, listed
 
 DATE: Final = "date"
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z")  # begins the name of a run folder

@@ -12,10 +12,10 @@ from rich.text import Text
 
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.reports.live import LiveDisplay
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.terminal import Page
-from quorumquake.reports.text import count, listed, printable
 
 _LIVE_EVERY_S: Final = 0.5
 _PLAIN_EVERY_S: Final = 10.0

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from quorumquake.checkers.stats import Outage
+from quorumquake.harness.core.text import count, duration, instant, period, printable
 from quorumquake.harness.history.history import History
 from quorumquake.reports import fault_wording
 from quorumquake.reports.fault_wording import fault_names
 from quorumquake.reports.leaders import LeaderMove, Term, leaders_words
 from quorumquake.reports.plots import balance_figure, leader_figure
 from quorumquake.reports.statistics import Frame, Overview, balances
-from quorumquake.reports.text import count, duration, instant, period, printable
 
 _OUTAGES: Final = 20
 _MOVES: Final = 60  # changes of leaders

@@ -9,9 +9,9 @@ from statistics import median
 
 import msgspec
 
+from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.reports.markdown import code_cell, table_row, text_cell
-from quorumquake.reports.text import count, listed
 
 _HEAD = """\
 | bug | what is wrong | seen in | found by | anomaly | runs | CPU | shortest run |

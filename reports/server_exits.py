@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 
 from quorumquake.checkers.server_exits import SERVERS
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results, Verdict
 from quorumquake.harness.history.server_exits import ServerExit, equal_failures
-from quorumquake.reports.text import listed
 
 
 def exits_in(results: Results) -> list[ServerExit]:

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, parse_cluster
 from quorumquake.harness.config.options import RUN, SERVERS
-from quorumquake.reports.text import printable
+from quorumquake.harness.core.text import printable
 
 _NAME, _VALUE = 60, 220  # characters
 _OPTIONS: Final = {name: option for name, option in (RUN | SERVERS).items() if name != "workload-opt"}

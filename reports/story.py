@@ -7,13 +7,13 @@ from typing import Final
 
 import numpy as np
 
+from quorumquake.harness.core.text import instant
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import InjectedFault, in_force
 from quorumquake.harness.history.history import History
 from quorumquake.reports.fault_wording import fault_names
 from quorumquake.reports.leaders import LeaderMove
 from quorumquake.reports.operations import OpView, views
-from quorumquake.reports.text import instant
 
 _STEPS: Final = 300
 

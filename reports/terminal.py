@@ -15,19 +15,7 @@ from rich.text import Text
 from quorumquake.checkers.models import VISIBLE, weakest_broken
 from quorumquake.checkers.stats import NOTABLE_NS
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, code_of
-from quorumquake.harness.history.leaders import LeaderChange
-from quorumquake.harness.history.server_exits import equal_failures
-from quorumquake.reports.epoch_words import epoch_lines
-from quorumquake.reports.fault_wording import in_force_words, outage_faults
-from quorumquake.reports.known import entries_of
-from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
-from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
-from quorumquake.reports.reach import missed_line, reach_lines
-from quorumquake.reports.server_exits import describe_equal, exits_in, note_of
-from quorumquake.reports.statistics import Overview
-from quorumquake.reports.text import (
-    as_json,
+from quorumquake.harness.core.text import (
     count,
     duration,
     either,
@@ -38,6 +26,18 @@ from quorumquake.reports.text import (
     lower_first,
     printable,
 )
+from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, code_of
+from quorumquake.harness.history.leaders import LeaderChange
+from quorumquake.harness.history.server_exits import equal_failures
+from quorumquake.reports.console import as_json
+from quorumquake.reports.epoch_words import epoch_lines
+from quorumquake.reports.fault_wording import in_force_words, outage_faults
+from quorumquake.reports.known import entries_of
+from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
+from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
+from quorumquake.reports.reach import missed_line, reach_lines
+from quorumquake.reports.server_exits import describe_equal, exits_in, note_of
+from quorumquake.reports.statistics import Overview
 from quorumquake.reports.upgrade import anomaly_words, placed, upgrade_lines
 from quorumquake.reports.wording import (
     anomaly_counts,

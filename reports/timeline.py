@@ -14,12 +14,12 @@ from markupsafe import Markup, escape
 
 from quorumquake.checkers.stats import Outage
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.text import count, period, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, TYPES
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
 from quorumquake.reports.operations import OpView
-from quorumquake.reports.text import count, period, printable
 
 _WIDTH: Final = 1040.0
 _LEFT, _RIGHT, _TOP = 92.0, 1028.0, 14.0  # edges of the lanes

@@ -9,14 +9,14 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.client_blame import CLIENT_CHECKERS, FALSE_FAILURE, NOT_READ_BACK
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.invariants import MEASURED
-from quorumquake.cluster.api import CommitMode, ReadFrom
 from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.core.op import CommitMode, ReadFrom
+from quorumquake.harness.core.text import count, lower_first, printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.server_exits import note_of
 from quorumquake.reports.statistics import Overview
-from quorumquake.reports.text import count, lower_first, printable, upper_first
 
 _NAME: Final = 60  # characters of a name from outside
 _SENTENCE: Final = 600  # characters of a sentence of an incident

@@ -23,9 +23,9 @@ from quorumquake.harness.core.generators import (
 )
 from quorumquake.harness.core.interfaces import Checker, Context, Generator, WorkloadOption
 from quorumquake.harness.core.op import AWAIT_REPLICAS, OK, Op
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.reports.text import listed
 from quorumquake.workloads.parts.base import KEYS, read_share
 from quorumquake.workloads.parts.client import TxnClient
 from quorumquake.workloads.parts.single_keys import SingleKeys

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from quorumquake.harness.core.text import count, listed, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import InjectedFault, in_force
-from quorumquake.reports.text import count, listed, printable
 
 _NAMED: Final = 3  # faults, or nodes of one
 _ROLES: Final = {"region-leader": ", a region's leader,", "pd-leader": ", the leader of PD,"}

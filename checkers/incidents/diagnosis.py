@@ -22,7 +22,6 @@ from quorumquake.harness.core.verdict import Anomaly, Incident, Results
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
-from quorumquake.reports.node_names import node_names
 
 MOST_WEIGHT: Final = 120_000  # of the operations that are read: each weighs 4, and 1 more for each of its rows
 MOST_INCIDENTS: Final = 20
@@ -32,6 +31,7 @@ _WINDOWS: Final = 4  # around anomalies, if the history is too long to read it a
 _RANKS: Final = {symptoms.TIMESTAMPS: 0, symptoms.FAILED_WRITE: 1, symptoms.STALE_READS: 3}
 _RANK_OF_LOSSES: Final = 2
 _CAUSES: Final = (symptoms.TIMESTAMPS, symptoms.FAILED_WRITE, symptoms.LOST_UPDATE)
+_TABLES: Final = ("nodes", "advertised")  # in the description of a cluster; each has HOST:PORT by name
 
 
 def with_incidents(results: Results, history: History, kind: str, cluster: Any = None) -> Results:
@@ -50,6 +50,21 @@ def with_incidents(results: Results, history: History, kind: str, cluster: Any =
     except Exception as error:  # noqa: BLE001 (the verdict stands without it)
         warning = f"the anomalies were not grouped into incidents: {type(error).__name__}: {error}"
         return replace(results, incidents=[], warnings=[*results.warnings, warning])
+
+
+def node_names(description: Any, history: History) -> dict[str, str]:
+    """Return the name at each address, from ``description`` in ``spec.json`` and from the stores that joined later.
+
+    Real clients record addresses, whereas faults and leaders have names. An address that two nodes have used gets none.
+    """
+    tables = [description.get(name) for name in _TABLES] if isinstance(description, Mapping) else []
+    pairs = [pair for table in tables if isinstance(table, Mapping) for pair in table.items()]
+    pairs += [(fault.targets[0], fault.measured.get("address")) for fault in faults_of(history) if fault.targets]
+    found: dict[str, set[str]] = {}
+    for name, address in pairs:
+        if isinstance(address, str):
+            found.setdefault(address, set()).add(name)
+    return {address: min(names) for address, names in found.items() if len(names) == 1}
 
 
 class _Diagnosis:

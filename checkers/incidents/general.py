@@ -7,8 +7,8 @@ from typing import Final
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents import symptoms
+from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Results
-from quorumquake.reports.text import count, printable, upper_first
 
 _KINDS: Final = {
     symptoms.LOST_WRITES: ("lost", "lost-key", "lost-row", "lost-payment", "lost-transfer"),

@@ -8,10 +8,10 @@ from typing import Final
 from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.coincidences import coincidences, seconds
 from quorumquake.checkers.scans import RETURNED_KEY, SKIPPED_KEY, Case, find_cases
+from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.faults import InjectedFault
 from quorumquake.harness.history.history import History
-from quorumquake.reports.text import count, duration, listed
 
 _KINDS: Final = {RETURNED_KEY: symptoms.DELETED_KEYS, SKIPPED_KEY: symptoms.SKIPPED_KEYS}  # by anomaly
 

@@ -18,9 +18,9 @@ from quorumquake.checkers.incidents.symptoms import (
 )
 from quorumquake.checkers.incidents.versions import Key, Versions
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.text import count, duration, listed, printable, upper_first
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.reports.text import count, duration, listed, printable, upper_first
 
 _NAMED: Final = 6  # keys or accounts
 _STORES: Final = 3

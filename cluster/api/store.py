@@ -10,12 +10,12 @@ from typing import Final, Literal, Protocol
 
 import msgspec
 
+from quorumquake.harness.core.op import CommitMode, ReadFrom
+
 LOGICAL_BITS: Final = 18  # of a timestamp, for its counter
 
-# How a transaction locks, how it commits, and which replicas answer its reads.
+# How a transaction locks.
 Locks = Literal["optimistic", "pessimistic"]
-CommitMode = Literal["two-phase", "async", "one-phase", "pipelined"]
-ReadFrom = Literal["leader", "follower", "stale"]
 
 
 class ReadSource(msgspec.Struct, frozen=True, array_like=True):

@@ -14,16 +14,17 @@ from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.run.stored import history_of, judge_run
 from quorumquake.nemesis.registry import expand
 from quorumquake.reports.comparison import AFTER, ComparedRun, Side, Upgrade, compare_sides
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
+from quorumquake.reports.console import as_json, show
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.run_facts import merged_facts, run_facts
 from quorumquake.reports.statistics import measure, overview, recoveries
-from quorumquake.reports.text import as_json, listed, show
 from quorumquake.reports.upgrade import costs_of, steps_in
 from quorumquake.workloads.parts.registry import workload_class
 

@@ -21,13 +21,14 @@ from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import EXPLORE, RUN, ExploreOptions, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import SCENARIO, RunFolder
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.nemesis.registry import ALL
+from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.search import Finding, LiveSearch, Summary, search_text
-from quorumquake.reports.text import as_json, listed, say, show
 from quorumquake.reports.wording import first_finding
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search

@@ -22,10 +22,11 @@ from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.options import ACCESS, KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
+from quorumquake.harness.core.text import count
 from quorumquake.harness.run.plan import plan_run, spec_of, used_client
+from quorumquake.reports.console import say
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
 from quorumquake.reports.reads import READ_MEASURES
-from quorumquake.reports.text import count, say
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
 DEEP_WORKLOAD: Final = "scans"  # every deep gate has it

@@ -18,17 +18,18 @@ from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.text import count, either, upper_first
 from quorumquake.harness.features.deep.feature import STORES, require_depth
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster, obstacle
 from quorumquake.harness.run.plan import plan_run, spec_of, used_client
 from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
+from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.guarantees import NOT_APPLICABLE, NOT_TESTED, LiveTable, Row, headline, render_guarantees
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import RunOutcome, known_in, missed_by_all
 from quorumquake.reports.run_facts import merged_facts, run_facts
-from quorumquake.reports.text import as_json, count, either, say, show, upper_first
 from quorumquake.workloads.parts.registry import APPLICATION, mistakes, workload_class
 
 REAL_FAULTS: Final = ("partition", "kill", "pause", "clock")  # others take minutes on a real cluster

@@ -27,16 +27,17 @@ from quorumquake.harness.core.errors import (
     require_names,
     worst_code,
 )
+from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge
+from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.isolation import CODES, LevelRun, Survey, level_row
 from quorumquake.reports.isolation_page import render_survey, survey_text
 from quorumquake.reports.isolation_predicates import EVIDENCE
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.statistics import overview
-from quorumquake.reports.text import as_json, count, say, show
 from quorumquake.reports.wording import summary
 
 WORKLOADS: Final = ("append", "rw-register")

@@ -27,7 +27,7 @@ from typing import Any, Final, TypeVar
 from quorumquake.harness.system.children import Child
 from quorumquake.harness.system.frames import Frames, frame
 from quorumquake.harness.system.signals import STOPPING, handle_signals
-from quorumquake.reports.text import say
+from quorumquake.reports.console import say
 
 R = TypeVar("R")
 

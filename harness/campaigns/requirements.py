@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.reach import ROWS, Reach, total_reach
+from quorumquake.harness.core.text import upper_first
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.reach import row_name
-from quorumquake.reports.text import upper_first
 
 
 class Requirement(NamedTuple):

@@ -14,8 +14,8 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.history.run_folder import write_whole
 from quorumquake.harness.run.plan import plan_run, used_client
+from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
-from quorumquake.reports.text import as_json, say, show
 from quorumquake.reports.wording import tested_cluster
 
 

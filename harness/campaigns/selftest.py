@@ -16,10 +16,11 @@ from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.shrink import shrink, simulate_and_judge
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, describe, require_names, worst_code
+from quorumquake.harness.core.text import count
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import Scenario, write_scenario
+from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.selftest import Row, selftest_text, write_table
-from quorumquake.reports.text import as_json, count, say, show
 
 MOST_RUNS: Final = 100
 

@@ -17,12 +17,13 @@ from quorumquake.harness.campaigns.search import Search, try_run
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, describe, worst_code
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import read_regular, write_whole
 from quorumquake.harness.run.clusters import make_cluster, obstacle
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL
-from quorumquake.reports.text import as_json, count, say, show
+from quorumquake.reports.console import as_json, say, show
 from quorumquake.workloads.parts.registry import WORKLOADS
 
 _SAVE_EVERY: Final = 100  # runs

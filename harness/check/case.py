@@ -38,6 +38,7 @@ from quorumquake.harness.core.errors import unknown_name
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.replaced import replaces, warn_replaced
+from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, Verdict
 from quorumquake.harness.features.upgrade.checker import Upgraded
 from quorumquake.harness.history.history import History
@@ -46,7 +47,6 @@ from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.judge_depth import depth_warnings, required_modes, value_checkers
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
-from quorumquake.reports.text import listed
 from quorumquake.workloads.parts.registry import make_workload
 
 P = ParamSpec("P")

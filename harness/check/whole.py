@@ -23,6 +23,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import AGAIN, FAIL, INFO, OK, READ
+from quorumquake.harness.core.text import count, length
 from quorumquake.harness.core.verdict import Results, Verdict
 from quorumquake.harness.features.epochs.rereads import read_state
 from quorumquake.harness.features.reach import read_reach
@@ -34,7 +35,6 @@ from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.judge_depth import depth_warnings, value_checkers
 from quorumquake.reports.epoch_words import EPOCHS
-from quorumquake.reports.text import count, length
 from quorumquake.workloads.parts.epochs import InEpochs
 from quorumquake.workloads.parts.registry import make_workload
 

@@ -38,10 +38,10 @@ from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.allocator import keep_freed_memory
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
+from quorumquake.reports.console import say, show
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import file_text, results_json, run_text
-from quorumquake.reports.text import say, show
 
 _SEARCH_SHARE: Final = 0.9  # of the time limit; the rest is for explaining the anomalies
 

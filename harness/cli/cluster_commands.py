@@ -20,7 +20,7 @@ from quorumquake.harness.config.given_options import docker_options, read_file
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.history.run_folder import Journal, RunFolder, open_entries
 from quorumquake.nemesis.journal_healing import heal_from_journal
-from quorumquake.reports.text import as_json, say, show
+from quorumquake.reports.console import as_json, say, show
 
 
 def up(name: str, typed: dict[str, Any], config: Path | None) -> ExitCode:

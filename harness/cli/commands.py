@@ -41,12 +41,12 @@ from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, 
 from quorumquake.harness.run.stored import history_of, judge_again
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES
+from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
 from quorumquake.reports.html import write_epoch_report, write_file_report, write_report
 from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.progress import LiveLine
-from quorumquake.reports.text import as_json, say, show
 from quorumquake.reports.wording import left_out_words, tested_cluster
 from quorumquake.workloads.parts.registry import WORKLOADS, judges_only_timestamps, mistakes, summary
 

@@ -18,7 +18,7 @@ from quorumquake.cluster.sql.connection import DRIVERS
 from quorumquake.harness.config.options import ACCESS, PD
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.system.install_hint import install_hint
-from quorumquake.reports.text import as_json, show
+from quorumquake.reports.console import as_json, show
 
 if TYPE_CHECKING:
     from quorumquake.cluster.api import Capability

@@ -16,7 +16,7 @@ from quorumquake.harness.core.errors import ExitCode, harmless
 from quorumquake.harness.history.convert import convert as convert_history
 from quorumquake.harness.history.convert import convert_run
 from quorumquake.harness.history.epoch_folder import long_run_at, open_history
-from quorumquake.reports.text import say
+from quorumquake.reports.console import say
 
 Options = TypeVar("Options", bound=HistoryOptions)
 

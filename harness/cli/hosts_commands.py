@@ -20,7 +20,7 @@ from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.guest import GuestApi
 from quorumquake.cluster.tikv.pd_api import PdError, parse_pd_url
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
-from quorumquake.reports.text import say, show
+from quorumquake.reports.console import say, show
 
 Finding = tuple[str, Literal["ok", "missing", "wrong"], str]
 

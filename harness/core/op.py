@@ -9,6 +9,9 @@ import msgspec
 from quorumquake.harness.core.replaced import Replaced
 
 OpType = Literal["invoke", "ok", "fail", "info"]
+# How a transaction commits, and which replicas answer its reads.
+CommitMode = Literal["two-phase", "async", "one-phase", "pipelined"]
+ReadFrom = Literal["leader", "follower", "stale"]
 
 INVOKE: Final = "invoke"
 OK: Final = "ok"  # the operation took effect

@@ -10,10 +10,10 @@ from contextlib import suppress
 from typing import Final
 
 from quorumquake.harness.core.op import INVOKE, Op
+from quorumquake.harness.core.text import size
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.reports.text import size
 
 SAMPLE_OPS: Final = 5_000  # after so many operations the need is projected, or after ``SAMPLE_NS``
 SAMPLE_NS: Final = 60 * SECOND

@@ -18,13 +18,14 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.replaced import replaces
+from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import Results, Verdict
 from quorumquake.harness.features.reach import read_reach
 from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import read_exits
-from quorumquake.reports.text import count, say
+from quorumquake.reports.console import say
 from quorumquake.workloads.parts.registry import make_workload
 
 _PROGRESS_S: Final = 10.0

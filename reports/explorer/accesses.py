@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.op import INFO, OK, READBACK, Op
+from quorumquake.harness.core.text import ELLIPSIS, count, printable
 from quorumquake.reports.explorer.lives import Life, Lives, Order, Write, describe, identity
-from quorumquake.reports.text import ELLIPSIS, count, printable
 
 Call = tuple[Op, Op | None]  # an invocation, and its completion if there is one
 

@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from quorumquake.harness.core.op import FAIL, OK
-from quorumquake.reports.text import printable
+from quorumquake.harness.core.text import printable
 
 NO_WRITER: Final = -1  # no operation of the history wrote this version
 _NAME: Final = 80  # characters of a key

@@ -13,6 +13,7 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.traces import PLACEHOLDER
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import INFO_CODE
@@ -24,7 +25,6 @@ from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, Operati
 from quorumquake.reports.explorer.scene import Scene
 from quorumquake.reports.explorer.selection import Selection, find_invocations, select_operations
 from quorumquake.reports.node_logs import NodeLogs
-from quorumquake.reports.text import printable
 from quorumquake.reports.traces import Traces
 
 ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures

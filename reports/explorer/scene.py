@@ -10,6 +10,7 @@ import numpy as np
 
 from quorumquake.checkers.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
@@ -22,7 +23,6 @@ from quorumquake.reports.explorer.selection import find_invocations
 from quorumquake.reports.fault_wording import plan_words
 from quorumquake.reports.leaders import leader_terms
 from quorumquake.reports.statistics import begin_of_epoch
-from quorumquake.reports.text import count, printable
 
 _DAY: Final = 86_400 * SECOND
 _BUCKETS: Final = 400  # of the overview

@@ -12,12 +12,13 @@ from markdown_it import MarkdownIt
 
 from quorumquake.harness.cli import guarded, invoke
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import escaped
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.reports import plots
+from quorumquake.reports.console import say, show
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
 from quorumquake.reports.markdown import code_cell, table_row, text_cell
 from quorumquake.reports.selftest import Row, write_table
-from quorumquake.reports.text import escaped, say, show
 from tests.support.properties import examples
 
 MARKUP = r"![a](https://a.example/i) **b** _c_ `d` <b>e</b> \| &amp; ~~f~~ [/bold] :smile: $x$ | end"

@@ -9,12 +9,12 @@ import numpy as np
 import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
+from quorumquake.harness.core.text import period
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan, Verdict
 from quorumquake.harness.history.faults import with_faults
 from quorumquake.harness.history.history import History
 from quorumquake.reports.statistics import Overview, overview
 from quorumquake.reports.terminal import file_text, results_json, run_text
-from quorumquake.reports.text import period
 from tests.reports import made
 
 

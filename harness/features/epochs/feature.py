@@ -19,6 +19,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.generators import deferred, sequence, time_limit
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import AGAIN, OK, Op
+from quorumquake.harness.core.text import printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.core.watcher import Watcher
@@ -31,7 +32,6 @@ from quorumquake.harness.history.epoch_recorder import EpochRecorder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.phases import READBACK_LIMIT_NS
 from quorumquake.harness.run.plan import Plan
-from quorumquake.reports.text import printable
 from quorumquake.workloads.parts.epochs import InEpochs
 
 BACKLOG: Final = 3  # epochs that wait for their check, or are in it; with more, the load slows down

@@ -15,9 +15,9 @@ from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.campaigns.gate import _runs, read_gate, run_gate
 from quorumquake.harness.config.option_types import SEEDS
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.text import count
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run import clusters
-from quorumquake.reports.text import count
 from tests.support.forked import quorumquake
 
 SHORT = ("--time-limit", "5", "--nemesis", "none")

@@ -1,4 +1,4 @@
-"""Values, times and lists as text that is safe to print, and the functions that print it.
+"""Values, times and lists as text that is safe to print.
 
 The system under test made the values of operations, so they may be hostile. ``printable`` removes what escaping for
 HTML leaves: control characters, lone surrogates, characters that reverse the direction of writing, and sheer length.
@@ -6,15 +6,13 @@ HTML leaves: control characters, lone surrogates, characters that reverse the di
 
 from __future__ import annotations
 
-import json
 import re
-import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
 import msgspec
 
-from quorumquake.harness.core.errors import CI_COMMAND, json_escape, without_commands
+from quorumquake.harness.core.errors import CI_COMMAND, json_escape
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 
 ELLIPSIS: Final = "\N{HORIZONTAL ELLIPSIS}"
@@ -24,7 +22,6 @@ _LIMIT: Final = 400  # characters
 _UNSAFE: Final = re.compile(
     "[\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff\ufff9-\uffff]|" + CI_COMMAND
 )
-_STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what ``terminal.Page`` uses
 
 
 def printable(value: Any, limit: int = _LIMIT) -> str:
@@ -37,12 +34,6 @@ def printable(value: Any, limit: int = _LIMIT) -> str:
 def escaped(text: str) -> str:
     """Write unsafe characters in the way of JSON: a line feed becomes ``u000a`` after a backslash."""
     return _UNSAFE.sub(json_escape, text)
-
-
-def as_json(content: Any) -> str:
-    """Return one line of JSON in ASCII: a terminal obeys some of the other characters."""
-    builtins = msgspec.to_builtins(content, str_keys=True)
-    return json.dumps(builtins, separators=(",", ":")).replace("\x7f", "\\u007f")
 
 
 def _json(value: Any) -> str:
@@ -108,15 +99,3 @@ def upper_first(text: str) -> str:
 def lower_first(text: str) -> str:
     """Continue a sentence with this heading; ``G0`` and ``TSO`` keep their capitals."""
     return text if text[:2].isupper() or text[1:2] in "0123456789-" else text[:1].lower() + text[1:]
-
-
-def show(text: str) -> None:
-    """Print a result. It may have colours; other commands for a terminal or for CI become text."""
-    parts = _STYLE.split(text)
-    parts[::2] = map(without_commands, parts[::2])
-    print("".join(parts))  # noqa: T201 (the purpose of this function)
-
-
-def say(text: str) -> None:
-    """Print a message about the progress or a problem. Commands for a terminal or for CI become text."""
-    print(without_commands(text), file=sys.stderr, flush=True)  # noqa: T201
