@@ -20,7 +20,7 @@ from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, 
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
-from quorumquake.cluster.hosts.docker import distance, distant
+from quorumquake.cluster.hosts.docker import locality, remote
 from quorumquake.cluster.hosts.docker.disk_folders import folder_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.helper import try_commands
@@ -67,7 +67,7 @@ class DockerCluster(TikvCluster):
         client: the name of the client library that will use it.
         upgrade_to: the tag of the images to which its nodes can be upgraded; empty: they cannot.
         shares_machine: whether its servers are processes of this machine; also an attribute. If not, faults that need
-            their processes, sockets or files have the capability ``distance.NEEDS_THIS_MACHINE``.
+            their processes, sockets or files have the capability ``locality.NEEDS_THIS_MACHINE``.
 
     Attributes:
         upgrades: upgrades the nodes; None if they cannot be upgraded.
@@ -88,11 +88,11 @@ class DockerCluster(TikvCluster):
         self.layout = layout
         self._engine = engine
         self.shares_machine = shares_machine
-        self._distant = None if shares_machine else distant.DistantAccess(engine, layout.name, layout.options.subnet)
+        self._remote = None if shares_machine else remote.RemoteAccess(engine, layout.name, layout.options.subnet)
         self._origin: Origin = origin
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
-        events = self._distant.find_events if self._distant else partial(find_events, engine, layout.name)
-        trial = partial(try_commands if shares_machine else distant.try_commands, engine)
+        events = self._remote.find_events if self._remote else partial(find_events, engine, layout.name)
+        trial = partial(try_commands if shares_machine else remote.try_commands, engine)
         super().__init__(list(self.hosts.values()), client, events, trial)
         self.meter.shared = False
         self.clocks = ServerClocks(self.servers, self.witness_skew) if shares_machine else None
@@ -112,14 +112,14 @@ class DockerCluster(TikvCluster):
         self.upgrades = NodeUpgrades(self, upgrade_to, self._replace) if upgrade_to else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
-        self._lock: socket.socket | distant.DistantLock | None = None
+        self._lock: socket.socket | remote.RemoteLock | None = None
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
 
     def _host(self, node: NodeSpec, image: str) -> DockerHost:
         spec = HostSpec(node.name, node.role, node.address, node.port, image, self.layout.command(node), FOLDER)
         if self.layout.options.disks:
             spec = msgspec.structs.replace(spec, disk=folder_of(self._engine) / self.layout.name / node.name, data=DATA)
-        return (distant.DistantHost if self._distant else DockerHost)(self._engine, self.layout.name, spec)
+        return (remote.RemoteHost if self._remote else DockerHost)(self._engine, self.layout.name, spec)
 
     def _why_no_disks(self) -> str:
         """Return why the nodes have no disks that we can use; empty if they have."""
@@ -130,7 +130,7 @@ class DockerCluster(TikvCluster):
     @staticmethod
     def on(engine: Engine, *arguments: Any) -> DockerCluster:
         """The same as the class, but it finds out whether the engine shares this machine."""
-        return DockerCluster(engine, *arguments, shares_machine=distance.shares_machine(engine))
+        return DockerCluster(engine, *arguments, shares_machine=locality.shares_machine(engine))
 
     @staticmethod
     def new(
@@ -196,7 +196,7 @@ class DockerCluster(TikvCluster):
             found[PLACE_REPLICAS] = Capability(available=False, reason=reason)
         if self.zoned and len(self.zoned.zones.names) != ZONES:
             found[PLACE_REPLICAS] = Capability(available=False, reason=f"placement needs {ZONES} zones")
-        return distant.possible_faults(self._engine, found) if self._distant else found
+        return remote.possible_faults(self._engine, found) if self._remote else found
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Create the cluster unless it exists, and wait until it serves.
@@ -206,8 +206,8 @@ class DockerCluster(TikvCluster):
         """
         if self.disks and (reason := self._why_no_disks()):
             raise EnvironmentFailure(f"cannot use a cluster with --disks: {reason}")
-        if self._distant and self._client != library.CLIENT_GO and self._origin != "to stay":
-            raise UsageError(f"{self._client} cannot reach a distant Docker engine: use --client {library.CLIENT_GO}")
+        if self._remote and self._client != library.CLIENT_GO and self._origin != "to stay":
+            raise UsageError(f"{self._client} cannot reach a remote Docker engine: use --client {library.CLIENT_GO}")
         self.lock()
         if self._origin == "existing":
             await self.find_networks()
@@ -227,15 +227,15 @@ class DockerCluster(TikvCluster):
 
     async def _create(self, on_step: OnStep) -> None:
         layout, count = self.layout, len(self.hosts)
-        require = self._distant.require_memory if self._distant else require_memory
+        require = self._remote.require_memory if self._remote else require_memory
         require(count * MEMORY_PER_NODE_MB, f"{count} nodes", "choose fewer with --pd and --kv")
         on_step("looking for the images, and pulling missing ones")
         tags = ("", self.upgrades.tag) if self.upgrades else ("",)
         await ensure_images(self._engine, [layout.image(role, tag) for tag in tags for role in PROGRAMS], _OTHER_IMAGES)
         on_step(f"creating the containers of {count} nodes")
         await self._engine.call(self._create_network)
-        if self._distant:
-            await self._distant.connect()
+        if self._remote:
+            await self._remote.connect()
         if self.upgrades is not None:
             facts = await self.upgrades.prepare(layout, partial(run_once, self._engine, layout.name))
             self.facts["upgrade"] = facts | await self._image_ids(self.upgrades.tag)
@@ -244,7 +244,7 @@ class DockerCluster(TikvCluster):
     def _create_network(self) -> None:
         name, options = self.layout.name, self.layout.options
         stays = self._origin == "to stay"
-        owner = LOCK_HOLDER if self._distant else own_identity()
+        owner = LOCK_HOLDER if self._remote else own_identity()
         create_network(self._engine, name, options.subnet, msgspec.json.encode(options), owner, stays=stays)
         self._created = True  # set in this thread, because an interrupted caller does not wait for it
 
@@ -284,8 +284,8 @@ class DockerCluster(TikvCluster):
     async def _disconnect(self) -> None:
         """Remove the helper containers and the tunnel, which would come back if they were only removed."""
         await asyncio.gather(*(host.close() for host in self.hosts.values()))
-        if self._distant:
-            await asyncio.to_thread(self._distant.disconnect)
+        if self._remote:
+            await asyncio.to_thread(self._remote.disconnect)
 
     def lock(self) -> None:
         """Reserve the cluster for this process until ``close``.
@@ -293,7 +293,7 @@ class DockerCluster(TikvCluster):
         Raises:
             EnvironmentFailure: another process uses it.
         """
-        self._lock = self._distant.lock() if self._distant else lock_cluster(self.layout.name)
+        self._lock = self._remote.lock() if self._remote else lock_cluster(self.layout.name)
 
     async def find_networks(self) -> None:
         """Find the networks of a cluster that exists, so that faults can be found and removed without ``start``.
@@ -302,8 +302,8 @@ class DockerCluster(TikvCluster):
             EnvironmentFailure: the network of a node is gone.
         """
         await asyncio.gather(*(host.find_network() for host in self.hosts.values()))
-        if self._distant:
-            await self._distant.connect()
+        if self._remote:
+            await self._remote.connect()
 
     async def residue(self, least_ms: float = TRUE_MS) -> list[str]:
         """Add the rules that delay packets."""
@@ -359,7 +359,7 @@ class DockerCluster(TikvCluster):
         After an upgrade, a file begins with the log of the old server.
         """
         await asyncio.to_thread(self._prepare_logs, folder)
-        since = 0 if whole else self._logs_since + (self._distant.ahead_ns / 1e9 if self._distant else 0)
+        since = 0 if whole else self._logs_since + (self._remote.ahead_ns / 1e9 if self._remote else 0)
         jobs = (host.save_log(folder / f"{host.name}.log", since) for host in self.hosts.values())
         await asyncio.gather(*jobs, return_exceptions=True)
 

@@ -13,8 +13,7 @@ from typing import Any, ClassVar, Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import OnStep, ignore_step
-from quorumquake.cluster.hosts.habits import Habits
-from quorumquake.cluster.hosts.listed.file import HostsFile, ListedNode
+from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.hosts.pods.api import Namespace
 from quorumquake.cluster.hosts.pods.down_times import PD, DownTimes
 from quorumquake.cluster.hosts.pods.helpers import NAME, Helpers
@@ -22,7 +21,8 @@ from quorumquake.cluster.hosts.pods.host import PodHost
 from quorumquake.cluster.hosts.pods.job import OWN_POD, OWN_UID
 from quorumquake.cluster.hosts.pods.pod import Pod
 from quorumquake.cluster.hosts.pods.rights import require_rights, rights_of_job
-from quorumquake.cluster.hosts.pods.servers import PodNodes
+from quorumquake.cluster.hosts.pods.servers import PodInventory
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import MOUNTED, Access
 from quorumquake.cluster.tikv.external import ExternalCluster
@@ -66,14 +66,14 @@ class KubernetesCluster(ClusterWithHosts):
         self.alarm = ""
         self._down_times = DownTimes([pod.name for pod in self.pods if pod.role == "pd"])
         self._guard: asyncio.Task[None] | None = None
-        file = _Pods(nodes={pod.name: _listed(pod) for pod in self.pods})
+        file = _Pods(nodes={pod.name: _entry_of(pod) for pod in self.pods})
         url = ",".join(f"{node.advertised}:{node.ports[0]}" for node in file.nodes.values() if node.role == "pd")
         self._join(ExternalCluster(f"pd://{url}", spec.client, proxy, Access.of(spec)), file)
 
-    def _nodes_of(self, file: HostsFile, habits: Habits | None) -> PodNodes:
+    def _nodes_of(self, file: HostsFile, profile: ServerProfile | None) -> PodInventory:
         helpers = Helpers(self.space, self._image, (os.environ.get(OWN_POD, ""), os.environ.get(OWN_UID, "")))
         hosts = {pod.name: PodHost(pod, file.nodes[pod.name], helpers) for pod in self.pods}
-        self._pod_nodes = PodNodes(file, hosts, habits or Habits())
+        self._pod_nodes = PodInventory(file, hosts, profile or ServerProfile())
         return self._pod_nodes
 
     def whereabouts(self) -> str:
@@ -84,7 +84,7 @@ class KubernetesCluster(ClusterWithHosts):
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Also make sure that the Job has the rights for its faults."""
         await require_rights(self.space, rights_of_job(self._needs), f"the service account {NAME}")
-        await self.listed.require_running()
+        await self.inventory.require_running()
         await super().start(split_keys, on_step)
 
     async def occupy(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
@@ -92,7 +92,7 @@ class KubernetesCluster(ClusterWithHosts):
         await super().occupy(split_keys, on_step)
         self._guard = asyncio.create_task(self._watch_health(), name="health watch")
 
-    async def _require_listed_cluster(self) -> None:
+    async def _verify_identity(self) -> None:
         """Labels can be shared by mistake, so PD must know each pod. Take its names, which may have a domain."""
         assert self._api is not None
         try:
@@ -180,7 +180,7 @@ def _name_in_v1(pod: Pod) -> str:
     return name if suffix and "pingcap.com/cluster" not in pod.raw["metadata"]["labels"] else ""
 
 
-def _listed(pod: Pod) -> ListedNode:
+def _entry_of(pod: Pod) -> NodeEntry:
     """Operator v1 calls TiKV's port ``server``. For PD, that is the name of the port for its peers."""
     spec: Mapping[str, Any] = pod.raw["spec"]
     ports = sorted(
@@ -191,4 +191,4 @@ def _listed(pod: Pod) -> ListedNode:
     host = f"{spec.get('hostname', pod.name)}.{spec['subdomain']}.{pod.raw['metadata']['namespace']}"
     host += ".svc" * (_V1 in pod.selector)
     numbers = tuple(port["containerPort"] for port in ports)
-    return ListedNode(pod.role, pod.raw["status"]["podIP"], numbers, "", container=pod.name, advertised=host)
+    return NodeEntry(pod.role, pod.raw["status"]["podIP"], numbers, "", container=pod.name, advertised=host)

@@ -8,15 +8,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, ignore_step
-from quorumquake.cluster.hosts.habits import Habits
-from quorumquake.cluster.hosts.listed.file import HostsFile, read_hosts
-from quorumquake.cluster.hosts.listed.nodes import OF_NETWORKS, OF_SERVERS, ListedNodes
+from quorumquake.cluster.hosts.inventory.file import HostsFile, read_hosts
+from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.guest import GuestApi
-from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.cluster.tikv.profile import TikvProfile
+from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.server_exits import ServerExit
 
@@ -24,7 +24,7 @@ OWN_FAULT: Final = "own_fault"
 _OF_REGIONS: Final = ("transfer_region_leader", "split_region", "merge_region")
 
 
-class _RestartedByOthers(TikvHabits):
+class _RestartedByOthers(TikvProfile):
     """PD and TiKV, which systemd or an engine starts again."""
 
     def has_served(self, log: Sequence[str]) -> bool:
@@ -51,18 +51,18 @@ class ClusterWithHosts:
     def _join(self, cluster: ExternalCluster, file: HostsFile) -> None:
         self._cluster, self.hosts_file = cluster, file
         self.nodes = tuple(Node(name, node.role) for name, node in file.nodes.items())
-        self._api = GuestApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
-        habits, self._pd, self.meter = None, None, None
+        self._api = ScopedPdApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
+        profile, self._pd, self.meter = None, None, None
         if self._api is not None:
             open_api = partial(PdApi, cluster.pd_addresses, access=cluster.access)
             self.meter = StoreMeter(open_api, self._api.name_at, every_s=0)
-            habits, self._pd = _RestartedByOthers(self._api, self.meter), PdFaults(self._api, self._api.name_at)
-        self.listed = self._nodes_of(file, habits)
-        self.faults = CombinedFaults(self.listed.servers, self.listed.networks, self._pd)
+            profile, self._pd = _RestartedByOthers(self._api, self.meter), PdFaults(self._api, self._api.name_at)
+        self.inventory = self._nodes_of(file, profile)
+        self.faults = CombinedFaults(self.inventory.servers, self.inventory.networks, self._pd)
         self._needs: Collection[str] = ()
 
-    def _nodes_of(self, file: HostsFile, habits: Habits | None) -> ListedNodes:
-        return ListedNodes(file, self._path, habits)
+    def _nodes_of(self, file: HostsFile, profile: ServerProfile | None) -> Inventory:
+        return Inventory(file, self._path, profile)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)
@@ -95,7 +95,7 @@ class ClusterWithHosts:
             EnvironmentFailure: it cannot be reached; without PD, also like ``occupy``.
         """
         await self._cluster.start(split_keys, on_step)
-        await self._require_listed_cluster()
+        await self._verify_identity()
         if self._api is None:
             await self.occupy(split_keys, on_step)
 
@@ -106,7 +106,7 @@ class ClusterWithHosts:
             EnvironmentFailure: the cluster is in use or degraded, or a node lacks something.
         """
         on_step("examining and reserving the nodes")
-        await self.listed.prepare(self._needs)
+        await self.inventory.prepare(self._needs)
         if self._api is not None and self._pd is not None:
             await self._api.require_sound()
             if self._needs and self._api.keys[0]:
@@ -114,33 +114,33 @@ class ClusterWithHosts:
                 self._pd.keep_borders(await self._api.separate(split_keys))
             await self.faults.look()
 
-    async def _require_listed_cluster(self) -> None:
+    async def _verify_identity(self) -> None:
         if self._api is not None:
-            await self._api.require_listed_cluster(self._path)
+            await self._api.verify_identity(self._path)
 
     async def require_calm(self, targets: Collection[str]) -> None:
         """Raise an EnvironmentFailure unless all servers run, and this run still has them reserved."""
         del targets
-        await self.listed.reserve()
-        await self.listed.require_running()
+        await self.inventory.reserve()
+        await self.inventory.require_running()
 
     async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:
         """Return the servers that have ended although no fault had stopped them."""
         if not self.nodes:
             return None
-        await self.listed.servers.watch()
-        return self.listed.servers.exits.found(origin_ns)
+        await self.inventory.servers.watch()
+        return self.inventory.servers.exits.found(origin_ns)
 
     async def save_logs(self, folder: Path) -> None:
         """Write what the servers have logged since ``start``. The times are those of their nodes."""
-        await self.listed.save_logs(folder)
+        await self.inventory.save_logs(folder)
 
     async def stop(self) -> None:
         """Release the nodes, and disconnect."""
         try:
             if self._pd is not None:
                 await self._pd.close()
-            await self.listed.close()
+            await self.inventory.close()
             if self._api is not None:
                 await self._api.close()
         finally:
@@ -149,7 +149,7 @@ class ClusterWithHosts:
     def describe(self) -> dict[str, Any]:
         """Add the addresses of the nodes, but neither how they are reached nor any command."""
         described = {name: value for name, value in self._cluster.describe().items() if name != "note"}
-        described["nodes"] = {server.name: server.host_port for server in self.listed.servers}
+        described["nodes"] = {server.name: server.host_port for server in self.inventory.servers}
         nodes = self.hosts_file.nodes.items()
         advertised = {name: f"{node.advertised}:{node.ports[0]}" for name, node in nodes if node.advertised}
         return described | ({"advertised": advertised} if advertised else {})

@@ -24,12 +24,12 @@ from quorumquake.harness.features.upgrade.steps import UpgradeGenerator
 from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
+from quorumquake.nemesis.blast_radius import Restrained, admit
 from quorumquake.nemesis.effects import Dead, Effect, merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
 from quorumquake.nemesis.late_splits import LateSplits
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.requests import answer
-from quorumquake.nemesis.restraint import Restrained, admit
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import PD, TIKV, ClientProcesses, NotApplicable, Situation, Topology

@@ -29,5 +29,5 @@ class Own(LastingFault):
         vars(self).update(kind=kind, wording=(f"fault {name}", f"faults {name}"))
 
     def resolve(self, plan: Plan, situation: Situation) -> Injection:  # noqa: ARG002
-        """Its targets are in the file; ``Restraint`` adds them."""
+        """Its targets are in the file; ``blast_radius.admit`` adds them."""
         return Injection([], [Commanded(self._name)])

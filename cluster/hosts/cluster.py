@@ -20,8 +20,8 @@ from quorumquake.cluster.api import (
 from quorumquake.cluster.hosts.clocks import TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks
 from quorumquake.cluster.hosts.exits import Events
-from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.linux.network import NodeNetworks, TryCommands
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -37,7 +37,7 @@ class HostCluster:
 
     Args:
         hosts: the nodes.
-        habits: what is known about the servers.
+        profile: what is known about the servers.
         events: reports their starts and exits. Without it, the harness does not see a crash.
         try_commands: finds out before the run which faults of the network the nodes support.
 
@@ -53,12 +53,12 @@ class HostCluster:
     def __init__(
         self,
         hosts: Sequence[Host],
-        habits: Habits | None = None,
+        profile: ServerProfile | None = None,
         events: Events | None = None,
         try_commands: TryCommands | None = None,
     ) -> None:
         self.clock = RealClock()
-        self.servers = Servers(hosts, habits or Habits(), events)
+        self.servers = Servers(hosts, profile or ServerProfile(), events)
         self.networks = NodeNetworks(self.reachable, try_commands)
         self.clocks: ServerClocks | None = None
         self.disks: ServerDisks | None = None

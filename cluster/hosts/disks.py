@@ -17,9 +17,9 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import ServerExit
 
 
-def disk_capabilities(obstacle: str) -> dict[str, Capability]:
-    """Return which faults of disks work; ``obstacle`` is the reason why none does, or empty."""
-    reasons = dict.fromkeys(FAULT_ABILITIES["disks"], obstacle) | {"slow_disk": obstacle or why_no_write_limit()}
+def disk_capabilities(why_not: str) -> dict[str, Capability]:
+    """Return which faults of disks work; ``why_not`` is the reason why none does, or empty."""
+    reasons = dict.fromkeys(FAULT_ABILITIES["disks"], why_not) | {"slow_disk": why_not or why_no_write_limit()}
     return {name: Capability(not reason, reason) for name, reason in reasons.items()}
 
 

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import DISK_FULL, NO_RESOURCES, Cause, ServerExit
 
@@ -83,10 +83,10 @@ class ExitWatch:
         failing: the servers that gave up while they started and have not served since, with times since 1970.
     """
 
-    def __init__(self, events: Events | None, stops: OrderedStops, habits: Habits) -> None:
+    def __init__(self, events: Events | None, stops: OrderedStops, profile: ServerProfile) -> None:
         self.sees = events is not None
         self._events = events
-        self._habits = habits
+        self._profile = profile
         self._stops = stops
         self._exits: list[ServerExit] = []  # with times since 1970
         self.failing: dict[str, ServerExit] = {}
@@ -162,9 +162,9 @@ class ExitWatch:
         ordered = self._stops.include(node, at)
         if not ordered or code not in _ORDERED:
             log = self._log(event)
-            cause, lines = explain_exit(code, log, self._habits)
+            cause, lines = explain_exit(code, log, self._profile)
             had_served = self.has_served(node) and self._last_service[node] <= at  # a later one is of its next start
-            if (had_served or self._habits.has_served(log)) and not self._habits.gave_up(log):
+            if (had_served or self._profile.has_served(log)) and not self._profile.gave_up(log):
                 if not ordered or cause == "crash":
                     self._exits.append(ServerExit(at, node, code, cause, lines))
             elif not ordered:
@@ -192,14 +192,14 @@ class ExitWatch:
             text = event.read_log(self._last_exit.get(event.node, self._begin), event.at, tail)
             log = text.decode(errors="replace").splitlines()
             # Fewer lines than asked for may not be all: Docker counts those that a restarted server has logged since.
-            if any(map(self._habits.panic.search, log)):
+            if any(map(self._profile.panic.search, log)):
                 break
         return log
 
 
-def explain_exit(code: int, log: list[str], habits: Habits) -> tuple[Cause, list[str]]:
+def explain_exit(code: int, log: list[str], profile: ServerProfile) -> tuple[Cause, list[str]]:
     """Return whether a server has crashed, and the lines of its log that show why it ended."""
-    panic = next((number for number, line in enumerate(log) if habits.panic.search(line)), None)
+    panic = next((number for number, line in enumerate(log) if profile.panic.search(line)), None)
     first = max(0, len(log) - _LINES) if panic is None else panic
     lines = log[first : first + _LINES]
     crashed = (panic is not None or code in _CRASHES) and not any(NO_RESOURCES.search(line) for line in lines)

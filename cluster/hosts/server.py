@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.hosts.exits import OrderedStops
-from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Host, Order, ServerState, Status
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import shield
@@ -33,11 +33,11 @@ _ORDERS: Final[dict[Order, tuple[tuple[Status, ...], Status]]] = {
 class Server:
     """The server of a host."""
 
-    def __init__(self, host: Host, stops: OrderedStops, habits: Habits) -> None:
+    def __init__(self, host: Host, stops: OrderedStops, profile: ServerProfile) -> None:
         self.host = host
         self.name = host.name
         self._stops = stops
-        self._habits = habits
+        self._profile = profile
         self._one_call = asyncio.Lock()
 
     @property
@@ -50,10 +50,10 @@ class Server:
 
         It is harmless if the server is in that state already. A start first waits until the others are ready for it.
         """
-        await self._habits.before_order(self.name, order)
+        await self._profile.before_order(self.name, order)
         deadline = time.monotonic() + OTHERS_S
         while order == "start" and time.monotonic() < deadline:
-            if await self._habits.may_start(self.host.role):
+            if await self._profile.may_start(self.host.role):
                 break
             await asyncio.sleep(0.1)
         await self.alone(lambda: self._give(order))
@@ -82,7 +82,7 @@ class Server:
             if not self._stops.is_down(self.name):
                 await self._give("start")
 
-        if await self._habits.may_start(self.host.role):
+        if await self._profile.may_start(self.host.role):
             with contextlib.suppress(EnvironmentFailure):  # the server stays down, and the run reports that
                 await self.alone(start)
 

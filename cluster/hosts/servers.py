@@ -13,8 +13,8 @@ from typing import Final
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.exits import Events, ExitWatch, OrderedStops
-from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Host, Order, ServerState, Status
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.hosts.server import Server
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
@@ -41,11 +41,11 @@ class Servers:
         on_end: gets the number of each process that a fault has ended.
     """
 
-    def __init__(self, hosts: Sequence[Host], habits: Habits, events: Events | None) -> None:
-        self._habits = habits
+    def __init__(self, hosts: Sequence[Host], profile: ServerProfile, events: Events | None) -> None:
+        self._profile = profile
         self._stops = OrderedStops()
-        self._servers = {host.name: Server(host, self._stops, habits) for host in hosts}
-        self.exits = ExitWatch(events, self._stops, habits)
+        self._servers = {host.name: Server(host, self._stops, profile) for host in hosts}
+        self.exits = ExitWatch(events, self._stops, profile)
         self.in_doubt: set[str] = set()
         self.on_end: Callable[[int], None] = lambda _: None
 
@@ -60,7 +60,7 @@ class Servers:
 
     def add(self, host: Host) -> None:
         """Add a node that joins the cluster."""
-        self._servers[host.name] = Server(host, self._stops, self._habits)
+        self._servers[host.name] = Server(host, self._stops, self._profile)
 
     def of(self, role: str) -> list[Server]:
         """Return the servers with this role."""
@@ -151,7 +151,7 @@ class Servers:
         return self.exits.has_served(node.name)
 
     async def _is_up(self, node: Server) -> bool:
-        return not self._may_fail(node.name) or await self._habits.is_up(node.host.role, node.host_port)
+        return not self._may_fail(node.name) or await self._profile.is_up(node.host.role, node.host_port)
 
     async def _wait_for_service(self, name: str) -> bool:
         """Wait until a server that was just started accepts connections; return whether it does.

@@ -9,10 +9,10 @@ import ssl
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.cluster.hosts.listed.file import HostsFile
+from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.guest import GuestApi
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 TIMEOUT_S: Final = 3.0  # for each step of a connection
@@ -32,7 +32,7 @@ async def check_access(addresses: Sequence[str], access: Access, *, for_clients:
         UsageError: a file of ``access`` cannot be used.
         EnvironmentFailure: the cluster does not go together with ``access``.
     """
-    api = GuestApi(addresses, access, HostsFile(), TIMEOUT_S)
+    api = ScopedPdApi(addresses, access, HostsFile(), TIMEOUT_S)
     try:
         await api.version()
         if access.keyspace:
@@ -50,7 +50,7 @@ async def check_access(addresses: Sequence[str], access: Access, *, for_clients:
         await api.close()
 
 
-async def _check_names(api: GuestApi) -> None:
+async def _check_names(api: ScopedPdApi) -> None:
     """Refuse only if all servers of a role have unknown names, because clients may not need the others."""
     servers = await api.servers()
     for role, words in (("pd", "PD"), ("tikv", "a store")):
@@ -79,12 +79,12 @@ async def _check_keyspace(api: PdApi) -> None:
 
 
 async def _check_servers(role: str, addresses: Sequence[str], access: Access) -> None:
-    asked = (asyncio.to_thread(_find_obstacle, role, address, access) for address in addresses)
+    asked = (asyncio.to_thread(_diagnose, role, address, access) for address in addresses)
     if sentence := next(filter(None, await asyncio.gather(*asked)), ""):
         raise EnvironmentFailure(sentence)
 
 
-def _find_obstacle(role: str, address: str, access: Access) -> str:
+def _diagnose(role: str, address: str, access: Access) -> str:
     """Return what is wrong with TLS between this client and a server; empty if nothing is, or nothing is certain."""
     host, _, port = address.rpartition(":")
     name, target, server = host.strip("[]"), (access.address_of(host), int(port)), f"{role} at {address}"

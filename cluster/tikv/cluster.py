@@ -24,10 +24,10 @@ from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
-from quorumquake.cluster.tikv.habits import TikvHabits
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
 from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.cluster.tikv.readiness import split_at, spread_leaders, wait_for_leader, wait_until_ready
 from quorumquake.harness.core.time import MILLISECOND
 
@@ -58,7 +58,7 @@ class TikvCluster(HostCluster):
         self.api = PdApi(self.pd_addresses, access=access)
         open_api = partial(PdApi, self.pd_addresses, access=access)
         self.meter = StoreMeter(open_api, lambda address: self.servers.name_at(address))  # noqa: PLW0108
-        super().__init__(hosts, TikvHabits(self.api, self.meter), events, try_commands)
+        super().__init__(hosts, TikvProfile(self.api, self.meter), events, try_commands)
         self.pd = PdFaults(self.api, self.servers.name_at)
         self.client_links = ClientLinks()
         self.faults = CombinedFaults(*self.faults.parts, self.client_links, self.pd)

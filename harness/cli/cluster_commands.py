@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 from quorumquake.cluster.hosts.docker.disk_folders import clusters_with_disks
-from quorumquake.cluster.hosts.docker.distance import shares_machine
-from quorumquake.cluster.hosts.docker.distant import require_unlocked
 from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.locality import shares_machine
 from quorumquake.cluster.hosts.docker.objects import FoundCluster, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
+from quorumquake.cluster.hosts.docker.remote import require_unlocked
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned, layout_of
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config.cluster_choice import KEPT, parse_cluster

@@ -155,15 +155,15 @@ def _sql() -> Iterator[Diagnosis]:
 
 def _docker() -> Iterator[Diagnosis]:
     """Try the faults that need special rights on objects that are created for this purpose."""
-    from quorumquake.cluster.hosts.docker import distance, distant, engine, helper  # noqa: PLC0415
+    from quorumquake.cluster.hosts.docker import engine, helper, locality, remote  # noqa: PLC0415
 
     try:
         with contextlib.closing(engine.Engine()) as docker:
-            is_near = distance.shares_machine(docker)
-            faults = helper.local_capabilities() if is_near else distant.distant_capabilities(docker)
+            is_near = locality.shares_machine(docker)
+            faults = helper.local_capabilities() if is_near else remote.remote_capabilities(docker)
             disk = _docker_disk(docker, is_near=is_near)
-    except distant.NoHelpers as failure:
-        yield Diagnosis("docker", "missing", f"the engine is distant, so it needs helper containers, but {failure}")
+    except remote.NoHelpers as failure:
+        yield Diagnosis("docker", "missing", f"the engine is remote, so it needs helper containers, but {failure}")
         return
     except EnvironmentFailure as failure:
         yield Diagnosis("docker", "missing", str(failure))
@@ -180,12 +180,12 @@ def _docker() -> Iterator[Diagnosis]:
 
 def _docker_disk(engine: Engine, *, is_near: bool) -> Diagnosis:
     """Measure the disk on which the stores will keep their data."""
-    from quorumquake.cluster.hosts.docker import distant  # noqa: PLC0415
+    from quorumquake.cluster.hosts.docker import remote  # noqa: PLC0415
     from quorumquake.cluster.tikv.disk_size import is_low_space  # noqa: PLC0415
 
     subject, folder = "docker's disk", engine.info.get("DockerRootDir", "")
     try:
-        free, size = ((usage := shutil.disk_usage(folder)).free, usage.total) if is_near else distant.disk_space(engine)
+        free, size = ((usage := shutil.disk_usage(folder)).free, usage.total) if is_near else remote.disk_space(engine)
     except (OSError, EnvironmentFailure) as error:
         return Diagnosis(subject, "missing", f"{folder} cannot be measured: {error}")
     text = f"{folder}, {free / 1e9:.1f} of {size / 1e9:.1f} GB free"

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from quorumquake.cluster.hosts.listed.file import read_hosts
+from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import check_access
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores

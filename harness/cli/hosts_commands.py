@@ -13,12 +13,12 @@ from typing import Any, Final, Literal
 from msgspec.structs import replace
 
 from quorumquake.cluster.hosts.docker.engine import Engine
-from quorumquake.cluster.hosts.listed.file import DOCKER, SSH_URL, HostsFile, ListedNode, hosts_text, read_hosts
-from quorumquake.cluster.hosts.listed.nodes import OF_NETWORKS, OF_SERVERS, ListedNodes
+from quorumquake.cluster.hosts.inventory.file import DOCKER, SSH_URL, HostsFile, NodeEntry, hosts_text, read_hosts
+from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.access_check import check_access
-from quorumquake.cluster.tikv.guest import GuestApi
 from quorumquake.cluster.tikv.pd_api import PdError, parse_pd_url
+from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.reports.console import say, show
 
@@ -55,9 +55,9 @@ def draft(url: str, ssh: str | None, compose: str | None, typed: dict[str, Any])
     return ExitCode.VALID
 
 
-async def _ask_pd(url: str, access: Access) -> tuple[int, list[ListedNode]]:
+async def _ask_pd(url: str, access: Access) -> tuple[int, list[NodeEntry]]:
     await check_access(parse_pd_url(url), access, for_clients=False)
-    api = GuestApi(parse_pd_url(url), access, HostsFile())
+    api = ScopedPdApi(parse_pd_url(url), access, HostsFile())
     try:
         return await api.cluster_id(), await api.servers()
     except PdError as error:
@@ -66,7 +66,7 @@ async def _ask_pd(url: str, access: Access) -> tuple[int, list[ListedNode]]:
         await api.close()
 
 
-def _by_ssh(server: ListedNode, reach: str) -> ListedNode:
+def _by_ssh(server: NodeEntry, reach: str) -> NodeEntry:
     try:
         address = socket.gethostbyname(server.address)
     except OSError:
@@ -93,7 +93,7 @@ def _addresses(container: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield from ((name, network["IPAddress"]) for name in (*names, *(network.get("Aliases") or ())))
 
 
-def _in_containers(servers: Sequence[ListedNode], containers: Sequence[dict[str, Any]]) -> Iterator[ListedNode]:
+def _in_containers(servers: Sequence[NodeEntry], containers: Sequence[dict[str, Any]]) -> Iterator[NodeEntry]:
     places = {name: (each["Name"][1:], address) for each in containers for name, address in _addresses(each) if address}
     for server in servers:
         if server.address not in places:
@@ -101,10 +101,10 @@ def _in_containers(servers: Sequence[ListedNode], containers: Sequence[dict[str,
             continue
         container, address = places[server.address]
         advertised = server.address * (address != server.address)
-        yield ListedNode(server.role, address, server.ports, DOCKER, container=container, advertised=advertised)
+        yield NodeEntry(server.role, address, server.ports, DOCKER, container=container, advertised=advertised)
 
 
-def _services(containers: Sequence[dict[str, Any]]) -> Iterator[ListedNode]:
+def _services(containers: Sequence[dict[str, Any]]) -> Iterator[NodeEntry]:
     """The role is the name of the service without its number, and the ports are those that it exposes."""
     for each in containers:
         exposed = (port.partition("/") for port in each["Config"].get("ExposedPorts") or ())
@@ -113,7 +113,7 @@ def _services(containers: Sequence[dict[str, Any]]) -> Iterator[ListedNode]:
         service = each["Config"]["Labels"][f"{_COMPOSE}service"]
         if ports and address:
             role = service.replace(".", "-").rstrip("0123456789-_") or "node"
-            yield ListedNode(role, address, ports, DOCKER, container=each["Name"][1:])
+            yield NodeEntry(role, address, ports, DOCKER, container=each["Name"][1:])
         else:
             say(f"left out: {service}, which {'has no address of its own' if ports else 'exposes no port'}")
 
@@ -124,7 +124,7 @@ def examine_nodes(path: Path) -> list[Finding]:
     Raises:
         UsageError: the file is wrong.
     """
-    nodes = ListedNodes(read_hosts(path), path)
+    nodes = Inventory(read_hosts(path), path)
 
     async def examine() -> list[Finding]:
         try:
@@ -141,16 +141,14 @@ def examine_nodes(path: Path) -> list[Finding]:
     return findings
 
 
-async def _examine(nodes: ListedNodes, name: str) -> list[Finding]:
-    listed, file = nodes.file.nodes[name], nodes.file
+async def _examine(nodes: Inventory, name: str) -> list[Finding]:
+    entry, file = nodes.file.nodes[name], nodes.file
     try:
         status, residue = (await nodes.servers[name].state()).status, await nodes.residue(name)
         nodes.hosts[name].require_usable()
         if status != "running" or residue:
-            return [
-                (name, "wrong", f"it has {residue}" if residue else f"{listed.unit or listed.container} is {status}")
-            ]
-        lacking = await nodes.obstacles(name, (*OF_SERVERS, *OF_NETWORKS))
+            return [(name, "wrong", f"it has {residue}" if residue else f"{entry.unit or entry.container} is {status}")]
+        lacking = await nodes.missing_prerequisites(name, (*OF_SERVERS, *OF_NETWORKS))
     except EnvironmentFailure as failure:
         return [(name, "wrong", str(failure))]
     by_reason: dict[str, list[str]] = {}
@@ -158,7 +156,7 @@ async def _examine(nodes: ListedNodes, name: str) -> list[Finding]:
         hit = file.with_neighbours([name]) if need in OF_NETWORKS else [name]
         shared = "all nodes share one address" if len(hit) == len(file.nodes) > 1 else ""
         by_reason.setdefault(reason or shared or file.why_not(hit), []).append(need.replace("degrade", "network"))
-    how = " (by helper containers; to kill, stop or pause, they get the engine's socket)" if listed.container else ""
+    how = " (by helper containers; to kill, stop or pause, they get the engine's socket)" if entry.container else ""
     findings: list[Finding] = [
         (name, "missing", f"{', '.join(faults)}: {reason}") if reason else (name, "ok", f"{', '.join(faults)}{how}")
         for reason, faults in by_reason.items()
@@ -177,7 +175,7 @@ def heal(path: Path) -> ExitCode:
         UsageError: the file is wrong.
         EnvironmentFailure: a run uses the nodes.
     """
-    nodes = ListedNodes(read_hosts(path), path)
+    nodes = Inventory(read_hosts(path), path)
 
     async def work() -> list[str]:
         try:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.api import Capability, Cluster
 from quorumquake.cluster.api.zones import Zones
-from quorumquake.cluster.hosts.listed.file import read_hosts
+from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import RemoteService, ServiceCluster
 from quorumquake.cluster.sim.bugs.catalogue import BUGS

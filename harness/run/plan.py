@@ -38,9 +38,9 @@ from quorumquake.harness.features.deep.feature import deep_defaults, elections_o
 from quorumquake.harness.run.clusters import faults_on_hosts, make_cluster, obstacle
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis import short_runs
+from quorumquake.nemesis.blast_radius import narrow, require_allowed
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.registry import ALL, FAULTS, Selection, expand, names_of, select
-from quorumquake.nemesis.restraint import narrow, require_allowed
 from quorumquake.nemesis.schedule import Schedule, complete_schedule, draw_schedule, shortest_limit_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.upgrade import UpgradePlan

@@ -9,7 +9,7 @@ import pytest
 from quorumquake.checkers.known import accept
 from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.cluster.hosts.exits import Event, ExitWatch, OrderedStops, explain_exit
-from quorumquake.cluster.tikv.habits import TikvHabits
+from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.harness.check.known_file import general_text, read_known
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext
@@ -48,7 +48,7 @@ LOST_LOG = fatal("failed to start raft_server: Other([region 2] 3 validate state
 
 
 def ended(*log, at_s=15, code=1, node="kv1", **fields):
-    cause, lines = explain_exit(code, [ROUTINE, *log], TikvHabits(None))
+    cause, lines = explain_exit(code, [ROUTINE, *log], TikvProfile(None))
     return ServerExit(at_s * SECOND, node, code, cause, lines, **{"restarted": 40 * SECOND, **fields})
 
 
@@ -184,7 +184,7 @@ def watched(*logs):
     for number, line in enumerate(logs):
         log = f'{TIME} [INFO] ["ready to serve client requests"]\n{line}'.encode()
         events += [Event(2 * number + at, "pd1", code, lambda *_, log=log: log) for at, code in ((1, None), (2, 1))]
-    watch = ExitWatch(lambda *_: events, OrderedStops(), TikvHabits(None))
+    watch = ExitWatch(lambda *_: events, OrderedStops(), TikvProfile(None))
     asyncio.run(watch.look())
     return watch
 

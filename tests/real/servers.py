@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from quorumquake.cluster.hosts.docker import distance
+from quorumquake.cluster.hosts.docker import locality
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import ensure_images, run_once
 from quorumquake.cluster.hosts.docker.objects import new_name
@@ -60,7 +60,7 @@ class Servers:
             for tag in filter(None, (self.version, self.upgrade_to)):
                 asyncio.run(ensure_images(engine, [layout.image(role, tag) for role in PROGRAMS], _VARIABLES))
                 self.found[tag] = asyncio.run(read_versions(partial(run_once, engine, layout.name), layout, tag))
-            self.is_local = distance.shares_machine(engine)
+            self.is_local = locality.shares_machine(engine)
         prepare_library(CLIENT_GO, say)
         self.folder.mkdir(parents=True, exist_ok=True)
 

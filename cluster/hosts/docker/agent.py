@@ -1,4 +1,4 @@
-"""The program in a helper container on a distant engine. It runs commands and opens connections for the harness.
+"""The program in a helper container on a remote engine. It runs commands and opens connections for the harness.
 
 The harness passes this file to ``python3 -c``, so it imports only the standard library. Its standard input and output
 carry any number of channels. A channel begins with a request and its answer, each one line of JSON. The program ends

@@ -12,11 +12,11 @@ from typing import Final
 
 import docker.errors
 
-from quorumquake.cluster.hosts.docker.distance import shares_machine
 from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.locality import shares_machine
 from quorumquake.harness.core.errors import EnvironmentFailure
 
-LOCK_HOLDER: Final = "lock"  # the owner of a cluster on a distant engine: the process that has its ``DistantLock``
+LOCK_HOLDER: Final = "lock"  # the owner of a cluster on a remote engine: the process that has its ``RemoteLock``
 
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 _FOLDER: Final = re.compile(r"quorumquake-(\d+)-(\d+)-\w+")  # short, because the path of a Unix socket is limited
@@ -82,7 +82,7 @@ def in_use(cluster: str) -> EnvironmentFailure:
 
 
 def lock_name(cluster: str) -> str:
-    """The name of the container that is the lock of a cluster on a distant engine."""
+    """The name of the container that is the lock of a cluster on a remote engine."""
     return f"qq.{cluster}.lock"
 
 

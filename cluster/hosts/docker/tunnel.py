@@ -1,4 +1,4 @@
-"""An HTTP proxy on the loopback interface that leads into the network of a cluster on a distant engine.
+"""An HTTP proxy on the loopback interface that leads into the network of a cluster on a remote engine.
 
 Its connections leave from a helper container with an address of its own there. So faults treat the clients as they do
 on a local engine: partitions spare them, and a dead server refuses them at once.

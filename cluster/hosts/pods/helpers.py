@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from quorumquake.cluster.hosts.listed.lease import Job, JobExists
+from quorumquake.cluster.hosts.inventory.lease import JobExists, LeasedJob
 from quorumquake.cluster.hosts.pods.api import Namespace
 from quorumquake.cluster.hosts.pods.pod import Pod
 from quorumquake.cluster.linux.machine import CommandResult
@@ -54,7 +54,7 @@ class Helper(NamedTuple):
         """Return the names of its jobs."""
         return (await self.script(f"ls {_JOBS} 2>/dev/null || :")).split()
 
-    async def start_job(self, job: Job) -> None:
+    async def start_job(self, job: LeasedJob) -> None:
         """Start it in a session of its own, so that it outlives this command."""
         script = f"""
 mkdir -p {_JOBS} && cd {_JOBS} || exit

@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.hosts.host import Order, ServerState
-from quorumquake.cluster.hosts.listed.file import ListedNode
-from quorumquake.cluster.hosts.listed.lease import Job
-from quorumquake.cluster.hosts.listed.node import LOG_BYTES, UNKNOWN_EXIT, Life, ListedHost
+from quorumquake.cluster.hosts.inventory.file import NodeEntry
+from quorumquake.cluster.hosts.inventory.lease import LeasedJob
+from quorumquake.cluster.hosts.inventory.node import LOG_BYTES, UNKNOWN_EXIT, InventoryHost, ProcessState
 from quorumquake.cluster.hosts.pods.api import Refusal
 from quorumquake.cluster.hosts.pods.helpers import Helper, Helpers
 from quorumquake.cluster.hosts.pods.pod import Pod
@@ -39,7 +39,7 @@ _AWAKE: Final = "states | grep -q T || states | grep -v Z || :"  # a probe may s
 _RESUME: Final = """[ -z "$pids" ] || kill -CONT $pids; within '! states | grep -q T' 'the process is still stopped'"""
 
 
-class PodHost(ListedHost):
+class PodHost(InventoryHost):
     """Implements ``Host``, but only the kubelet starts its server: see ``PodServers``.
 
     Attributes:
@@ -47,8 +47,8 @@ class PodHost(ListedHost):
         probe_restarts: how often a liveness probe has ended the server during one of our faults.
     """
 
-    def __init__(self, pod: Pod, listed: ListedNode, helpers: Helpers) -> None:
-        super().__init__(pod.name, listed)
+    def __init__(self, pod: Pod, entry: NodeEntry, helpers: Helpers) -> None:
+        super().__init__(pod.name, entry)
         self.pod = pod
         self.probe_restarts = 0
         self._helpers, self.space = helpers, helpers.space
@@ -67,18 +67,18 @@ class PodHost(ListedHost):
             return True
         return False
 
-    async def _life(self) -> Life:
+    async def _read_state(self) -> ProcessState:
         exists, last, status = await self._look(), self._last, self.pod.status
         if not exists or not status.get("containerID"):
-            return Life(ServerState("dead", exit_code=UNKNOWN_EXIT), last.began if last else "")
+            return ProcessState(ServerState("dead", exit_code=UNKNOWN_EXIT), last.began if last else "")
         began = status["containerID"]
         if "running" not in status["state"]:
-            return Life(ServerState("dead", exit_code=self._end_of(began).get("exitCode", UNKNOWN_EXIT)), began)
+            return ProcessState(ServerState("dead", exit_code=self._end_of(began).get("exitCode", UNKNOWN_EXIT)), began)
         job = self._lease and self._lease.job
         if job and job.name in self._places and began.rpartition("/")[2] in job.apply:
             shown = await self._places[job.name].script(self._on_processes(_AWAKE))
-            return Life(ServerState("running" if shown else "paused"), began)
-        return Life(ServerState("running"), began)
+            return ProcessState(ServerState("running" if shown else "paused"), began)
+        return ProcessState(ServerState("running"), began)
 
     def _end_of(self, container: str) -> dict[str, Any]:
         ends = (self.pod.status[state].get("terminated", {}) for state in ("state", "lastState"))
@@ -88,10 +88,10 @@ class PodHost(ListedHost):
         del log
         return self._end_of(self._last.began if self._last else "").get("exitCode", UNKNOWN_EXIT)
 
-    async def _note_exit(self, at: int, ended: Life | None) -> None:
+    async def _note_exit(self, at: int, ended: ProcessState | None) -> None:
         """An exit is no finding if the kubelet says that it has ended the server while our fault failed its probe."""
-        life = ended or self._last
-        end = self._end_of(life.began if life else "")
+        process = ended or self._last
+        end = self._end_of(process.began if process else "")
         is_oom = end.get("reason") == "OOMKilled"
         is_ours = time.monotonic() < self._disturbed + PROBE_S and end.get("exitCode") in _AFTER_SIGNALS
         by_probe = is_ours and not is_oom and await self._failed_probe_since(end["startedAt"])
@@ -153,14 +153,14 @@ class PodHost(ListedHost):
         options = {"gracePeriodSeconds": max(grace_s, 1), "preconditions": {"uid": self.pod.uid}}
         await self.space.call("DELETE", f"pods/{self.name}", options)
 
-    def job_for(self, order: Order) -> Job:
+    def job_for(self, order: Order) -> LeasedJob:
         """Only a pause lasts. Kubernetes itself undoes a kill and a deletion."""
         assert order == "pause"
         if reason := self.pod.why_no_pause:
             raise EnvironmentFailure(f"{self.name} is not paused: {reason}")
-        return Job(self.job_prefix + order, self._on_processes(_PAUSE), self._on_processes(_RESUME), "server")
+        return LeasedJob(self.job_prefix + order, self._on_processes(_PAUSE), self._on_processes(_RESUME), "server")
 
-    async def obstacles(self) -> dict[str, str]:
+    async def missing_prerequisites(self) -> dict[str, str]:
         """Start the helper for signals, which Pod Security may refuse."""
         reason = ""
         try:
@@ -185,7 +185,7 @@ class PodHost(ListedHost):
         """Those that send signals end with the run that has started them."""
         return await (await self._tools()).jobs()
 
-    async def start_job(self, job: Job) -> None:
+    async def start_job(self, job: LeasedJob) -> None:
         """Start it in the helper that has the rights for it."""
         place = await (self._tools() if job.controls == "network" else self._helpers.on_node(self.pod))
         self._places[job.name], self._disturbed = place, time.monotonic()

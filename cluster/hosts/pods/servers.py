@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import STOP_S
-from quorumquake.cluster.hosts.listed.file import HostsFile
-from quorumquake.cluster.hosts.listed.network import remove_rules
-from quorumquake.cluster.hosts.listed.nodes import OF_NETWORKS, ListedNodes
-from quorumquake.cluster.hosts.listed.servers import ListedServers
+from quorumquake.cluster.hosts.inventory.file import HostsFile
+from quorumquake.cluster.hosts.inventory.network import remove_rules
+from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, Inventory
+from quorumquake.cluster.hosts.inventory.servers import InventoryServers
 from quorumquake.cluster.hosts.pods.api import Refusal
 from quorumquake.cluster.hosts.pods.helpers import own_containers
 from quorumquake.cluster.hosts.pods.host import PodHost
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from quorumquake.harness.history.server_exits import KILLED
@@ -26,7 +26,7 @@ WAIT_S: Final = 50.0  # the nemesis waits for 60, and then asks again
 _PAUSE_S: Final = 0.25
 
 
-class PodServers(ListedServers):
+class PodServers(InventoryServers):
     """Implements ``Processes``. ``stop`` deletes the pod.
 
     Attributes:
@@ -59,7 +59,7 @@ class PodServers(ListedServers):
         before, deadline = host.pod, time.monotonic() + WAIT_S
         if "running" not in before.status["state"]:
             raise EnvironmentFailure(f"{node} does not run")
-        await self._habits.before_order(node, "kill" if grace_s != STOP_S else "stop")
+        await self._profile.before_order(node, "kill" if grace_s != STOP_S else "stop")
         self._stops.begin(node)
         await server.alone(host.kill if grace_s is None else lambda: host.delete(grace_s))
         while time.monotonic() < deadline:
@@ -109,13 +109,13 @@ class PodServers(ListedServers):
         return Evidence(back.verified, evidence.measured | back.measured | {"restarted_by": "its liveness probe"})
 
 
-class PodNodes(ListedNodes):
+class PodInventory(Inventory):
     """The pods. Only one Job for a cluster can exist, so the run that it holds needs no other reservation."""
 
     servers: PodServers  # pyright: ignore[reportIncompatibleVariableOverride]
 
-    def __init__(self, file: HostsFile, hosts: Mapping[str, PodHost], habits: Habits) -> None:
-        super().__init__(file, Path(), habits, hosts, PodServers)
+    def __init__(self, file: HostsFile, hosts: Mapping[str, PodHost], profile: ServerProfile) -> None:
+        super().__init__(file, Path(), profile, hosts, PodServers)
         self.pods = hosts
 
     async def reserve(self) -> None:
@@ -130,7 +130,7 @@ class PodNodes(ListedNodes):
             await remove_rules(host)
         return ""
 
-    async def obstacles(self, name: str, needs: Collection[str]) -> dict[str, str]:
+    async def missing_prerequisites(self, name: str, needs: Collection[str]) -> dict[str, str]:
         """Start only the helpers that these faults need."""
         pod = self.pods[name].pod
         kill = pod.why_no_deletion if pod.backs_off_long else pod.why_no_restart
@@ -138,6 +138,6 @@ class PodNodes(ListedNodes):
         if any(found.get(need) for need in needs):
             return found
         try:
-            return await super().obstacles(name, set(needs) - {"stop"})
+            return await super().missing_prerequisites(name, set(needs) - {"stop"})
         except Refusal as refusal:
             return dict.fromkeys(OF_NETWORKS, f"it needs an ephemeral container with NET_ADMIN: {refusal}")

@@ -12,8 +12,8 @@ and accepts a timeout. It works around these defects:
 - A connection that has lost its stream of timestamps panics from then on, and one that has seen a region without a
   leader never asks again. The store then opens a new connection.
 
-One defect remains: the client can report a commit although it has dropped a part of it. ``harness.run.phases`` detects that
-by reading committed transactions back at their commit_ts.
+One defect remains: the client can report a commit although it has dropped a part of it. A run detects that by
+reading committed transactions back at their commit_ts.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from quorumquake.cluster.hosts.clocks import ServerClocks
-from quorumquake.cluster.hosts.habits import Habits
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.hosts.process_host import ProcessHost
@@ -23,7 +23,7 @@ def test_the_server_has_true_time_after_the_fault(crashes, tmp_path):
     host = ProcessHost(
         "db", "db", "127.0.0.1", 1, namespace="/proc/self/ns/net", server=[sys.executable, "-c", program]
     )
-    servers = Servers([host], Habits(), None)
+    servers = Servers([host], ServerProfile(), None)
     clocks = ServerClocks(servers)
 
     async def start():

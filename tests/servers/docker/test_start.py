@@ -17,7 +17,7 @@ import docker
 import pytest
 
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
-from quorumquake.cluster.hosts.docker import distance
+from quorumquake.cluster.hosts.docker import locality
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.tikv import readiness
 from quorumquake.cluster.tikv.clients import tikv_client
@@ -114,12 +114,12 @@ def test_an_engine_at_an_address_is_reached_directly_if_the_proxy_refuses(use_re
 
 @pytest.mark.parametrize("cgroups", ["systemd", "none"])
 @pytest.mark.usefixtures("docker_engine")
-def test_a_rootless_engine_is_distant_although_it_runs_in_our_network(monkeypatch, cgroups):
+def test_a_rootless_engine_is_remote_although_it_runs_in_our_network(monkeypatch, cgroups):
     """The local engine answers as a rootless one does. Since 29.5, that also runs beside the harness."""
     about, rootless = docker.APIClient.info, ["name=seccomp,profile=default", "name=rootless"]
     answers = {"SecurityOptions": rootless, "CgroupDriver": cgroups}
     monkeypatch.setattr(docker.APIClient, "info", lambda api: about(api) | answers)
-    monkeypatch.setattr("quorumquake.cluster.hosts.docker.distant.try_commands", _no_helpers)
+    monkeypatch.setattr("quorumquake.cluster.hosts.docker.remote.try_commands", _no_helpers)
     cluster = DockerCluster.new(OPTIONS)
     try:
         assert not cluster.shares_machine
@@ -138,7 +138,7 @@ def test_the_helper_of_a_hosts_file_gets_the_socket_of_a_rootless_engine(docker_
     monkeypatch.setenv("DOCKER_HOST", f"unix://{link}")
     monkeypatch.setattr(docker.APIClient, "info", lambda _: {"SecurityOptions": ["name=rootless"]})
     with contextlib.closing(Engine()) as engine:
-        assert distance.own_socket(engine) == str(link)
+        assert locality.own_socket(engine) == str(link)
 
 
 @pytest.mark.parametrize(("listens", "cause"), [(True, "PD elected no leader"), (False, "could not connect to 127")])

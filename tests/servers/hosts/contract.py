@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.api import Cut, Degradation
-from quorumquake.cluster.hosts.listed.file import read_hosts
-from quorumquake.cluster.hosts.listed.nodes import OF_NETWORKS, OF_SERVERS, ListedNodes
+from quorumquake.cluster.hosts.inventory.file import read_hosts
+from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 
@@ -21,7 +21,7 @@ CUT = Cut.between(["db3"], ["db1", "db2"])
 
 @contextlib.asynccontextmanager
 async def prepared(path):
-    nodes = ListedNodes(read_hosts(path), path)
+    nodes = Inventory(read_hosts(path), path)
     try:
         await nodes.prepare((*OF_SERVERS, *OF_NETWORKS))
         yield nodes

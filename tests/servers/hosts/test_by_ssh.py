@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from quorumquake.cluster.api import Cut
-from quorumquake.cluster.hosts.listed.ssh import Ssh
+from quorumquake.cluster.hosts.inventory.ssh import Ssh
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from tests.servers.hosts import contract

@@ -10,9 +10,9 @@ import pytest
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.helper import HOST_PATHS
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
-from quorumquake.cluster.hosts.listed.container import JOB
-from quorumquake.cluster.hosts.listed.file import DOCKER, HostsFile, ListedNode
-from quorumquake.cluster.hosts.listed.nodes import ListedNodes
+from quorumquake.cluster.hosts.inventory.container import JOB
+from quorumquake.cluster.hosts.inventory.file import DOCKER, HostsFile, NodeEntry
+from quorumquake.cluster.hosts.inventory.nodes import Inventory
 from quorumquake.harness.core.errors import ExitCode
 from tests.servers.hosts import contract
 from tests.support.docker.shell import LANE, Shell
@@ -75,10 +75,10 @@ def test_a_panic_is_found_in_the_log_file_of_a_container(docker_engine, tmp_path
     volumes = [f"{path}:{path}:ro" for path in HOST_PATHS if tmp_path.joinpath(path).exists()]
     options = {"entrypoint": ["/bin/sh", "-c", script, "--log-file", "tikv.log"], "working_dir": "/work"}
     container = docker_engine.containers.run(PAUSE_IMAGE, volumes=volumes, network_mode="none", detach=True, **options)
-    file = HostsFile(nodes={"kv1": ListedNode("tikv", "127.0.0.1", (1,), DOCKER, container=container.name)})
+    file = HostsFile(nodes={"kv1": NodeEntry("tikv", "127.0.0.1", (1,), DOCKER, container=container.name)})
 
     async def main():
-        nodes = ListedNodes(file, tmp_path)
+        nodes = Inventory(file, tmp_path)
         try:
             await nodes.servers["kv1"].state()
             container.kill("SIGUSR2")

@@ -12,10 +12,10 @@ import pytest
 from quorumquake.cluster.hosts.docker.host import find_events
 from quorumquake.cluster.hosts.docker.labels import NODE
 from quorumquake.cluster.hosts.exits import ExitWatch, OrderedStops, explain_exit
-from quorumquake.cluster.tikv.habits import TikvHabits
+from quorumquake.cluster.tikv.profile import TikvProfile
 from quorumquake.harness.core.time import SECOND
 
-HABITS = TikvHabits(None)
+PROFILE = TikvProfile(None)
 INFO = '[2026/08/22 10:00:01.000 +00:00] [INFO] [peer.rs:5111] ["leader changed"] [lease=None]'
 TIKV = (
     '[2026/08/22 10:00:02.000 +00:00] [FATAL] [lib.rs:563] ["monotonic time jumped back, 12 s"] '
@@ -47,13 +47,13 @@ FULL = TIKV.replace("monotonic time jumped back, 12 s", "raft log: IO error: No 
     ],
 )
 def test_a_crash_is_a_panic_or_a_signal_of_the_processor(code, log, cause):
-    assert explain_exit(code, log, HABITS)[0] == cause
+    assert explain_exit(code, log, PROFILE)[0] == cause
 
 
 def test_the_lines_of_an_exit_begin_at_the_panic():
     rest = [INFO] * 50
-    assert explain_exit(1, [INFO, TIKV, *rest], HABITS)[1] == [TIKV, *rest[:9]]
-    assert explain_exit(137, [TIKV.replace("FATAL", "INFO"), *rest], HABITS)[1] == rest[:10]
+    assert explain_exit(1, [INFO, TIKV, *rest], PROFILE)[1] == [TIKV, *rest[:9]]
+    assert explain_exit(137, [TIKV.replace("FATAL", "INFO"), *rest], PROFILE)[1] == rest[:10]
 
 
 SERVES = '[2026/08/22 10:00:01.000 +00:00] [INFO] [server.rs:422] ["TiKV is ready to serve"]'
@@ -98,7 +98,7 @@ class Events:
 
 
 def watching(engine, stops):
-    return ExitWatch(partial(find_events, engine, "test"), stops, HABITS)
+    return ExitWatch(partial(find_events, engine, "test"), stops, PROFILE)
 
 
 async def find(events, stops, log=SERVES, **engine):
@@ -205,13 +205,13 @@ def test_a_panic_is_found_before_many_stacks_and_the_log_of_a_restart(goroutines
 
 
 def test_long_lines_of_a_log_are_cut():
-    (line,) = explain_exit(1, ["x" * 40_000], HABITS)[1]
+    (line,) = explain_exit(1, ["x" * 40_000], PROFILE)[1]
     assert len(line) < 700
     assert line.endswith(" ...")
 
 
 def test_the_place_of_a_panic_survives_a_long_backtrace():
     place = "[location=components/raftstore/src/store/peer.rs:1234] [thread_name=apply-0]"
-    (line,) = explain_exit(1, [f'[FATAL] [lib.rs:563] ["oops"] [backtrace="{"x" * 40_000}"] {place}'], HABITS)[1]
+    (line,) = explain_exit(1, [f'[FATAL] [lib.rs:563] ["oops"] [backtrace="{"x" * 40_000}"] {place}'], PROFILE)[1]
     assert len(line) < 1300
     assert line.endswith(place)

@@ -13,8 +13,8 @@ from quorumquake.cluster.hosts.pods.api import Namespace
 from quorumquake.cluster.tikv_in_kubernetes import KubernetesCluster
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.nemesis.blast_radius import admit
 from quorumquake.nemesis.fault import Injection
-from quorumquake.nemesis.restraint import admit
 from quorumquake.nemesis.situation import NotApplicable
 from tests.support.kubernetes.tikv import labels, tikv_cluster
 from tests.support.properties import examples
@@ -80,7 +80,7 @@ def watch(looks):
         return True
 
     async def main():
-        cluster._down, cluster.listed.require_running = down, lambda: asyncio.sleep(0)
+        cluster._down, cluster.inventory.require_running = down, lambda: asyncio.sleep(0)
         await asyncio.gather(cluster._watch_health(), return_exceptions=True)
         return [node for node in cluster.hosts_file.nodes if not await may_hit(node)]
 

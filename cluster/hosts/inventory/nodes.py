@@ -9,14 +9,14 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
-from quorumquake.cluster.hosts.habits import Habits
-from quorumquake.cluster.hosts.listed.file import DOCKER, HostsFile, ListedNode
-from quorumquake.cluster.hosts.listed.lease import LEASE_S, Job, JobExists, Lease
-from quorumquake.cluster.hosts.listed.network import PortNetworks, has_rules, network_obstacle, remove_rules
-from quorumquake.cluster.hosts.listed.node import ListedHost
-from quorumquake.cluster.hosts.listed.servers import ListedServers
-from quorumquake.cluster.hosts.listed.ssh import Ssh
-from quorumquake.cluster.hosts.listed.systemd import SystemdHost
+from quorumquake.cluster.hosts.inventory.file import DOCKER, HostsFile, NodeEntry
+from quorumquake.cluster.hosts.inventory.lease import LEASE_S, JobExists, Lease, LeasedJob
+from quorumquake.cluster.hosts.inventory.network import PortNetworks, has_rules, remove_rules, why_no_network_faults
+from quorumquake.cluster.hosts.inventory.node import InventoryHost
+from quorumquake.cluster.hosts.inventory.servers import InventoryServers
+from quorumquake.cluster.hosts.inventory.ssh import Ssh
+from quorumquake.cluster.hosts.inventory.systemd import SystemdHost
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import all_of
 
@@ -25,7 +25,7 @@ OF_NETWORKS: Final = ("partition", "degrade")
 _RUN: Final = "run"  # the job that reserves a node
 
 
-class ListedNodes:
+class Inventory:
     """The nodes of ``file``, which is at ``path``. Nothing connects before it is needed.
 
     ``hosts`` and ``servers`` are for nodes that are reached in another way than a file can say.
@@ -35,9 +35,9 @@ class ListedNodes:
         self,
         file: HostsFile,
         path: Path,
-        habits: Habits | None = None,
-        hosts: Mapping[str, ListedHost] | None = None,
-        servers: type[ListedServers] = ListedServers,
+        profile: ServerProfile | None = None,
+        hosts: Mapping[str, InventoryHost] | None = None,
+        servers: type[InventoryServers] = InventoryServers,
     ) -> None:
         self.file = file
         self.path = path
@@ -46,7 +46,7 @@ class ListedNodes:
             name: _container(name, node) if node.reach == DOCKER else SystemdHost(name, node, connection(node.reach))
             for name, node in file.nodes.items()
         }
-        self.servers = servers(self.hosts, habits or Habits(), file, path.resolve().parent)
+        self.servers = servers(self.hosts, profile or ServerProfile(), file, path.resolve().parent)
         self.networks = PortNetworks(self.hosts)
         self._reserved: dict[str, Lease] = {}
 
@@ -61,7 +61,7 @@ class ListedNodes:
         await all_of(map(self._reserve, lacking))
 
     async def _reserve(self, name: str) -> None:
-        lease = Lease(self.hosts[name], Job(self.hosts[name].job_prefix + _RUN))
+        lease = Lease(self.hosts[name], LeasedJob(self.hosts[name].job_prefix + _RUN))
         try:
             await lease.begin()
         except JobExists:
@@ -92,19 +92,19 @@ class ListedNodes:
             if residue:
                 raise EnvironmentFailure(f"{name} has {residue}: run `quorumquake cluster heal --hosts {self.path}`")
         for name, found in zip(
-            self.hosts, await all_of(self.obstacles(each, needs) for each in self.hosts), strict=True
+            self.hosts, await all_of(self.missing_prerequisites(each, needs) for each in self.hosts), strict=True
         ):
             for need in filter(found.get, needs):
                 raise EnvironmentFailure(f"{need} does not work on {name}: {found[need]}")
         self.servers.exits.begin()
         await self.servers.watch()
 
-    async def obstacles(self, name: str, needs: Collection[str]) -> dict[str, str]:
+    async def missing_prerequisites(self, name: str, needs: Collection[str]) -> dict[str, str]:
         """Return for these methods of ``Faults`` what a node lacks; empty texts if they work."""
         host = self.hosts[name]
-        found = await host.obstacles() if set(OF_SERVERS) & set(needs) else {}
+        found = await host.missing_prerequisites() if set(OF_SERVERS) & set(needs) else {}
         return found | (
-            dict.fromkeys(OF_NETWORKS, await network_obstacle(host)) if set(OF_NETWORKS) & set(needs) else {}
+            dict.fromkeys(OF_NETWORKS, await why_no_network_faults(host)) if set(OF_NETWORKS) & set(needs) else {}
         )
 
     async def residue(self, name: str) -> str:
@@ -169,7 +169,7 @@ class ListedNodes:
         await asyncio.gather(*(host.close() for host in self.hosts.values()), return_exceptions=True)
 
 
-def _container(name: str, node: ListedNode) -> ListedHost:
-    from quorumquake.cluster.hosts.listed.container import ContainerHost  # noqa: PLC0415 (slow)
+def _container(name: str, node: NodeEntry) -> InventoryHost:
+    from quorumquake.cluster.hosts.inventory.container import ContainerHost  # noqa: PLC0415 (slow)
 
     return ContainerHost(name, node)

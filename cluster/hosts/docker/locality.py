@@ -1,6 +1,6 @@
-"""Whether a Docker engine shares this machine, or is distant: in a virtual machine, a container or on another host.
+"""Whether a Docker engine shares this machine, or is remote: in a virtual machine, a container or on another host.
 
-The process ids, the addresses and the paths of a distant engine mean nothing here. A rootless engine counts as distant:
+The process ids, the addresses and the paths of a remote engine mean nothing here. A rootless engine counts as remote:
 this machine does not reach its networks, even where the engine itself runs in ours, as it does since Docker 29.5.
 """
 

@@ -1,4 +1,4 @@
-"""PD of a cluster that belongs to the user. The run is a guest there, and orders concern only its own regions."""
+"""PD of a cluster that belongs to the user. Requests that change something concern only the regions of the run."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
-from quorumquake.cluster.hosts.listed.file import HostsFile, ListedNode
+from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, region_from, until
 from quorumquake.cluster.tikv.readiness import split_at, spread_leaders
@@ -16,7 +16,7 @@ SETTLE_S: Final = 20.0  # for PD's view to follow the end of an earlier run
 _MOST_REGIONS: Final = 10_000
 
 
-class GuestApi(PdApi):
+class ScopedPdApi(PdApi):
     """Sees only the regions that are wholly within ``keys``, and calls the nodes as the hosts file does.
 
     Attributes:
@@ -77,7 +77,7 @@ class GuestApi(PdApi):
         await spread_leaders(self, inside)
         return [*self.keys, *inside]
 
-    async def servers(self) -> list[ListedNode]:
+    async def servers(self) -> list[NodeEntry]:
         """Return PD's members and the stores of TiKV. ``address`` is what they advertise, and ``reach`` is empty."""
         members = (await self._ask("GET", "/members")).get("members") or ()
         stores = [entry["store"] for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
@@ -93,7 +93,7 @@ class GuestApi(PdApi):
         ]
         return sorted(found, key=lambda node: (node.role, node.address, node.ports))
 
-    async def require_listed_cluster(self, path: object) -> None:
+    async def verify_identity(self, path: object) -> None:
         """Make sure that the file describes this cluster.
 
         Raises:
@@ -136,7 +136,7 @@ def _is_other_engine(store: dict[str, Any]) -> bool:
     return any(each["key"] == "engine" and each["value"].startswith("tiflash") for each in store.get("labels") or ())
 
 
-def _server(role: str, addresses: Sequence[str]) -> ListedNode:
+def _server(role: str, addresses: Sequence[str]) -> NodeEntry:
     """TiUP names the unit after role and port."""
     ports = tuple(int(address.rpartition(":")[2]) for address in addresses if address)
-    return ListedNode(role, addresses[0].rpartition(":")[0], ports, "", f"{role}-{ports[0]}.service")
+    return NodeEntry(role, addresses[0].rpartition(":")[0], ports, "", f"{role}-{ports[0]}.service")

@@ -6,16 +6,16 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from quorumquake.cluster.hosts.habits import Habits
 from quorumquake.cluster.hosts.host import Order
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 
 _LAST_LINES: Final = 50  # other threads go on logging for a moment
 
 
-class TikvHabits(Habits):
-    """The habits of both servers."""
+class TikvProfile(ServerProfile):
+    """The profile of both servers."""
 
     # TiKV logs a panic as [FATAL] with a backtrace and exits with 1. PD logs it as [FATAL] [panic], or leaves it to Go,
     # which prints "panic: " and exits with 2. [FATAL] alone can be an error such as a wrong configuration.
@@ -23,7 +23,7 @@ class TikvHabits(Habits):
         r"\[FATAL\].*\[backtrace="
         r'|"level":"FATAL".*"backtrace":'
         r'|\[FATAL\] \[[^]]*\] \["?panic"?\]'
-        f"|{Habits.panic.pattern}"
+        f"|{ServerProfile.panic.pattern}"
     )
 
     def __init__(self, api: PdApi, meter: StoreMeter | None = None) -> None:

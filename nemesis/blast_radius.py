@@ -1,4 +1,4 @@
-"""Keeps the faults within what a hosts file allows: one lasting fault at a time, and only on a minority.
+"""Limits the blast radius to what a hosts file allows: one lasting fault at a time, and only on a minority.
 
 The schedule is drawn as for any cluster, and then narrowed. Leaders move, so each is checked again when it begins.
 """
@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.hosts.listed.file import HostsFile
+from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND

@@ -9,7 +9,7 @@ from typing import ClassVar
 from quorumquake.cluster.hosts.host import Order
 
 
-class Habits:
+class ServerProfile:
     """Fits any server. A subclass knows more about one kind.
 
     Attributes:

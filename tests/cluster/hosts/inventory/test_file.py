@@ -10,19 +10,19 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.hosts.listed.file import HostsFile, hosts_text, read_hosts
+from quorumquake.cluster.hosts.inventory.file import HostsFile, hosts_text, read_hosts
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.cluster.tikv.guest import GuestApi
 from quorumquake.cluster.tikv.pd_api import encode_key
 from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.check.stored_run import read_spec, write_spec
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+from quorumquake.nemesis.blast_radius import admit
 from quorumquake.nemesis.fault import Injection
-from quorumquake.nemesis.restraint import admit
 from quorumquake.nemesis.situation import NotApplicable
 from tests.support.properties import examples
 
@@ -162,7 +162,7 @@ def test_only_the_user_names_the_file(tmp_path):
         read_file(None, tmp_path)
 
 
-def guest_of(monkeypatch, answers, orders=None):
+def scoped_api(monkeypatch, answers, orders=None):
     def answer(request):
         if request.method != "GET":
             orders.append(json.loads(request.content))
@@ -170,7 +170,7 @@ def guest_of(monkeypatch, answers, orders=None):
         return httpx.Response(200, json=answers.get(request.url.path.removeprefix("/pd/api/v1"), {}))
 
     monkeypatch.setattr(Access, "http_client", lambda *_: httpx.AsyncClient(transport=httpx.MockTransport(answer)))
-    return GuestApi(["pd:2379"], PLAIN, HostsFile())
+    return ScopedPdApi(["pd:2379"], PLAIN, HostsFile())
 
 
 @pytest.mark.parametrize(("key", "merged"), [(b"b", [(2, 3)]), (b"c", [(3, 2)]), (b"a", []), (b"d", [])])
@@ -178,7 +178,7 @@ def test_a_merge_takes_no_region_with_keys_of_others(monkeypatch, key, merged):
     borders = ["", *(encode_key(each).hex() for each in (b"b", b"c", b"d")), ""]
     regions = [{"id": n, "start_key": a, "end_key": b} for n, (a, b) in enumerate(itertools.pairwise(borders), 1)]
     orders = []
-    api = guest_of(monkeypatch, {"/regions/key": {"regions": regions}}, orders)
+    api = scoped_api(monkeypatch, {"/regions/key": {"regions": regions}}, orders)
     api.keys = (b"b", b"e")
     asyncio.run(PdFaults(api, str).merge_region(key))
     assert [(order["source_region_id"], order["target_region_id"]) for order in orders] == merged
@@ -190,10 +190,10 @@ def test_tiflash_and_tombstones_are_no_nodes_and_a_store_that_is_down_degrades_t
         {"id": 2, "address": "b:3930", "state_name": "Up", "labels": [{"key": "engine", "value": "tiflash"}]},
         {"id": 3, "address": "c:20160", "state_name": "Tombstone"},
     ]
-    api = guest_of(monkeypatch, {"/stores": {"stores": [{"store": each} for each in stores]}})
+    api = scoped_api(monkeypatch, {"/stores": {"stores": [{"store": each} for each in stores]}})
     (found,) = asyncio.run(api.servers())
     assert (found.unit, found.ports, found.logs) == ("tikv-20160.service", (20160, 20180), ())
-    monkeypatch.setattr("quorumquake.cluster.tikv.guest.SETTLE_S", 0.01)
+    monkeypatch.setattr("quorumquake.cluster.tikv.scoped_pd.SETTLE_S", 0.01)
     with pytest.raises(EnvironmentFailure, match="degraded: the store a:20160 is Down"):
         asyncio.run(api.require_sound())
 

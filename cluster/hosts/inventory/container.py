@@ -24,16 +24,16 @@ from typing import Any, Final
 import docker.errors
 from docker.types import Mount
 
-from quorumquake.cluster.hosts.docker.distance import own_socket, shares_machine
 from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
 from quorumquake.cluster.hosts.docker.helper import HOST_PATHS
 from quorumquake.cluster.hosts.docker.helper_image import VARIABLE, ensure_helper_image
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
+from quorumquake.cluster.hosts.docker.locality import own_socket, shares_machine
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
-from quorumquake.cluster.hosts.listed.file import ListedNode
-from quorumquake.cluster.hosts.listed.lease import APPLY_S, Job, JobExists, Lease
-from quorumquake.cluster.hosts.listed.log_files import FOUND_FOR, merge_logs
-from quorumquake.cluster.hosts.listed.node import LOG_BYTES, UNKNOWN_EXIT, Life, ListedHost
+from quorumquake.cluster.hosts.inventory.file import NodeEntry
+from quorumquake.cluster.hosts.inventory.lease import APPLY_S, JobExists, Lease, LeasedJob
+from quorumquake.cluster.hosts.inventory.log_files import FOUND_FOR, merge_logs
+from quorumquake.cluster.hosts.inventory.node import LOG_BYTES, UNKNOWN_EXIT, InventoryHost, ProcessState
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -44,14 +44,14 @@ _CURL: Final = f"curl -fsS --max-time {APPLY_S:g} --unix-socket /engine.sock"
 _PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-class ContainerHost(ListedHost):
+class ContainerHost(InventoryHost):
     """A node with ``reach = "docker:"``. Its ``address`` follows the container's, which may change at a start."""
 
-    def __init__(self, name: str, listed: ListedNode) -> None:
-        super().__init__(name, listed)
+    def __init__(self, name: str, entry: NodeEntry) -> None:
+        super().__init__(name, entry)
         self._connection: Engine | None = None
-        self._container = listed.container
-        self._url = f"http://engine/containers/{listed.container}"
+        self._container = entry.container
+        self._url = f"http://engine/containers/{entry.container}"
         self._inspected: dict[str, Any] = {}
         self._log_time = 0.0
         self._log_sizes: dict[str, int] = {}
@@ -66,7 +66,7 @@ class ContainerHost(ListedHost):
         engine = self._engine()
         return await engine.call(getattr(engine.api, method), *arguments, **options)
 
-    async def _life(self) -> Life:
+    async def _read_state(self) -> ProcessState:
         try:
             self._inspected = found = await self._call("inspect_container", self._container)
         except docker.errors.NotFound:
@@ -77,7 +77,7 @@ class ContainerHost(ListedHost):
         state = found["State"]
         runs = state["Running"] and not state["Restarting"]
         status: Status = "paused" if state["Paused"] else "running" if runs else "dead"
-        return Life(ServerState(status, state["Pid"] if runs else 0, state["ExitCode"]), state["StartedAt"])
+        return ProcessState(ServerState(status, state["Pid"] if runs else 0, state["ExitCode"]), state["StartedAt"])
 
     async def _new_log(self, *, skip: bool) -> bytes:
         """All times are the engine's, whose clock may differ from ours."""
@@ -115,7 +115,7 @@ class ContainerHost(ListedHost):
         ends = await engine.call(lambda: list(api.events(*period, filters, decode=True)))
         return int(ends[-1]["Actor"]["Attributes"]["exitCode"]) if ends else UNKNOWN_EXIT
 
-    def job_for(self, order: Order) -> Job:
+    def job_for(self, order: Order) -> LeasedJob:
         """The job kills or stops the container through the engine, which then does not restart it."""
         post = f"{_CURL} -X POST {self._url}"
         start, resume = f"{post}/start", f"{post}/unpause || {_CURL} {self._url}/json | grep -q '\"Paused\":false'"
@@ -125,11 +125,11 @@ class ContainerHost(ListedHost):
             "pause": (f"{post}/pause", resume),
         }[order]
         is_gone = f"{_CURL} {self._url}/json 2>&1 | grep -q 'error: 404'"
-        return Job(self.job_prefix + order, apply, f"{undo} || {is_gone}", "server")
+        return LeasedJob(self.job_prefix + order, apply, f"{undo} || {is_gone}", "server")
 
-    def own_job(self, name: str, start: str, stop: str) -> Job:
+    def own_job(self, name: str, start: str, stop: str) -> LeasedJob:
         """The commands run in the server's container, as its user."""
-        return Job(f"{self.job_prefix}own-{name}", self._in_server(start), self._in_server(stop), "commands")
+        return LeasedJob(f"{self.job_prefix}own-{name}", self._in_server(start), self._in_server(stop), "commands")
 
     def _in_server(self, command: str) -> str:
         post = f"{_CURL} -H 'Content-Type: application/json' -d"
@@ -150,7 +150,7 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
             began = self._inspected["State"]["StartedAt"]
             if self._tools is None or self._tools[0].lapse or self._tools[1] != began:
                 await self._end_tools()
-                job = Job(f"{self.job_prefix}tools-{secrets.token_hex(3)}", controls="network")
+                job = LeasedJob(f"{self.job_prefix}tools-{secrets.token_hex(3)}", controls="network")
                 self._tools = (Lease(self, job), began)
                 await self._tools[0].begin()
             helper = self._tools[0].job.name
@@ -171,10 +171,10 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
             raise EnvironmentFailure(f"the container {container} is gone") from None
         return CommandResult(status, out.decode(errors="replace"), err.decode(errors="replace"))
 
-    async def obstacles(self) -> dict[str, str]:
+    async def missing_prerequisites(self) -> dict[str, str]:
         """Try a helper with the engine's socket."""
         name = f"{self.job_prefix}tools-{secrets.token_hex(3)}"
-        lease, reason = Lease(self, Job(name, f"{_CURL} {self._url}/json >/dev/null", controls="commands")), ""
+        lease, reason = Lease(self, LeasedJob(name, f"{_CURL} {self._url}/json >/dev/null", controls="commands")), ""
         try:
             await lease.begin()
         except EnvironmentFailure as failure:
@@ -190,11 +190,11 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
         names = [each["Names"][0].removeprefix("/") for each in found if each["Names"]]
         return [name for name in names if not name.startswith(f"{self.job_prefix}tools-")]
 
-    async def start_job(self, job: Job) -> None:
+    async def start_job(self, job: LeasedJob) -> None:
         """Create and start a helper."""
         await self._engine().call(self._start_job, self._engine(), job)
 
-    def _start_job(self, engine: Engine, job: Job) -> None:
+    def _start_job(self, engine: Engine, job: LeasedJob) -> None:
         api = engine.api
         borrows = shares_machine(engine) and not os.environ.get(VARIABLE)
         if borrows:

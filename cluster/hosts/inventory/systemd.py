@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
-from quorumquake.cluster.hosts.listed.file import ListedNode
-from quorumquake.cluster.hosts.listed.lease import APPLY_S, Job, JobExists
-from quorumquake.cluster.hosts.listed.log_files import FOUND_FOR, merge_logs
-from quorumquake.cluster.hosts.listed.node import LOG_BYTES, UNKNOWN_EXIT, Life, ListedHost
-from quorumquake.cluster.hosts.listed.ssh import COMMAND_S, Ssh
+from quorumquake.cluster.hosts.inventory.file import NodeEntry
+from quorumquake.cluster.hosts.inventory.lease import APPLY_S, JobExists, LeasedJob
+from quorumquake.cluster.hosts.inventory.log_files import FOUND_FOR, merge_logs
+from quorumquake.cluster.hosts.inventory.node import LOG_BYTES, UNKNOWN_EXIT, InventoryHost, ProcessState
+from quorumquake.cluster.hosts.inventory.ssh import COMMAND_S, Ssh
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -59,16 +59,16 @@ done
 _EXITED: Final = re.compile(rb"Main process exited, code=(\w+), status=(\d+)")
 
 
-class SystemdHost(ListedHost):
+class SystemdHost(InventoryHost):
     """A node with ``reach = "ssh://..."``. It needs ``sudo -n``, unless root logs in."""
 
-    def __init__(self, name: str, listed: ListedNode, ssh: Ssh) -> None:
-        super().__init__(name, listed)
+    def __init__(self, name: str, entry: NodeEntry, ssh: Ssh) -> None:
+        super().__init__(name, entry)
         self._ssh = ssh
-        self._unit = listed.unit
+        self._unit = entry.unit
         self._sudo: tuple[str, ...] | None = None
         self._log_time = ""
-        self._log_sizes = dict.fromkeys(listed.logs, "")
+        self._log_sizes = dict.fromkeys(entry.logs, "")
         self._problem = ""
 
     async def run(self, command: Sequence[str], stdin: str = "", limit_s: float = COMMAND_S) -> CommandResult:
@@ -86,7 +86,7 @@ class SystemdHost(ListedHost):
             raise EnvironmentFailure(f"a command fails on {self.name}: {result.complaint}")
         return result.out
 
-    async def _life(self) -> Life:
+    async def _read_state(self) -> ProcessState:
         result = await self._ssh.run(["sh", "-c", _STATE, self._unit])
         shown: dict[str, str] = dict(re.findall(r"^(\w+)=(.*)", result.out, re.MULTILINE))
         if shown.get("LoadState") != "loaded":
@@ -97,11 +97,11 @@ class SystemdHost(ListedHost):
         began = shown["ExecMainStartTimestampMonotonic"]
         if began == "0" and self._last is not None:  # systemd forgets a unit that has stopped
             began = self._last.began
-        return Life(ServerState(status, pid, code + 128 * (shown["ExecMainCode"] in ("2", "3"))), began)
+        return ProcessState(ServerState(status, pid, code + 128 * (shown["ExecMainCode"] in ("2", "3"))), began)
 
     async def _survey(self) -> None:
         """Find the server's log files, and what keeps a run from this host."""
-        out = await self._script(_SURVEY, self._unit, "yes" * (self.role in FOUND_FOR), *self.listed.logs)
+        out = await self._script(_SURVEY, self._unit, "yes" * (self.role in FOUND_FOR), *self.entry.logs)
         version, absent, found = (re.findall(rf"(?m)^{word} (.+)", out) for word in ("version", "absent", "open"))
         self._log_sizes |= dict.fromkeys(found, "")
         if version and int(version[0]) < _OLDEST:
@@ -137,7 +137,7 @@ class SystemdHost(ListedHost):
         found = _EXITED.search(log)
         return int(found[2]) + 128 * (found[1] != b"exited") if found else UNKNOWN_EXIT
 
-    def job_for(self, order: Order) -> Job:
+    def job_for(self, order: Order) -> LeasedJob:
         """A killed unit is stopped, too: else systemd would start it again before the fault ends."""
         unit = shlex.quote(self._unit)
         kill, stop = f"systemctl kill -s KILL {unit}", f"systemctl stop {unit}"
@@ -148,17 +148,17 @@ class SystemdHost(ListedHost):
             "stop": (f"timeout {STOP_S} {stop} || {{ {kill}; {stop}; }}", start),
             "pause": (f"systemctl kill -s STOP {unit}", resume),
         }[order]
-        return Job(self.job_prefix + order, apply, undo, "server")
+        return LeasedJob(self.job_prefix + order, apply, undo, "server")
 
-    def own_job(self, name: str, start: str, stop: str) -> Job:
+    def own_job(self, name: str, start: str, stop: str) -> LeasedJob:
         """The commands run as root."""
-        return Job(f"{self.job_prefix}own-{name}", start, stop, "commands")
+        return LeasedJob(f"{self.job_prefix}own-{name}", start, stop, "commands")
 
     async def run_own(self, command: str) -> CommandResult:
         """It runs as root."""
         return await self.run(["timeout", f"{APPLY_S:g}", "sh", "-c", command], limit_s=APPLY_S + COMMAND_S)
 
-    async def obstacles(self) -> dict[str, str]:
+    async def missing_prerequisites(self) -> dict[str, str]:
         """The watchdog of a unit would end a frozen server by SIGABRT, which looks like a crash."""
         shown = await self._script('systemctl show -p WatchdogUSec,RefuseManualStop -- "$0"', self._unit)
         stops = f"{self._unit} has RefuseManualStop" if "RefuseManualStop=yes" in shown else ""
@@ -171,7 +171,7 @@ class SystemdHost(ListedHost):
             await self._script('cd /run; for job in "$0"*; do [ ! -d "$job" ] || echo "$job"; done', self.job_prefix)
         ).split()
 
-    async def start_job(self, job: Job) -> None:
+    async def start_job(self, job: LeasedJob) -> None:
         """The scripts are files, because systemd would replace $ and % in them."""
         folder = f"/run/{job.name}"
         undo = f"sh -c {shlex.quote(job.undo)} >{folder}/out 2>&1 </dev/null && rm -r {folder}"

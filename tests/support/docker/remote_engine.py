@@ -1,6 +1,6 @@
 """A Docker engine that shares only the kernel and one socket with this machine, like that of Docker Desktop.
 
-It has its own network without any route, its own processes, mounts and data. Usage: with distant_engine(...) as host.
+It has its own network without any route, its own processes, mounts and data. Usage: with remote_engine(...) as host.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ wait
 
 
 @contextlib.contextmanager
-def distant_engine(images: Sequence[str] = (), options: Sequence[str] = ()) -> Iterator[str]:
+def remote_engine(images: Sequence[str] = (), options: Sequence[str] = ()) -> Iterator[str]:
     """Start it with copies of these images of the local engine; yield the value for ``DOCKER_HOST``."""
     need_program("dockerd", "docker.io")
     with tempfile.TemporaryDirectory(prefix="qq-engine-") as folder, Path(folder, "log").open("w+") as log:

@@ -25,7 +25,7 @@ _APPLIED: Final = "quorumquake applied it:"
 _OVER: Final = "quorumquake: the lease is over"
 
 
-class Job(msgspec.Struct, frozen=True):
+class LeasedJob(msgspec.Struct, frozen=True):
     """What a job does, in commands for ``sh``.
 
     Attributes:
@@ -61,7 +61,7 @@ class RunsJobs(Protocol):
 
     name: str
 
-    async def start_job(self, job: Job) -> None:
+    async def start_job(self, job: LeasedJob) -> None:
         """Start ``job.script``, so that ``job.undo`` follows however it ends. Raises ``JobExists``, too."""
         ...
 
@@ -81,7 +81,7 @@ class RunsJobs(Protocol):
 class Lease:
     """Keeps a job running."""
 
-    def __init__(self, node: RunsJobs, job: Job) -> None:
+    def __init__(self, node: RunsJobs, job: LeasedJob) -> None:
         self.node = node
         self.job = job
         self._began = self._renewed = time.monotonic()  # when the last renewal was sent that arrived in time
@@ -105,7 +105,7 @@ class Lease:
                     return
                 raise EnvironmentFailure(f"{self.job.name} fails on {self.node.name}: {result.complaint}")
             if self.lapse or time.monotonic() > self._began + APPLY_S:
-                raise EnvironmentFailure(f"{self.job.name} did not come about on {self.node.name}")
+                raise EnvironmentFailure(f"{self.job.name} has not taken effect on {self.node.name}")
             await asyncio.sleep(0.1)
 
     @property

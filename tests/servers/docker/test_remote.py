@@ -14,7 +14,7 @@ import docker.errors
 import pytest
 
 from quorumquake.cluster.hosts import tunnels
-from quorumquake.cluster.hosts.docker import distance, distant, helper_image
+from quorumquake.cluster.hosts.docker import helper_image, locality, remote
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import create_network, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER
@@ -23,12 +23,12 @@ from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
-from tests.support.docker.distant_engine import distant_engine
 from tests.support.docker.local_image import IMAGE, ensure_local_image
+from tests.support.docker.remote_engine import remote_engine
 from tests.support.docker.shell import SMALLEST, SUBNET, Shell
 from tests.support.needs import need_root
 
-one_engine = pytest.mark.xdist_group("distant-engine")
+one_engine = pytest.mark.xdist_group("remote-engine")
 SCENARIO = """
 scenario = 1
 workload = "bank"
@@ -41,8 +41,9 @@ faults = [  # late, so that enough operations succeed before them
 """
 HOLD_LOCK = """
 import sys
-from quorumquake.cluster.hosts.docker import distant, engine
-lock = distant.DistantLock(engine.Engine(), "held")
+from quorumquake.cluster.hosts.docker import engine
+from quorumquake.cluster.hosts.docker import remote
+lock = remote.RemoteLock(engine.Engine(), "held")
 print("locked", flush=True)
 sys.stdin.read()
 """
@@ -62,7 +63,7 @@ def docker_host(docker_engine, standin_images):
     pd, kv, tag = standin_images
     with contextlib.closing(Engine()) as local:
         ensure_local_image(local)
-    with distant_engine([IMAGE, f"{pd}:{tag}", f"{kv}:{tag}"]) as host:
+    with remote_engine([IMAGE, f"{pd}:{tag}", f"{kv}:{tag}"]) as host:
         yield host
 
 
@@ -82,11 +83,11 @@ def shell(engine, standin_images, tmp_path):
 
 
 @one_engine
-def test_the_engine_is_distant_and_the_local_one_is_not(engine, monkeypatch):
-    assert not distance.shares_machine(engine)
+def test_the_engine_is_remote_and_the_local_one_is_not(engine, monkeypatch):
+    assert not locality.shares_machine(engine)
     monkeypatch.delenv("DOCKER_HOST")
     with contextlib.closing(Engine()) as local:
-        assert distance.shares_machine(local)
+        assert locality.shares_machine(local)
 
 
 @one_engine
@@ -135,14 +136,14 @@ def test_the_lock_protects_a_cluster_until_its_holder_is_killed(engine):
         try:
             assert holder.stdout.readline() == b"locked\n"
             with pytest.raises(EnvironmentFailure, match="another run uses the cluster 'held'"):
-                distant.DistantLock(engine, "held")
+                remote.RemoteLock(engine, "held")
             assert not is_orphaned(*find_clusters(engine))
         finally:
             holder.kill()
     with contextlib.suppress(docker.errors.NotFound):  # it may be gone already
         engine.api.wait("qq.held.lock", condition="removed")
     assert is_orphaned(*find_clusters(engine))
-    distant.DistantLock(engine, "held").close()
+    remote.RemoteLock(engine, "held").close()
 
 
 @one_engine
@@ -227,8 +228,8 @@ def test_an_exit_has_our_time_if_the_clock_of_the_engine_differs(ahead_ns, monke
         event = Event(ahead_ns + 15, "kv1", 137, lambda since, until, _: b"panic" * within(since, until))
         return [event] * within(since, until)
 
-    monkeypatch.setattr(distant, "find_events", find_events)
-    access = distant.DistantAccess(None, "test", SUBNET)
+    monkeypatch.setattr(remote, "find_events", find_events)
+    access = remote.RemoteAccess(None, "test", SUBNET)
     access.ahead_ns = ahead_ns
     (event,) = access.find_events(10, 20)
     assert (event.at, event.read_log(10, 20, 1)) == (15, b"panic")

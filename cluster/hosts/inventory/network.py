@@ -1,4 +1,4 @@
-"""Partitions and loss between listed nodes, one fault at a time, each with a lease.
+"""Partitions and loss between the nodes of an inventory, one fault at a time, each with a lease.
 
 The rules are in a chain of their own, and match only TCP on the ports of the servers. So SSH and all else go on. They
 drop packets where these arrive. Nodes that share an address cannot be told apart, so links are those between addresses.
@@ -14,8 +14,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from quorumquake.cluster.api import Cut, Degradation, Evidence
-from quorumquake.cluster.hosts.listed.lease import Job, Lease
-from quorumquake.cluster.hosts.listed.node import ListedHost
+from quorumquake.cluster.hosts.inventory.lease import Lease, LeasedJob
+from quorumquake.cluster.hosts.inventory.node import InventoryHost
 from quorumquake.cluster.linux.links import Link, probe_links
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
@@ -44,7 +44,7 @@ iptables -w -S INPUT >/dev/null
 class PortNetworks:
     """Implements ``Network``."""
 
-    def __init__(self, hosts: Mapping[str, ListedHost]) -> None:
+    def __init__(self, hosts: Mapping[str, InventoryHost]) -> None:
         self._hosts = hosts
         self._leases: list[Lease] = []
 
@@ -88,7 +88,7 @@ class PortNetworks:
         for node in dict.fromkeys(map(self._first_at, nodes)):
             peers = [host for host in self._hosts.values() if host.address != self._hosts[node].address]
             rules[node] = [f"-p tcp --dport {port} {drop}" for port in self._ports_at(node)]
-            rules[node] += [f"-s {h.address} -p tcp --sport {port} {drop}" for h in peers for port in h.listed.ports]
+            rules[node] += [f"-s {h.address} -p tcp --sport {port} {drop}" for h in peers for port in h.entry.ports]
         await self._begin(rules)
         deadline = time.monotonic() + LOSS_S
         while True:
@@ -103,7 +103,7 @@ class PortNetworks:
 
     def _ports_at(self, node: str) -> list[int]:
         address = self._hosts[node].address
-        return [port for host in self._hosts.values() if host.address == address for port in host.listed.ports]
+        return [port for host in self._hosts.values() if host.address == address for port in host.entry.ports]
 
     def _between_addresses(self, cut: Cut) -> list[Link]:
         links = dict.fromkeys((self._first_at(a), self._first_at(b)) for a, b in cut.links)
@@ -116,7 +116,7 @@ class PortNetworks:
             lines = ["*filter", f":{CHAIN} - [0:0]", *(f"-A {CHAIN} {rule}" for rule in own), f"-I INPUT 1 {_JUMP}"]
             apply = f"printf '%s\\n' {shlex.join([*lines, 'COMMIT'])} | iptables-restore --noflush --wait"
             host = self._hosts[node]
-            self._leases.append(Lease(host, Job(f"{host.job_prefix}network", apply, _UNDO, "network")))
+            self._leases.append(Lease(host, LeasedJob(f"{host.job_prefix}network", apply, _UNDO, "network")))
         await all_of(lease.begin() for lease in self._leases)
 
     async def _end(self) -> dict[str, Any]:
@@ -152,18 +152,18 @@ class PortNetworks:
         return dict(zip(nodes, await all_of(map(read, nodes)), strict=True))
 
 
-async def has_rules(host: ListedHost) -> bool:
+async def has_rules(host: InventoryHost) -> bool:
     """Return whether our chain is on a node."""
     return not (await host.run(["iptables", "-w", "-S", CHAIN])).status
 
 
-async def remove_rules(host: ListedHost) -> None:
+async def remove_rules(host: InventoryHost) -> None:
     """Remove our chain if it is still there: a helper container that is killed cannot undo it."""
     if await has_rules(host) and (result := await host.run(["sh", "-c", _UNDO])).status:
         raise EnvironmentFailure(f"the chain {CHAIN} cannot be removed from {host.name}: {result.complaint}")
 
 
-async def network_obstacle(host: ListedHost) -> str:
+async def why_no_network_faults(host: InventoryHost) -> str:
     """Return what a node lacks for faults of the network; empty if they work."""
     result = await host.run(["sh", "-c", _TOOLS])
     return result.complaint if result.status else ""

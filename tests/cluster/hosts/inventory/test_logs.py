@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.hosts.listed.file import read_hosts
-from quorumquake.cluster.hosts.listed.nodes import ListedNodes
-from quorumquake.cluster.hosts.listed.ssh import Ssh
+from quorumquake.cluster.hosts.inventory.file import read_hosts
+from quorumquake.cluster.hosts.inventory.nodes import Inventory
+from quorumquake.cluster.hosts.inventory.ssh import Ssh
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.cli.hosts_commands import examine_nodes
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -46,7 +46,7 @@ def host(tmp_path, monkeypatch):
         return CommandResult(done.returncode, done.stdout, done.stderr)
 
     monkeypatch.setattr(Ssh, "run", run)
-    monkeypatch.setattr(ListedNodes, "reserve", lambda _: asyncio.sleep(0))
+    monkeypatch.setattr(Inventory, "reserve", lambda _: asyncio.sleep(0))
     with contextlib.ExitStack() as stack:
         files = [stack.enter_context((tmp_path / name).open("a")) for name in ("err", "the tikv.log", "000012.log")]
         numbers = [file.fileno() for file in files]
@@ -67,7 +67,7 @@ def file_with(folder, logs):
 
 
 async def exits_after(file, happens):
-    nodes = ListedNodes(read_hosts(file), file)
+    nodes = Inventory(read_hosts(file), file)
     try:
         await nodes.prepare(())
         happens()

@@ -21,7 +21,7 @@ _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
 _SERVER: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,127}")  # no pattern, which systemctl would expand
 
 
-class ListedNode(msgspec.Struct, frozen=True, omit_defaults=True):
+class NodeEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     """A table ``[nodes.NAME]``.
 
     Attributes:
@@ -68,7 +68,7 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
 
     cluster_id: int = 0
     majority: bool = False
-    nodes: Mapping[str, ListedNode] = {}
+    nodes: Mapping[str, NodeEntry] = {}
     faults: Mapping[str, OwnFault] = {}
 
     def names(self) -> list[tuple[str, str]]:
@@ -102,7 +102,7 @@ def read_hosts(path: Path) -> HostsFile:
         UsageError: it cannot be read, or something in it is wrong.
     """
     content, where = read_toml(path), f"{path}: "
-    listed = _tables(content, "nodes", ListedNode, where)
+    listed = _tables(content, "nodes", NodeEntry, where)
     nodes = {name: msgspec.structs.replace(node, role=node.role.lower()) for name, node in listed}
     faults = dict(_tables(content, "faults", OwnFault, where))
     file = msgspec.structs.replace(
@@ -145,7 +145,7 @@ def _convert(table: Mapping[str, Any], kind: type[T], where: str) -> T:
         raise UsageError(f"{where}{str(error).replace('$.', '')}") from None
 
 
-def _problem_of(node: ListedNode) -> str:
+def _problem_of(node: NodeEntry) -> str:
     try:
         ipaddress.IPv4Address(node.address)
     except ValueError:
@@ -157,7 +157,7 @@ def _problem_of(node: ListedNode) -> str:
     return _problem_of_reach(node)
 
 
-def _problem_of_reach(node: ListedNode) -> str:
+def _problem_of_reach(node: NodeEntry) -> str:
     if node.reach != DOCKER and not SSH_URL.fullmatch(node.reach):
         return 'reach must be "ssh://[USER@]HOST[:PORT]" or "docker:"'  # without the value, which may have a password
     key, others = ("container", node.unit or node.logs) if node.reach == DOCKER else ("unit", node.container)

@@ -1,4 +1,4 @@
-"""What a cluster needs on a distant engine (``distance.py``): its nodes, its lock, its tunnel and the engine's time.
+"""What a cluster needs on a remote engine (``locality.py``): its nodes, its lock, its tunnel and the engine's time.
 
 All of it goes through the API of the engine, and needs nothing of Linux on this machine.
 """
@@ -18,9 +18,9 @@ import msgspec
 
 from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability
 from quorumquake.cluster.hosts.docker.agent_container import AgentContainer
-from quorumquake.cluster.hosts.docker.distance import NEEDS_THIS_MACHINE
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.host import DockerHost, find_events
+from quorumquake.cluster.hosts.docker.locality import NEEDS_THIS_MACHINE
 from quorumquake.cluster.hosts.docker.ownership import in_use, lock_name, lock_state
 from quorumquake.cluster.hosts.docker.tunnel import Tunnel
 from quorumquake.cluster.hosts.exits import Event
@@ -39,10 +39,10 @@ _NEED_THIS_MACHINE: Final = {"skew", "drift", "step_monotonic", "degrade", QUEUE
 
 
 class NoHelpers(EnvironmentFailure):
-    """Helper containers do not work on a distant engine."""
+    """Helper containers do not work on a remote engine."""
 
 
-class DistantHost(DockerHost):
+class RemoteHost(DockerHost):
     """A node whose commands run in a helper container. It shares no sockets and no process ids with this machine."""
 
     open_sockets = None  # type: ignore[assignment]  # so it is no ``SharesSockets``
@@ -79,7 +79,7 @@ class _Helper:
             raise
 
 
-class DistantLock:
+class RemoteLock:
     """Reserves a cluster for this process, against those of all machines. Blocks.
 
     The lock is a container with a fixed name, which ends with its connection to this process.
@@ -115,7 +115,7 @@ class DistantLock:
 
 
 def require_unlocked(engine: Engine, cluster: str) -> None:
-    """Raise an EnvironmentFailure if a process has a ``DistantLock`` of the cluster. Blocks."""
+    """Raise an EnvironmentFailure if a process has a ``RemoteLock`` of the cluster. Blocks."""
     deadline = time.monotonic() + _RELEASE_S
     while (state := lock_state(engine, cluster)) and time.monotonic() < deadline:
         time.sleep(0.2)
@@ -126,8 +126,8 @@ def require_unlocked(engine: Engine, cluster: str) -> None:
             engine.call_blocking(engine.api.remove_container, lock_name(cluster))  # refused if it runs by now
 
 
-class DistantAccess:
-    """How this process uses one cluster on a distant engine.
+class RemoteAccess:
+    """How this process uses one cluster on a remote engine.
 
     Attributes:
         ahead_ns: how far the clock of the engine's machine is ahead of ours; known after ``lock``.
@@ -139,9 +139,9 @@ class DistantAccess:
         self._tunnel: Tunnel | None = None
         self.ahead_ns = 0
 
-    def lock(self) -> DistantLock:
+    def lock(self) -> RemoteLock:
         """Reserve the cluster until the result is closed."""
-        lock = DistantLock(self._engine, self._cluster)
+        lock = RemoteLock(self._engine, self._cluster)
         self._locked, self.ahead_ns = True, lock.ahead_ns
         return lock
 
@@ -199,8 +199,8 @@ def possible_faults(engine: Engine, found: Mapping[str, Capability]) -> dict[str
     return left | ({"pause": _NO_FREEZER} if engine.info.get("CgroupDriver") == "none" else {})
 
 
-def distant_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
-    """Which faults a distant engine supports, for ``quorumquake doctor``.
+def remote_capabilities(engine: Engine) -> list[tuple[str, Capability]]:
+    """Which faults a remote engine supports, for ``quorumquake doctor``.
 
     Raises:
         NoHelpers: no cluster can be used there.

@@ -1,4 +1,4 @@
-"""Kills, stops and pauses of listed servers, and the user's own faults."""
+"""Kills, stops and pauses of the inventory's servers, and the user's own faults."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from typing import Final
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.exits import Event
-from quorumquake.cluster.hosts.habits import Habits
-from quorumquake.cluster.hosts.listed.file import HostsFile
-from quorumquake.cluster.hosts.listed.lease import APPLY_S, Lease
-from quorumquake.cluster.hosts.listed.node import ListedHost
+from quorumquake.cluster.hosts.inventory.file import HostsFile
+from quorumquake.cluster.hosts.inventory.lease import APPLY_S, Lease
+from quorumquake.cluster.hosts.inventory.node import InventoryHost
+from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -28,18 +28,20 @@ from quorumquake.harness.system.aio import all_of
 VERIFY_S: Final = 30.0  # for the command ``verify`` to succeed
 
 
-class ListedServers(Servers):
+class InventoryServers(Servers):
     """Implements ``Processes`` and ``OwnFaults``. It starts no server that it has not stopped itself.
 
     Args:
         hosts: the nodes.
-        habits: what is known about their servers.
+        profile: what is known about their servers.
         file: has the user's own faults.
         folder: where those run that have no node.
     """
 
-    def __init__(self, hosts: Mapping[str, ListedHost], habits: Habits, file: HostsFile, folder: Path) -> None:
-        super().__init__(list(hosts.values()), habits, self._new_events)
+    def __init__(
+        self, hosts: Mapping[str, InventoryHost], profile: ServerProfile, file: HostsFile, folder: Path
+    ) -> None:
+        super().__init__(list(hosts.values()), profile, self._new_events)
         self._hosts = hosts
         self._file = file
         self._folder = folder

@@ -1,4 +1,4 @@
-"""What all listed nodes have in common: orders are jobs with a lease, and exits are found by asking for the state."""
+"""The base of all hosts of an inventory: orders are jobs with a lease, and polling the state detects exits."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from typing import IO, Final, NamedTuple
 
 from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import Order, ServerState
-from quorumquake.cluster.hosts.listed.file import ListedNode
-from quorumquake.cluster.hosts.listed.lease import Job, Lease
+from quorumquake.cluster.hosts.inventory.file import NodeEntry
+from quorumquake.cluster.hosts.inventory.lease import Lease, LeasedJob
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -24,7 +24,7 @@ LOG_BYTES: Final = 50_000_000  # of each log, at one time
 _TIME: Final = re.compile(rb"^\d{4}-\d\d-\d\dT\S+ ", re.MULTILINE)
 
 
-class Life(NamedTuple):
+class ProcessState(NamedTuple):
     """The state of a server. ``began`` is different for each of its starts."""
 
     state: ServerState
@@ -36,7 +36,7 @@ class Life(NamedTuple):
         return self.state.status in ("running", "paused")
 
 
-class ListedHost(ABC):
+class InventoryHost(ABC):
     """Implements ``Host`` and ``RunsJobs``. A subclass says how to reach the node.
 
     Attributes:
@@ -44,32 +44,32 @@ class ListedHost(ABC):
         job_prefix: begins the names of the jobs of this server on its machine.
     """
 
-    def __init__(self, name: str, listed: ListedNode) -> None:
-        self.name, self.role, self.address, self.port = name, listed.role, listed.address, listed.ports[0]
-        self.listed = listed
+    def __init__(self, name: str, entry: NodeEntry) -> None:
+        self.name, self.role, self.address, self.port = name, entry.role, entry.address, entry.ports[0]
+        self.entry = entry
         self.events: deque[Event] = deque()
-        server = listed.container or listed.unit.removesuffix(".service")
+        server = entry.container or entry.unit.removesuffix(".service")
         self.job_prefix = f"quorumquake.{re.sub(r'[^A-Za-z0-9_-]', '_', server)}."
         self._lease: Lease | None = None
         self._lapse = ""
-        self._last: Life | None = None
+        self._last: ProcessState | None = None
         self._log: IO[bytes] | None = None
 
     async def state(self) -> ServerState:
         """Ask for the state of the server, and note whether it has ended or started since the last call."""
-        life, at = await self._life(), time.time_ns()
-        last = self._last or life
-        is_new = life.began != last.began
+        process, at = await self._read_state(), time.time_ns()
+        last = self._last or process
+        is_new = process.began != last.began
         if self._last is None:
             await self._new_log(skip=True)
-        if last.runs and (is_new or not life.runs):
-            await self._note_exit(at, life if not is_new else None)
-        if is_new and (life.runs or life.began):
+        if last.runs and (is_new or not process.runs):
+            await self._note_exit(at, process if not is_new else None)
+        if is_new and (process.runs or process.began):
             self.events.append(Event(at + 1, self.name, None, lambda *_: b""))
-            if not life.runs:
-                await self._note_exit(at + 2, life)
-        self._last = life
-        return life.state
+            if not process.runs:
+                await self._note_exit(at + 2, process)
+        self._last = process
+        return process.state
 
     @property
     def serves(self) -> bool:
@@ -83,7 +83,7 @@ class ListedHost(ABC):
         """Return the files that are read besides the log of systemd or of an engine. Call ``state`` first."""
         return []
 
-    async def _note_exit(self, at: int, ended: Life | None) -> None:
+    async def _note_exit(self, at: int, ended: ProcessState | None) -> None:
         log = await self._keep_log()
         code = ended.state.exit_code if ended else await self._earlier_exit_code(log)
         text = _TIME.sub(b"", log)
@@ -135,7 +135,7 @@ class ListedHost(ABC):
             self._log.close()
 
     @abstractmethod
-    async def _life(self) -> Life:
+    async def _read_state(self) -> ProcessState:
         """Ask for the state of the server."""
 
     @abstractmethod
@@ -147,10 +147,10 @@ class ListedHost(ABC):
         """Return how the server had ended before it started again; ``log`` is that of ``_new_log``."""
 
     @abstractmethod
-    def job_for(self, order: Order) -> Job:
+    def job_for(self, order: Order) -> LeasedJob:
         """Return the job for ``kill``, ``stop`` or ``pause``."""
 
-    def own_job(self, name: str, start: str, stop: str) -> Job:
+    def own_job(self, name: str, start: str, stop: str) -> LeasedJob:
         """Return the job for commands of the user, which only a node of a file can have."""
         raise NotImplementedError
 
@@ -163,7 +163,7 @@ class ListedHost(ABC):
         """Run a program in the node's network, as root."""
 
     @abstractmethod
-    async def obstacles(self) -> dict[str, str]:
+    async def missing_prerequisites(self) -> dict[str, str]:
         """Return for ``kill``, ``stop`` and ``pause`` what is missing; empty texts if they work."""
 
     @abstractmethod
@@ -171,7 +171,7 @@ class ListedHost(ABC):
         """Return the names of the jobs of this server, also those of other runs."""
 
     @abstractmethod
-    async def start_job(self, job: Job) -> None:
+    async def start_job(self, job: LeasedJob) -> None:
         """See ``RunsJobs``."""
 
     @abstractmethod

@@ -1,4 +1,4 @@
-"""The log files of listed servers. PD and TiKV write a panic there, and neither to the journal nor to the engine."""
+"""The log files of the inventory's servers. PD and TiKV write a panic there, not to the journal or the engine."""
 
 from __future__ import annotations
 

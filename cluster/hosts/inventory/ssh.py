@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from quorumquake.cluster.hosts.listed.file import SSH_URL
+from quorumquake.cluster.hosts.inventory.file import SSH_URL
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.install_hint import install_hint
