@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from quorumquake.checkers.client_blame import CLIENT_ERRORS, FALSE_FAILURE, VERDICTS
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
+from quorumquake.checkers.seen import SeenTxn, accounts_read
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import CLIENT_SAID, INVOKE, Op, transactions_in
 from quorumquake.harness.core.verdict import Verdict
@@ -79,9 +80,7 @@ class FalseFailures:
     def _read_by(self, op: Op) -> Iterator[tuple[Writer, str]]:
         """Yield the writer of each version that the operation has read from others, and the key in words."""
         if not self._is_bank:
-            for notes in transactions_in(op):
-                reads = notes.get("reads", ())
-                yield from ((writer, f"key {key}") for key, writer in reads if writer != notes.get("writer"))
+            for txn in (SeenTxn.of(op.index, notes) for notes in transactions_in(op)):
+                yield from ((writer, f"key {key}") for key, writer in txn.reads if writer and writer != txn.writer)
         elif isinstance(op.value, dict):
-            for account, _, _, writer, _ in op.value.get("read") or ():
-                yield writer, f"account {account}"
+            yield from ((writer, f"account {account}") for account, writer in accounts_read(op.value))

@@ -24,7 +24,7 @@ from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.invariants import Finding
-from quorumquake.checkers.snapshots import SeenTxn
+from quorumquake.checkers.seen import read_timestamp
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, READ, STALE_READ, Op
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
@@ -201,7 +201,7 @@ def _reads(history: History) -> Iterator[Read]:
     for op in history.ops(OK_CODE):
         if op.f not in (TOGGLE, READ, STALE_READ):
             continue
-        value, begin, ts = op.value, int(history.pair[op.index]), SeenTxn.of(op.index, op.ext or {}).read_ts
+        value, begin, ts = op.value, int(history.pair[op.index]), read_timestamp(op.ext or {})
         if op.f == TOGGLE:
             yield Read(op, begin, ts, dict(value["found"]), value["keys"])
             continue

@@ -1,7 +1,6 @@
 """Checks what timestamps promise: a read at a timestamp returns exactly the versions committed at or before it.
 
-Most workloads note in ``ext`` which version of each key a transaction read, at which timestamp, and when it committed
-(``workloads.parts.client``). So no order of versions has to be inferred. The anomalies:
+The history says which version each read saw (``checkers.seen``), so no order has to be inferred. The anomalies:
 
 - ``G1a``: a read returned a version of an operation that failed.
 - ``stale-read``: a read missed a version that was committed at or before its timestamp.
@@ -22,23 +21,20 @@ from __future__ import annotations
 import functools
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
-
-import msgspec
 
 from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.invariants import Finding
+from quorumquake.checkers.seen import Key, SeenTxn
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import NEMESIS, transactions_in
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.history import History
-
-Key = int | str
 
 _NEVER: Final = 2**64  # above all timestamps
 
@@ -51,55 +47,6 @@ class Version(NamedTuple):
     deleted: bool = False
 
 
-class SeenTxn(msgspec.Struct, gc=False):
-    """What the history notes of a transaction that succeeded. A million of them must fit into memory.
-
-    Attributes:
-        position: the position of its completion.
-        read_ts: the timestamp at which all its reads were made; None if the client does not reveal it.
-        commit_ts: its commit timestamp; None if it wrote nothing.
-        seen: the key and the writer of each version that it read, one after the other.
-        scanned: whether all keys without a read were absent.
-        written: the keys that it wrote.
-        deleted: those of them that it deleted.
-    """
-
-    position: int
-    read_ts: int | None
-    commit_ts: int | None
-    seen: tuple[Any, ...]
-    scanned: bool
-    written: tuple[Key, ...]
-    deleted: tuple[Key, ...]
-
-    @property
-    def reads(self) -> Iterator[tuple[Key, str | None]]:
-        """The pairs in ``seen``."""
-        each = iter(self.seen)
-        return zip(each, each, strict=True)
-
-    @staticmethod
-    def of(position: int, notes: Mapping[str, Any], shared: Callable[[Any], Any] = lambda each: each) -> SeenTxn:
-        """Read the notes of a transaction. ``shared`` returns one object for all equal keys and writers.
-
-        A pessimistic one reads each key when it locks it. Only a commit proves that it still held all locks at its last
-        for_update_ts, so that nothing it had read had changed by then.
-        """
-        commit_ts = notes.get("commit_ts")
-        read_ts = notes.get("start_ts")
-        if locked_at := notes.get("for_update_ts"):
-            read_ts = locked_at if commit_ts else None
-        return SeenTxn(
-            position,
-            read_ts,
-            commit_ts,
-            tuple([shared(each) for key, writer in notes.get("reads", ()) for each in (key, writer)]),
-            notes.get("scanned", False),
-            tuple(dict.fromkeys(map(shared, notes.get("written", ())))),  # older versions named a key for each write
-            tuple(notes.get("deleted", ())),
-        )
-
-
 class Timelines:
     """The versions of all keys in the order of their commit timestamps."""
 
@@ -109,10 +56,10 @@ class Timelines:
         self._of_writer: dict[str, Version] = {}
         self._seen_at: dict[tuple[Key, str], int] = {}  # of versions without a timestamp: the earliest read
 
-    def add(self, txn: SeenTxn, writer: str) -> None:
+    def add(self, txn: SeenTxn) -> None:
         """Add the versions that a transaction has committed."""
         if txn.commit_ts is not None:
-            version = self._of_writer[writer] = Version(txn.commit_ts, txn.position)
+            version = self._of_writer[txn.writer or ""] = Version(txn.commit_ts, txn.position)
             for key in txn.written:
                 self.versions[key].append(version._replace(deleted=True) if key in txn.deleted else version)
 
@@ -197,7 +144,7 @@ class Snapshots:
         for op in history.ops(OK_CODE):
             for notes in transactions_in(op) if op.process != NEMESIS else ():
                 txns.append(txn := SeenTxn.of(op.index, notes, shared))
-                timelines.add(txn, shared(notes.get("writer", "")))
+                timelines.add(txn)
                 named |= "writer" in notes  # older versions noted neither writers nor timestamps of reads
         timelines.sort(txns)
         evidence = FoundAnomalies(history.pair)

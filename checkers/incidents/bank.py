@@ -12,6 +12,7 @@ import numpy as np
 from quorumquake.checkers.bank.columns import CLOSES, FINAL, OPENS
 from quorumquake.checkers.incidents.sources import Call, new_txn
 from quorumquake.checkers.incidents.versions import NOTHING, Kept, Key, Txn, Versions
+from quorumquake.checkers.seen import accounts_read, accounts_written
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import OK, READBACK
 from quorumquake.harness.history.columns import FAIL_CODE, INVOKE_CODE, OK_CODE
@@ -31,13 +32,14 @@ def read_bank(history: History, calls: Sequence[Call]) -> Versions:
     writers = defaultdict(Txn, {0: NOTHING, **{value["id"]: txn for txn, value in made}})
     flags, fields = history.fields["flags"], history.fields
     temporary = {*fields["to"][flags & OPENS > 0].tolist(), *fields["from"][flags & CLOSES > 0].tolist()}
-    lasting = dict.fromkeys(row[0] for _, value in made for row in value.get("write", ()) if row[0] not in temporary)
     for txn, value in made:
+        txn.writes = {account: writers[previous] for account, previous in accounts_written(value)}
+    lasting = {account for txn, _ in made for account in txn.writes} - temporary
+    for txn, value in made:
+        txn.reads = {account: writers[writer] for account, writer in accounts_read(value)}
         if txn.f == "read" and "read" in value and not value.get("corrupt"):
-            txn.absent = frozenset(lasting.keys() - {row[0] for row in value["read"]})
-            txn.reads = dict.fromkeys(sorted(txn.absent), NOTHING)
-        txn.reads |= {row[0]: writers[row[3]] for row in value.get("read", ())}
-        txn.writes = {row[0]: writers[row[4]] for row in value.get("write", ())}
+            txn.absent = frozenset(lasting - txn.reads.keys())
+            txn.reads = dict.fromkeys(sorted(txn.absent), NOTHING) | txn.reads
     txns = [txn for txn, _ in made]
     _add_missed_openings(history, txns, writers)
     return Versions(txns, _kept(history, writers, temporary))

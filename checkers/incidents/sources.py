@@ -13,7 +13,8 @@ import numpy as np
 
 from quorumquake.checkers.incidents.versions import NOTHING, Key, Txn, Versions
 from quorumquake.checkers.kinds import COUNTER, LIST_APPEND, REGISTER, RW_REGISTER, SET, TIMESTAMPS
-from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, STALE_READ, Op
+from quorumquake.checkers.seen import SeenTxn, read_timestamp
+from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, STALE_READ, Op, transactions_in
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.interning import NIL
 
@@ -35,11 +36,10 @@ def new_txn(call: Call, notes: Mapping[str, Any]) -> Txn:
     txn = Txn(begin, op.index, INFO if op.type == INVOKE else op.type, op.f)
     txn.fresh = op.f != STALE_READ and notes.get("read_from") != "stale"
     txn.final = op.type == OK and txn.fresh and (op.is_final or (op.ext or {}).get("final?") is True)
-    txn.start_ts = txn.read_ts = notes.get("start_ts")
-    txn.commit_ts = notes.get("commit_ts")
-    if "for_update_ts" in notes:  # it read each key when it locked it; only a commit proves that it kept the locks
-        txn.read_ts = notes["for_update_ts"] if txn.commit_ts else None
-    elif sources := [store for store, _ in notes.get("read_sources", ())]:
+    txn.start_ts, txn.read_ts, txn.commit_ts = notes.get("start_ts"), read_timestamp(notes), notes.get("commit_ts")
+    if "for_update_ts" in notes:  # it read by locking, and the history does not say which stores answered that
+        return txn
+    if sources := [store for store, _ in notes.get("read_sources", ())]:
         txn.stores = () if "unknown" in sources else tuple(dict.fromkeys(sources))
     elif op.node:
         txn.stores = (op.node,)
@@ -72,30 +72,30 @@ def read_versions(history: History, calls: Sequence[Call], kind: str, *, is_run:
 
 def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn, Op]]:
     """Make a transaction of each one that ``ext`` describes."""
-    made: list[tuple[Txn, Op, Mapping[str, Any]]] = []
+    made: list[tuple[Txn, Op, SeenTxn]] = []
     for call in calls:
         op = call[1]
-        for notes in (*(op.ext or {}).get("earlier", ()), op.ext or {}):
-            txn = new_txn(call, notes)
+        for notes in transactions_in(op) or ({},):
+            txn, seen = new_txn(call, notes), SeenTxn.of(op.index, notes)
             if notes is not op.ext or not (is_plain or txn.commit_ts or op.type != OK):
-                txn.outcome = OK if op.type == OK and (txn.commit_ts or not notes.get("written")) else INFO
+                txn.outcome = OK if op.type == OK and (txn.commit_ts or not seen.written) else INFO
             txn.fresh &= is_plain or txn.start_ts is None
-            made.append((txn, op, notes))
-    names = Counter(notes.get("writer") for _, _, notes in made)
-    writers = defaultdict(Txn, {notes["writer"]: txn for txn, _, notes in made if "writer" in notes})
-    keys = list(dict.fromkeys(key for _, _, notes in made for key in notes.get("written", ())))
-    for txn, op, notes in made:
-        if is_plain and notes.get("scanned"):
+            made.append((txn, op, seen))
+    names = Counter(seen.writer for _, _, seen in made)
+    writers = defaultdict(Txn, {seen.writer: txn for txn, _, seen in made})
+    keys = list(dict.fromkeys(key for _, _, seen in made for key in seen.written))
+    for txn, op, seen in made:
+        if is_plain and seen.scanned:
             txn.reads = dict.fromkeys(keys, NOTHING)
-        for key, name in notes.get("reads", ()):
+        for key, name in seen.reads:
             if name is None and is_plain:
                 txn.reads[key] = NOTHING
             elif name is None or names[name] > 1 or writers[name] is txn:
                 txn.reads.pop(key, None)
             else:
                 txn.reads[key] = writers[name]
-        if names[notes.get("writer")] == 1:
-            txn.writes = {key: txn.reads.get(key) for key in notes.get("written", ())}
+        if names[seen.writer] == 1:
+            txn.writes = {key: txn.reads.get(key) for key in seen.written}
         yield txn, op
 
 

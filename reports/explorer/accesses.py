@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final
 
+from quorumquake.checkers.seen import SeenTxn
 from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.op import INFO, OK, READBACK, Op
 from quorumquake.harness.core.text import ELLIPSIS, count, printable
@@ -58,15 +59,16 @@ class Accesses:
             return self._noted
         return self._balances if "transfer" in names else self._collection
 
-    def _life(self, key: Any) -> Life:
-        life = self.lives[key if type(key) is int else identity(key)]
+    def _use(self, key: Hashable) -> Life:
+        """Return the versions of the key with this ``identity``, and add the key to those of the operation."""
+        life = self.lives[key]
         self._used[life.number] = None
         return life
 
     def _name(self, keys: Sequence[Any]) -> None:
         """Record that the operation named these keys, unless it has read or written them."""
         known = set(self._used)
-        for life in map(self._life, keys):
+        for life in map(self._use, map(identity, keys)):
             if life.number not in known:
                 life.others.append(self._op)
 
@@ -101,7 +103,7 @@ class Accesses:
 
     def _account(self, record: list[int]) -> tuple[Life, tuple[int, int, int]]:
         account, balance, number, writer, _ = record
-        life, version = self._life(account), (number, writer, balance)
+        life, version = self._use(account), (number, writer, balance)
         life.order = Order.NUMBERS
         life.texts[version] = f"version {number}, balance {balance:,}"
         return life, version
@@ -110,7 +112,7 @@ class Accesses:
         succeeded = last.type == OK and is_transaction(last.value)
         steps = last.value if succeeded else invocation.value
         for step in steps if succeeded or is_transaction(steps) else ():
-            name, life, value = micro_op_name(step), self._life(step[1]), step[2]
+            name, life, value = micro_op_name(step), self._use(identity(step[1])), step[2]
             if life.order is Order.COMMITS and (name == "append" or (name == "r" and isinstance(value, list))):
                 life.order = Order.LISTS
             if name == "append":
@@ -130,7 +132,7 @@ class Accesses:
         if self._keyed and not _is_pair(op.value):
             return
         key, value = op.value if self._keyed else (_ONLY_REGISTER, op.value)
-        life, rank = self._life(key), (last.ext or {}).get("commit_ts")
+        life, rank = self._use(identity(key)), (last.ext or {}).get("commit_ts")
         if op.f == "write":
             self._write(life, identity(value), rank)
         elif op.f == "cas" and _is_pair(value):
@@ -145,25 +147,24 @@ class Accesses:
     def _noted(self, _: Op, last: Op) -> None:
         """Use what the client noted: each version has the unique name of its writer."""
         for notes in transactions_of(last):
-            for key, writer in filter(_is_pair, _items(notes.get("reads"))):
-                life = self._life(key)
-                version = _ABSENT if writer is None else identity(writer)
+            txn = SeenTxn.of(last.index, _well_formed(notes), identity)
+            for key, writer in txn.reads:
+                life = self._use(key)
+                version = _ABSENT if writer is None else writer
                 if version not in life.texts:
                     life.texts[version] = "absent" if writer is None else f"version {describe(version)}"
                 if writer == _SETUP or (writer is None and life.number not in self._deleted):
                     life.ranks[version] = _FIRST
                 life.readers[version].append(self._op)
-            version, rank = identity(notes.get("writer")), notes.get("commit_ts")
-            outcome = OK if rank is not None else self._outcome if notes is last.ext else INFO
-            deleted = set(map(identity, _items(notes.get("deleted"))))
-            for key in dict.fromkeys(map(identity, _items(notes.get("written")))):
-                life = self.lives[key]
-                self._used[life.number] = None
+            outcome = OK if txn.commit_ts is not None else self._outcome if notes is last.ext else INFO
+            deleted = set(txn.deleted)
+            for key in txn.written:
+                life = self._use(key)
                 if key in deleted:  # now a read of nothing may have come before or after
                     self._deleted.add(life.number)
                     life.ranks.pop(_ABSENT, None)
-                text = f"version {describe(version)}{', deleted' * (key in deleted)}"
-                self._write(life, version, rank, text, outcome)
+                text = f"version {describe(txn.writer)}{', deleted' * (key in deleted)}"
+                self._write(life, txn.writer, txn.commit_ts, text, outcome)
 
     def _balances(self, invocation: Op, last: Op) -> None:
         """A bank without versions. JSON has only texts as keys, so 1 and "1" are one account."""
@@ -191,7 +192,7 @@ class Accesses:
             life.others.append(self._op)
 
     def _events(self, key: Any) -> Life:
-        life = self._life(key)
+        life = self._use(identity(key))
         life.order = Order.EVENTS
         return life
 
@@ -201,6 +202,12 @@ def transactions_of(op: Op) -> list[dict[str, Any]]:
     if not op.ext:
         return []
     return [*(notes for notes in _items(op.ext.get("earlier")) if isinstance(notes, dict)), op.ext]
+
+
+def _well_formed(notes: dict[str, Any]) -> dict[str, Any]:
+    """Return the notes without malformed lists: the timeline also shows histories that no checker has accepted."""
+    reads = filter(_is_pair, _items(notes.get("reads")))
+    return {**notes, "reads": reads, "written": _items(notes.get("written")), "deleted": _items(notes.get("deleted"))}
 
 
 def stores_of(invocation: Op, last: Op) -> tuple[str, ...]:

@@ -1,0 +1,79 @@
+"""Who wrote what a read saw, as our clients record it. The checkers, the incidents and the timeline all read it here.
+
+Most workloads note in ``ext`` which version of each key a transaction read, at which timestamp, and when it committed
+(``workloads.parts.client``). A version has the unique name of its writer. The records of the bank name it themselves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+import msgspec
+
+Key = int | str
+
+
+class SeenTxn(msgspec.Struct, gc=False):
+    """What the history notes of a transaction. A million of them must fit into memory.
+
+    Attributes:
+        position: the position of its completion.
+        writer: the name of the versions that it wrote; None if it wrote nothing, and in older histories.
+        read_ts: see ``read_timestamp``.
+        commit_ts: its commit timestamp; None if it wrote nothing, or if its commit was not acknowledged.
+        seen: the key and the writer of each version that it read, one after the other. An absent key has no writer.
+        scanned: whether all keys without a read were absent.
+        written: the keys that it wrote.
+        deleted: those of them that it deleted.
+    """
+
+    position: int
+    writer: str | None
+    read_ts: int | None
+    commit_ts: int | None
+    seen: tuple[Any, ...]
+    scanned: bool
+    written: tuple[Key, ...]
+    deleted: tuple[Key, ...]
+
+    @property
+    def reads(self) -> Iterator[tuple[Key, str | None]]:
+        """The pairs in ``seen``."""
+        each = iter(self.seen)
+        return zip(each, each, strict=True)
+
+    @staticmethod
+    def of(position: int, notes: Mapping[str, Any], shared: Callable[[Any], Any] = lambda each: each) -> SeenTxn:
+        """Read the notes of a transaction. ``shared`` returns one object for all equal keys and writers."""
+        return SeenTxn(
+            position,
+            shared(notes.get("writer")),
+            read_timestamp(notes),
+            notes.get("commit_ts"),
+            tuple([shared(each) for key, writer in notes.get("reads", ()) for each in (key, writer)]),
+            notes.get("scanned", False),
+            tuple(dict.fromkeys(map(shared, notes.get("written", ())))),  # older versions named a key for each write
+            tuple(map(shared, notes.get("deleted", ()))),
+        )
+
+
+def read_timestamp(notes: Mapping[str, Any]) -> int | None:
+    """Return the timestamp at which a transaction made all its reads; None if the notes prove none.
+
+    A pessimistic one reads each key when it locks it. Only a commit proves that it still held all locks at its last
+    for_update_ts, so that nothing it had read had changed by then.
+    """
+    if locked_at := notes.get("for_update_ts"):
+        return locked_at if notes.get("commit_ts") else None
+    return notes.get("start_ts")
+
+
+def accounts_read(value: Mapping[str, Any]) -> list[tuple[int, int]]:
+    """Return each account that an operation of the bank read, with the id of the transfer that wrote this version."""
+    return [(account, writer) for account, _, _, writer, _ in value.get("read") or ()]
+
+
+def accounts_written(value: Mapping[str, Any]) -> list[tuple[int, int]]:
+    """Return each account that a transfer wrote, with the id of the transfer whose version it replaced."""
+    return [(account, previous) for account, _, _, _, previous in value.get("write") or ()]
