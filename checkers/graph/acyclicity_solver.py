@@ -45,7 +45,7 @@ def check_deadline(deadline: float) -> None:
         raise OutOfTime
 
 
-class Reach:
+class TransitiveClosure:
     """A growing graph without cycles: for each vertex the vertices that it reaches and that reach it, as bits."""
 
     def __init__(self, down: list[int], up: list[int]) -> None:
@@ -53,7 +53,7 @@ class Reach:
         self._up = up
 
     @staticmethod
-    def of(n: int, edges: Sequence[Pair]) -> Reach | None:
+    def of(n: int, edges: Sequence[Pair]) -> TransitiveClosure | None:
         """Create the graph of these edges with ``n`` vertices; None if it has a cycle."""
         outgoing: list[list[int]] = [[] for _ in range(n)]
         for a, b in edges:
@@ -69,11 +69,11 @@ class Reach:
         for vertex in order:
             for target in outgoing[vertex]:
                 up[target] |= up[vertex]
-        return Reach(down, up)
+        return TransitiveClosure(down, up)
 
-    def copy(self) -> Reach:
+    def copy(self) -> TransitiveClosure:
         """Return a copy."""
-        return Reach(self._down.copy(), self._up.copy())
+        return TransitiveClosure(self._down.copy(), self._up.copy())
 
     def closes(self, fans: Sequence[Fan]) -> bool:
         """Whether one of these edges alone would close a cycle."""
@@ -131,13 +131,13 @@ def _bits(word: int) -> Iterator[int]:
 class _State:
     """A state of the search: the graph, the chosen alternatives (0 or 1), and the open choices."""
 
-    def __init__(self, reach: Reach, taken: list[int], left: list[int]) -> None:
-        self.reach = reach
+    def __init__(self, closure: TransitiveClosure, taken: list[int], left: list[int]) -> None:
+        self.closure = closure
         self.taken = taken
         self.left = left
 
     def copy(self) -> _State:
-        return _State(self.reach.copy(), self.taken.copy(), self.left.copy())
+        return _State(self.closure.copy(), self.taken.copy(), self.left.copy())
 
 
 def solve(n: int, edges: Sequence[Pair], choices: Sequence[Choice], deadline: float) -> list[int] | None:
@@ -155,17 +155,17 @@ def solve(n: int, edges: Sequence[Pair], choices: Sequence[Choice], deadline: fl
     Raises:
         OutOfTime: the deadline has passed.
     """
-    reach = Reach.of(n, edges)
-    if reach is None:
+    closure = TransitiveClosure.of(n, edges)
+    if closure is None:
         return None
     failures = [0] * len(choices)
-    start = _State(reach, [0] * len(choices), list(range(len(choices))))
+    start = _State(closure, [0] * len(choices), list(range(len(choices))))
     stack: list[tuple[_State, Pair | None]] = [(start, None)]  # states, each with the choice to make there
     while stack:
         state, step = stack.pop()
         if step is not None:
             chosen, way = step
-            if not state.reach.add(choices[chosen][way]):
+            if not state.closure.add(choices[chosen][way]):
                 failures[chosen] += 1
                 continue
             state.taken[chosen] = way
@@ -183,7 +183,7 @@ def solve(n: int, edges: Sequence[Pair], choices: Sequence[Choice], deadline: fl
 
 def _propagate(state: _State, choices: Sequence[Choice], failures: list[int], deadline: float) -> bool:
     """Decide all choices with only one possible alternative. Return False if a choice has none."""
-    reach = state.reach
+    closure = state.closure
     changed = True
     while changed:
         changed = False
@@ -191,20 +191,20 @@ def _propagate(state: _State, choices: Sequence[Choice], failures: list[int], de
         for place in state.left:
             check_deadline(deadline)
             first, second = choices[place]
-            if reach.closes(first):
-                if reach.closes(second) or not reach.add(second):
+            if closure.closes(first):
+                if closure.closes(second) or not closure.add(second):
                     failures[place] += 1
                     return False
                 state.taken[place] = 1
                 changed = True
-            elif reach.closes(second):
-                if not reach.add(first):
+            elif closure.closes(second):
+                if not closure.add(first):
                     failures[place] += 1
                     return False
                 changed = True
-            elif reach.has(second):
+            elif closure.has(second):
                 state.taken[place] = 1
-            elif not reach.has(first):
+            elif not closure.has(first):
                 left.append(place)
         state.left = left
     return True
@@ -212,12 +212,12 @@ def _propagate(state: _State, choices: Sequence[Choice], failures: list[int], de
 
 def _prefer(state: _State, choices: Sequence[Choice], failures: list[int], deadline: float) -> bool:
     """Take the preferred alternative of each open choice, else the other one. Return False if neither fits."""
-    reach = state.reach
+    closure = state.closure
     for place in state.left:
         check_deadline(deadline)
         first, second = choices[place]
-        way = int(reach.closes(first))
-        if not reach.add(second if way else first):
+        way = int(closure.closes(first))
+        if not closure.add(second if way else first):
             failures[place] += 1
             return False
         state.taken[place] = way

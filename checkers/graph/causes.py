@@ -10,7 +10,7 @@ from quorumquake.checkers.arrays import distinct, first_of_each, next_where, ran
 from quorumquake.checkers.graph.acyclicity_solver import check_deadline
 from quorumquake.checkers.graph.clocks import Clocks, Marks, clocks_of
 from quorumquake.checkers.graph.dsg import NEVER, Edges
-from quorumquake.checkers.graph.reach import Reach
+from quorumquake.checkers.graph.reachability import Reachability
 from quorumquake.checkers.graph.scope import Missed, Scope
 from quorumquake.harness.core.arrays import Longs
 
@@ -55,7 +55,7 @@ def _lines(scope: Scope, in_process: Edges) -> Longs:
     matters[matters] = number[following[matters]] == number[matters]
     line = np.full(scope.n, -1, np.int64)
     line[by_process[matters]] = number[matters]
-    return Reach(scope.size, [scope.shown, in_process]).chains(line)
+    return Reachability(scope.size, [scope.shown, in_process]).chains(line)
 
 
 class _Search:

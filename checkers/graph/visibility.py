@@ -40,7 +40,7 @@ from quorumquake.checkers.graph.dsg import (
     joined,
 )
 from quorumquake.checkers.graph.levels import REALTIME, edges_of_order
-from quorumquake.checkers.graph.reach import greatest_before
+from quorumquake.checkers.graph.reachability import greatest_before
 from quorumquake.checkers.graph.scope import Missed, Scope
 from quorumquake.checkers.graph.serial_order import moments_of
 from quorumquake.harness.core.arrays import Integers, Longs, Mask

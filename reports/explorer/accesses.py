@@ -9,7 +9,7 @@ from quorumquake.checkers.seen import SeenTxn
 from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.op import INFO, OK, READBACK, Op
 from quorumquake.harness.core.text import ELLIPSIS, count, printable
-from quorumquake.reports.explorer.lives import Life, Lives, Order, Write, describe, identity
+from quorumquake.reports.explorer.lives import Order, VersionHistories, VersionHistory, Write, describe, identity
 
 Call = tuple[Op, Op | None]  # an invocation, and its completion if there is one
 
@@ -21,11 +21,11 @@ _RETURNING: Final = frozenset({"read", "get", "dequeue", "drain"})
 
 
 class Accesses:
-    """Adds operations to the lives of their keys."""
+    """Adds operations to the version histories of their keys."""
 
     def __init__(self, sample: Sequence[Call]) -> None:
         """Detect the form of the history from a sample of its operations."""
-        self.lives = Lives()
+        self.histories = VersionHistories()
         regular = [call for call in sample if call[0].f != READBACK]
         given = [op for op, _ in regular if op.value is not None]
         self._keyed = bool(given) and all(_has_key(op) for op in given)
@@ -59,29 +59,31 @@ class Accesses:
             return self._noted
         return self._balances if "transfer" in names else self._collection
 
-    def _use(self, key: Hashable) -> Life:
+    def _use(self, key: Hashable) -> VersionHistory:
         """Return the versions of the key with this ``identity``, and add the key to those of the operation."""
-        life = self.lives[key]
-        self._used[life.number] = None
-        return life
+        history = self.histories[key]
+        self._used[history.number] = None
+        return history
 
     def _name(self, keys: Sequence[Any]) -> None:
         """Record that the operation named these keys, unless it has read or written them."""
         known = set(self._used)
-        for life in map(self._use, map(identity, keys)):
-            if life.number not in known:
-                life.others.append(self._op)
+        for history in map(self._use, map(identity, keys)):
+            if history.number not in known:
+                history.others.append(self._op)
 
-    def _read(self, life: Life, version: Hashable, text: str = "") -> None:
-        if version not in life.texts:
-            life.texts[version] = text or describe(version)
+    def _read(self, history: VersionHistory, version: Hashable, text: str = "") -> None:
+        if version not in history.texts:
+            history.texts[version] = text or describe(version)
             if version is None:
-                life.ranks[None] = _FIRST
-        life.readers[version].append(self._op)
+                history.ranks[None] = _FIRST
+        history.readers[version].append(self._op)
 
-    def _write(self, life: Life, version: Hashable, rank: Any = None, text: str = "", outcome: str = "") -> None:
-        life.texts[version] = text or describe(version)
-        life.writes.append(Write(self._op, version, outcome or self._outcome, rank if type(rank) is int else None))
+    def _write(
+        self, history: VersionHistory, version: Hashable, rank: Any = None, text: str = "", outcome: str = ""
+    ) -> None:
+        history.texts[version] = text or describe(version)
+        history.writes.append(Write(self._op, version, outcome or self._outcome, rank if type(rank) is int else None))
 
     def _bank(self, invocation: Op, last: Op) -> None:
         op, used = self._op, self._used
@@ -91,80 +93,80 @@ class Accesses:
             except (KeyError, TypeError):
                 if not _is_record(record):
                     continue
-                life, version = self._account(record)
-                life.ranks[version] = version[0]
-                key, readers = self._records[tuple(record)] = life.number, life.readers[version]
+                history, version = self._account(record)
+                history.ranks[version] = version[0]
+                key, readers = self._records[tuple(record)] = history.number, history.readers[version]
             used[key] = None
             readers.append(op)
         for record in filter(_is_record, _field(last, "write")):
-            life, version = self._account(record)
-            self._write(life, version, version[0], life.texts[version])
+            history, version = self._account(record)
+            self._write(history, version, version[0], history.texts[version])
         self._name(_accounts(invocation))
 
-    def _account(self, record: list[int]) -> tuple[Life, tuple[int, int, int]]:
+    def _account(self, record: list[int]) -> tuple[VersionHistory, tuple[int, int, int]]:
         account, balance, number, writer, _ = record
-        life, version = self._use(account), (number, writer, balance)
-        life.order = Order.NUMBERS
-        life.texts[version] = f"version {number}, balance {balance:,}"
-        return life, version
+        history, version = self._use(account), (number, writer, balance)
+        history.order = Order.NUMBERS
+        history.texts[version] = f"version {number}, balance {balance:,}"
+        return history, version
 
     def _transaction(self, invocation: Op, last: Op) -> None:
         succeeded = last.type == OK and is_transaction(last.value)
         steps = last.value if succeeded else invocation.value
         for step in steps if succeeded or is_transaction(steps) else ():
-            name, life, value = micro_op_name(step), self._use(identity(step[1])), step[2]
-            if life.order is Order.COMMITS and (name == "append" or (name == "r" and isinstance(value, list))):
-                life.order = Order.LISTS
+            name, history, value = micro_op_name(step), self._use(identity(step[1])), step[2]
+            if history.order is Order.COMMITS and (name == "append" or (name == "r" and isinstance(value, list))):
+                history.order = Order.LISTS
             if name == "append":
-                self._write(life, identity(value), text=_ending_in(value))
+                self._write(history, identity(value), text=_ending_in(value))
             elif name != "r":
-                self._write(life, identity(value), (last.ext or {}).get("commit_ts"))
+                self._write(history, identity(value), (last.ext or {}).get("commit_ts"))
             elif not succeeded:
-                life.others.append(self._op)
+                history.others.append(self._op)
             elif isinstance(value, list):
-                life.read_list(value)
-                self._read(life, identity(value[-1]) if value else None, _ending_in(value[-1]) if value else "empty")
+                history.read_list(value)
+                self._read(history, identity(value[-1]) if value else None, _ending_in(value[-1]) if value else "empty")
             else:
-                self._read(life, identity(value), "empty" if value is None else "")
+                self._read(history, identity(value), "empty" if value is None else "")
 
     def _register(self, invocation: Op, last: Op) -> None:
         op = last if last.type == OK and invocation.f.endswith("read") else invocation
         if self._keyed and not _is_pair(op.value):
             return
         key, value = op.value if self._keyed else (_ONLY_REGISTER, op.value)
-        life, rank = self._use(identity(key)), (last.ext or {}).get("commit_ts")
+        history, rank = self._use(identity(key)), (last.ext or {}).get("commit_ts")
         if op.f == "write":
-            self._write(life, identity(value), rank)
+            self._write(history, identity(value), rank)
         elif op.f == "cas" and _is_pair(value):
             if last.type == OK:
-                self._read(life, identity(value[0]))
-            self._write(life, identity(value[1]), rank)
+                self._read(history, identity(value[0]))
+            self._write(history, identity(value[1]), rank)
         elif op.type == OK:
-            self._read(life, identity(value), "empty" if value is None else "")
+            self._read(history, identity(value), "empty" if value is None else "")
         else:
-            life.others.append(self._op)
+            history.others.append(self._op)
 
     def _noted(self, _: Op, last: Op) -> None:
         """Use what the client noted: each version has the unique name of its writer."""
         for notes in transactions_of(last):
             txn = SeenTxn.of(last.index, _well_formed(notes), identity)
             for key, writer in txn.reads:
-                life = self._use(key)
+                history = self._use(key)
                 version = _ABSENT if writer is None else writer
-                if version not in life.texts:
-                    life.texts[version] = "absent" if writer is None else f"version {describe(version)}"
-                if writer == _SETUP or (writer is None and life.number not in self._deleted):
-                    life.ranks[version] = _FIRST
-                life.readers[version].append(self._op)
+                if version not in history.texts:
+                    history.texts[version] = "absent" if writer is None else f"version {describe(version)}"
+                if writer == _SETUP or (writer is None and history.number not in self._deleted):
+                    history.ranks[version] = _FIRST
+                history.readers[version].append(self._op)
             outcome = OK if txn.commit_ts is not None else self._outcome if notes is last.ext else INFO
             deleted = set(txn.deleted)
             for key in txn.written:
-                life = self._use(key)
+                history = self._use(key)
                 if key in deleted:  # now a read of nothing may have come before or after
-                    self._deleted.add(life.number)
-                    life.ranks.pop(_ABSENT, None)
+                    self._deleted.add(history.number)
+                    history.ranks.pop(_ABSENT, None)
                 text = f"version {describe(txn.writer)}{', deleted' * (key in deleted)}"
-                self._write(life, txn.writer, txn.commit_ts, text, outcome)
+                self._write(history, txn.writer, txn.commit_ts, text, outcome)
 
     def _balances(self, invocation: Op, last: Op) -> None:
         """A bank without versions. JSON has only texts as keys, so 1 and "1" are one account."""
@@ -182,19 +184,19 @@ class Accesses:
         op = last if returns and last.type == OK else invocation
         if not self._keyed or not _is_pair(op.value):
             return
-        life, value = self._events(op.value[0]), op.value[1]
+        history, value = self._events(op.value[0]), op.value[1]
         text = count(len(value), "element") if isinstance(value, list) and len(value) > 8 else printable(value, 60)
         if not returns:
-            self._write(life, printable(op.f, 30) + f" {text}" * (value is not None))
+            self._write(history, printable(op.f, 30) + f" {text}" * (value is not None))
         elif op.type == OK:
-            self._read(life, (op.f, hash(repr(value))), text if op.f in ("read", "get") else f"{op.f} {text}")
+            self._read(history, (op.f, hash(repr(value))), text if op.f in ("read", "get") else f"{op.f} {text}")
         else:
-            life.others.append(self._op)
+            history.others.append(self._op)
 
-    def _events(self, key: Any) -> Life:
-        life = self._use(identity(key))
-        life.order = Order.EVENTS
-        return life
+    def _events(self, key: Any) -> VersionHistory:
+        history = self._use(identity(key))
+        history.order = Order.EVENTS
+        return history
 
 
 def transactions_of(op: Op) -> list[dict[str, Any]]:

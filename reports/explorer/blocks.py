@@ -17,7 +17,7 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import ELLIPSIS, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.reports.explorer.accesses import is_transaction
-from quorumquake.reports.explorer.lives import NO_WRITER, Life
+from quorumquake.reports.explorer.lives import NO_WRITER, VersionHistory
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.operations import label_of, title_of
 
@@ -26,7 +26,7 @@ EXACT: Final = 1 << 53  # larger integers lose digits in a browser
 _LENGTHS: Final = (4_000, 600, 160, 60, 24)  # characters of a value that is no integer
 _FIELDS: Final = 30  # of one value
 _KEYS: Final = 8  # that are listed for one operation
-_LIFE_BYTES: Final = 200_000  # of JSON in one block
+_VERSION_BYTES: Final = 200_000  # of JSON in one block
 _LOG_SECONDS: Final = 900
 _LOG_LINES: Final = 40  # of one node in one second
 
@@ -169,25 +169,25 @@ def _as_steps(values: Sequence[int | str]) -> tuple[str, list[int | str]]:
     return str(first), steps
 
 
-def pack_lives(lives: Iterable[Life]) -> tuple[list[str], list[int]]:
-    """Return blocks of lives, and the number of the first key in each."""
+def pack_versions(histories: Iterable[VersionHistory]) -> tuple[list[str], list[int]]:
+    """Return blocks of version histories, and the number of the first key in each."""
     groups: list[list[msgspec.Raw]] = []
     firsts: list[int] = []
-    size = _LIFE_BYTES
-    for life in lives:
-        if size >= _LIFE_BYTES:
+    size = _VERSION_BYTES
+    for versions in histories:
+        if size >= _VERSION_BYTES:
             groups.append([])
-            firsts.append(life.number)
+            firsts.append(versions.number)
             size = 0
-        told = msgspec.json.encode(_describe_life(life))
-        groups[-1].append(msgspec.Raw(told))
-        size += len(told)
+        packed = msgspec.json.encode(_describe_versions(versions))
+        groups[-1].append(msgspec.Raw(packed))
+        size += len(packed)
     return [pack(group) for group in groups], firsts
 
 
-def _describe_life(life: Life) -> list[Any]:
+def _describe_versions(versions: VersionHistory) -> list[Any]:
     """Return a ``PackedLife`` of types.d.ts. Differences between operations compress better than their numbers."""
-    order, rows = life.tell()
+    order, rows = versions.rows()
     writers: list[int | None] = []
     readers: list[list[int]] = []
     base = 0

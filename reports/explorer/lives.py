@@ -1,4 +1,7 @@
-"""The life of a key: its versions, who wrote and who read each, and the order that the history proves."""
+"""The version history of a key: who wrote and who read each version, and the order that the history proves.
+
+The page calls it the life of the key.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +68,7 @@ class Row(NamedTuple):
     readers: Collection[int]
 
 
-class Life:
+class VersionHistory:
     """Collects what the operations did with one key. Operations are numbered from 0, and are added in this order.
 
     Attributes:
@@ -93,7 +96,7 @@ class Life:
         if self._longest[: len(short)] != short:
             self.order = Order.DISAGREE
 
-    def tell(self) -> tuple[Order, list[Row]]:
+    def rows(self) -> tuple[Order, list[Row]]:
         """Return the rows, and the order that they are in."""
         possible = Counter(write.version for write in self.writes if write.outcome != FAIL)
         repeats = any(times > 1 for times in possible.values()) or None in possible  # None is also the initial version
@@ -151,12 +154,12 @@ class Life:
         return Row(self.texts[write.version], write.op, place, self.readers.get(write.version, ()))
 
 
-class Lives(dict[Hashable, Life]):
-    """The life of each key, by its ``identity``. A new key gets a new life."""
+class VersionHistories(dict[Hashable, VersionHistory]):
+    """The version history of each key, by its ``identity``. A new key gets an empty one."""
 
-    def __missing__(self, key: Hashable) -> Life:
-        life = self[key] = Life(len(self))
-        return life
+    def __missing__(self, key: Hashable) -> VersionHistory:
+        versions = self[key] = VersionHistory(len(self))
+        return versions
 
     def names(self) -> list[str]:
         """Return a name for each key. No two are equal, not even those of 1 and "1"."""

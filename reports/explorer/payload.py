@@ -21,7 +21,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.system.garbage import no_garbage_collection
 from quorumquake.reports.explorer.accesses import Accesses, Call, stores_of
-from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, OperationBlocks, pack, pack_lives, pack_logs
+from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, OperationBlocks, pack, pack_logs, pack_versions
 from quorumquake.reports.explorer.scene import Scene
 from quorumquake.reports.explorer.selection import Selection, find_invocations, select_operations
 from quorumquake.reports.node_logs import NodeLogs
@@ -33,7 +33,7 @@ _IN_WINDOWS: Final = 40_000  # that are kept of a longer history
 _READ_BYTES: Final = 250_000_000  # of the history, which bounds the time and the memory for wide operations
 _OF_LOGS: Final = 0.06  # their share of the room
 _OF_QUOTED_LOGS: Final = 0.15  # the share that is left to the text of the page, if that quotes logs
-_PER_OPERATION, _PER_KEY = 30, 0.55  # bytes that an operation usually takes in the index and in the lives of its keys
+_PER_OPERATION, _PER_KEY = 30, 0.55  # bytes that an operation usually takes in the index and for each of its keys
 _SAMPLE: Final = 300  # operations
 
 
@@ -119,7 +119,7 @@ def _describe(
             exact = _exact_times(scene, invocation, completion) if scene.timed else {}
             entries.append(Entry(invocation, last, indices[-1], keys, trace.id if trace else "", exact))
         details.add(entries)
-    lives, first_keys = pack_lives(accesses.lives.values())
+    versions, first_keys = pack_versions(accesses.histories.values())
     numbers = {at: number for number, at in enumerate(begins.tolist()) if at in named}
     notes = list(scene.notes)
     if details.shortened_to:
@@ -139,11 +139,11 @@ def _describe(
         **scene.describe_processes(begins, extras.threads),
         "incidents": scene.describe_incidents(numbers),
         "proofs": scene.describe_proofs(numbers),
-        "keys": accesses.lives.names(),
+        "keys": accesses.histories.names(),
         "firstKeys": first_keys,
         "blockOps": BLOCK_OPS,
     }
-    return index, [*details.blocks, *lives]
+    return index, [*details.blocks, *versions]
 
 
 def _exact_times(scene: Scene, invocation: Op, completion: Op | None) -> dict[str, str]:

@@ -183,7 +183,7 @@ def test_values_of_any_shape_are_accepted():
             f, ext = draw.choice([usual[0], "read", "cas", "readback"]), {name: draw.choice(odd) for name in noted}
             values = [draw.choice([draw.choice(odd), draw.choices(odd, k=2)]) for _ in range(2)]
             accesses.add(number, Op(0, 0, 0, "invoke", f, values[0]), Op(1, 0, 0, "ok", f, values[1], ext=ext))
-        assert all(life.tell()[1] for life in accesses.lives.values())
+        assert all(versions.rows()[1] for versions in accesses.histories.values())
 
 
 def test_a_long_history_keeps_whole_windows_and_every_operation_of_a_proof(monkeypatch):

@@ -9,7 +9,7 @@ import pytest
 from quorumquake.checkers.graph import causes, clocks, visibility
 from quorumquake.checkers.graph.dsg import Edges, Intervals
 from quorumquake.checkers.graph.levels import process_edges
-from quorumquake.checkers.graph.reach import Reach, greatest_before
+from quorumquake.checkers.graph.reachability import Reachability, greatest_before
 from quorumquake.checkers.models import (
     READ_ATOMIC,
     SESSION_READ_ATOMIC,
@@ -206,4 +206,4 @@ def test_the_first_source_that_reaches_each_vertex(seed):
             if expected[vertex := left.pop()] < 0:
                 expected[vertex] = place
                 left += [b for a, b in edges if a == vertex]
-    assert Reach(size, [Edges(source, target)]).first(np.array(sources, np.int64)).tolist() == expected
+    assert Reachability(size, [Edges(source, target)]).first(np.array(sources, np.int64)).tolist() == expected

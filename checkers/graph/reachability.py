@@ -33,10 +33,10 @@ def greatest_before(values: Longs, edges: Edges) -> Longs:
         going = np.flatnonzero(has_risen.take(source))
         start, end = source[going], target[going]
     order = np.argsort(-values, kind="stable")
-    return values[order[Reach(len(values), [edges]).first(order)]]
+    return values[order[Reachability(len(values), [edges]).first(order)]]
 
 
-class Reach:
+class Reachability:
     """A graph for many such searches."""
 
     def __init__(self, size: int, parts: Sequence[Edges]) -> None:
