@@ -7,9 +7,11 @@ Most workloads note in ``ext`` which version of each key a transaction read, at 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
+
+from quorumquake.harness.core.op import Op
 
 Key = int | str
 
@@ -67,6 +69,27 @@ def read_timestamp(notes: Mapping[str, Any]) -> int | None:
     if locked_at := notes.get("for_update_ts"):
         return locked_at if notes.get("commit_ts") else None
     return notes.get("start_ts")
+
+
+class Record(NamedTuple):
+    """An account as an operation of the bank read or wrote it."""
+
+    account: int
+    balance: int
+    version: int
+    writer: int
+    previous: int
+
+
+def is_record(value: Any) -> bool:
+    """Return whether a value has the form of a ``Record``."""
+    return type(value) is list and len(value) == 5 and {*map(type, value)} == {int}
+
+
+def records_of(op: Op, access: str) -> list[Record]:
+    """Return the records that any operation has under ``read`` or ``write``; those of another form are left out."""
+    found = op.value.get(access) if isinstance(op.value, dict) else None
+    return [Record(*each) for each in found if is_record(each)] if isinstance(found, list) else []
 
 
 def accounts_read(value: Mapping[str, Any]) -> list[tuple[int, int]]:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final
 
 import msgspec
 
+from quorumquake.checkers.seen import Record, records_of
 from quorumquake.checkers.txn.explain import micro_op_text
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.text import ELLIPSIS, instant, period, printable
@@ -17,16 +18,6 @@ from quorumquake.reports.traces import NO_TRACES, Trace, Traces
 _FACTS: Final = 6
 _ARROW: Final = "\N{RIGHTWARDS ARROW}"
 _VIA: Final = {"batch_get": "batch get", "old-snapshot": "old snapshot"}
-
-
-class Record(NamedTuple):
-    """An account as an operation of the bank read or wrote it."""
-
-    account: int
-    balance: int
-    version: int
-    writer: int
-    previous: int
 
 
 class OpView(msgspec.Struct):
@@ -80,7 +71,7 @@ def views(history: History, indices: Iterable[int], traces: Traces = NO_TRACES) 
             other = int(history.pair[position])
             begin, end = (other, position) if 0 <= other < position else (position, other)
             pairs.setdefault(begin, (history.op(begin), history.op(end) if end >= 0 else None))
-    written = frozenset(record.account for _, done in pairs.values() if done for record in _records(done, "write"))
+    written = frozenset(record.account for _, done in pairs.values() if done for record in records_of(done, "write"))
     found = [_view(history, *pair, written, traces.find(*pair)) for pair in pairs.values()]
     return {op.index: op for op in found}
 
@@ -136,8 +127,8 @@ def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
         return facts if len(facts) <= _FACTS else [*facts[: _FACTS - 1], f"and {len(facts) - _FACTS + 1} more"]
     if requests := (op.ext or {}).get("requests"):
         return [_request(invocation.time, *request) for request in requests]
-    read = {record.account: record for record in _records(op, "read")}
-    wrote = {record.account: record for record in _records(op, "write")}
+    read = {record.account: record for record in records_of(op, "read")}
+    wrote = {record.account: record for record in records_of(op, "write")}
     if wrote:
         return [_change(account, read.get(account), wrote.get(account)) for account in sorted(read | wrote)][:_FACTS]
     if read:
@@ -150,16 +141,6 @@ def _request(began: int, sent: int, answered: int, status: int, line: str) -> st
     """Say when a client sent a request to a service, and how it was answered."""
     took = f"after {(answered - sent) / SECOND:.3g} s"
     return f"{line} at {instant(began + sent)}: {f'answered with {status}' if status else 'gave up'} {took}"
-
-
-def _records(op: Op, key: str) -> list[Record]:
-    """The records that a transaction of the bank read or wrote; those of another form are left out."""
-    found = op.value.get(key) if isinstance(op.value, dict) else None
-    return [Record(*item) for item in found if _is_record(item)] if isinstance(found, list) else []
-
-
-def _is_record(item: Any) -> bool:
-    return isinstance(item, list) and len(item) == 5 and all(type(number) is int for number in item)
 
 
 def _of_read(seen: Sequence[Record], written: frozenset[int]) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final
 
-from quorumquake.checkers.seen import SeenTxn
+from quorumquake.checkers.seen import SeenTxn, is_record, records_of
 from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.op import INFO, OK, READBACK, Op
 from quorumquake.harness.core.text import ELLIPSIS, count, printable
@@ -47,7 +47,7 @@ class Accesses:
     def _detect(self, calls: Sequence[Call]) -> Callable[[Op, Op], None]:
         begun, ended = [op for op, _ in calls], [op for _, op in calls if op]
         names = {op.f for op in begun}
-        if any(_is_record(record) for op in ended for record in _field(op, "read")):
+        if any(records_of(op, "read") for op in ended):
             return self._bank
         if any(op.value for op in begun) and all(is_transaction(op.value) for op in begun):
             return self._transaction
@@ -87,23 +87,23 @@ class Accesses:
 
     def _bank(self, invocation: Op, last: Op) -> None:
         op, used = self._op, self._used
-        for record in _field(last, "read"):
+        for record in _items(last.value.get("read")) if isinstance(last.value, dict) else ():
             try:  # most records of a wide read were seen before
                 key, readers = self._records[tuple(record)]
             except (KeyError, TypeError):
-                if not _is_record(record):
+                if not is_record(record):
                     continue
                 history, version = self._account(record)
                 history.ranks[version] = version[0]
                 key, readers = self._records[tuple(record)] = history.number, history.readers[version]
             used[key] = None
             readers.append(op)
-        for record in filter(_is_record, _field(last, "write")):
+        for record in records_of(last, "write"):
             history, version = self._account(record)
             self._write(history, version, version[0], history.texts[version])
         self._name(_accounts(invocation))
 
-    def _account(self, record: list[int]) -> tuple[VersionHistory, tuple[int, int, int]]:
+    def _account(self, record: Sequence[int]) -> tuple[VersionHistory, tuple[int, int, int]]:
         account, balance, number, writer, _ = record
         history, version = self._use(account), (number, writer, balance)
         history.order = Order.NUMBERS
@@ -238,15 +238,6 @@ def _has_key(op: Op) -> bool:
 def is_transaction(value: Any) -> bool:
     """Return whether the value is a list of micro-operations."""
     return isinstance(value, list) and all(micro_op_name(step) in ("r", "w", "append") for step in value)
-
-
-def _field(op: Op, name: str) -> list[Any]:
-    return _items(op.value.get(name)) if isinstance(op.value, dict) else []
-
-
-def _is_record(value: Any) -> bool:
-    """Whether it is an account as an operation of the bank read or wrote it."""
-    return type(value) is list and len(value) == 5 and {*map(type, value)} == {int}
 
 
 def _accounts(op: Op) -> list[Any]:
