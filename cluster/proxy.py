@@ -1,6 +1,6 @@
 """A TCP proxy on the loopback interface that delays, holds and cuts the connections of the harness's own clients.
 
-It does not look at the bytes, so it works with every protocol, also under TLS. ``nemesis.connection_faults`` learns
+It does not look at the bytes, so it works with every protocol, also under TLS. ``nemesis.client_faults`` learns
 from the clients when a commit is on its way.
 """
 

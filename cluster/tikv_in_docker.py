@@ -21,7 +21,6 @@ from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import locality, remote
-from quorumquake.cluster.hosts.docker.disk_folders import folder_of
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.helper import try_commands
 from quorumquake.cluster.hosts.docker.host import DockerHost, HostSpec, find_events
@@ -30,6 +29,7 @@ from quorumquake.cluster.hosts.docker.objects import (
     FoundCluster,
     create_network,
     find_cluster,
+    folder_of,
     new_name,
     remove_cluster,
 )
@@ -42,7 +42,7 @@ from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec, config_of
-from quorumquake.cluster.tikv.membership import drain_store, wait_for_store
+from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags

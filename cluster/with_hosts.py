@@ -8,14 +8,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, ignore_step
+from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile, read_hosts
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
-from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.cluster.tikv.pd_operations import PdFaults
-from quorumquake.cluster.tikv.profile import TikvProfile
+from quorumquake.cluster.tikv.readiness import TikvProfile
 from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.server_exits import ServerExit

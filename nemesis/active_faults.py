@@ -7,12 +7,13 @@ undone in the end, whatever fails or is cancelled in between.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.effects import (
@@ -29,7 +30,6 @@ from quorumquake.nemesis.effects import (
     reconcile,
     timeout_s,
 )
-from quorumquake.nemesis.strobe import Strobe
 
 _OF_NODES: Final = ("process", *CLOCKS, *DISKS, "membership")  # the kinds of resources that belong to a node
 
@@ -239,3 +239,47 @@ async def _all_evidence(parts: Sequence[tuple[str, Coroutine[Any, Any, Evidence]
     """Run all coroutines to their end, then combine their evidence or raise the first error."""
     results = await all_of(part for _, part in parts)
     return merge_evidence([(name, result) for (name, _), result in zip(parts, results, strict=True)])
+
+
+class Strobe:
+    """Switches a node's wall clock between true and wrong time until it is stopped.
+
+    Attributes:
+        effect: the skew, with its period.
+        flips: how often it has switched the clock.
+        error: the first error that kept it from switching the clock; empty if there was none.
+    """
+
+    def __init__(self, faults: Faults, effect: Skewed, must_rest: Callable[[], bool]) -> None:
+        self.effect = effect
+        self.flips = 0
+        self.error = ""
+        self._faults = faults
+        self._must_rest = must_rest
+        self._stopped = asyncio.Event()
+        self._task = asyncio.get_running_loop().create_task(self._run())
+
+    async def _run(self) -> None:
+        effect = self.effect
+        while not await self._stopped_within(effect.period_ns):
+            if self._must_rest():
+                continue
+            try:
+                await self._faults.skew(effect.node, effect.offset_ns if self.flips % 2 else 0)
+            except Exception as error:  # noqa: BLE001 (the next flip may succeed)
+                if self._stopped.is_set() or not self._must_rest():  # else another fault holds it
+                    self.error = self.error or f"{type(error).__name__}: {error}"
+            else:
+                self.flips += 1
+
+    async def _stopped_within(self, period_ns: int) -> bool:
+        try:
+            async with asyncio.timeout(period_ns / SECOND):
+                return await self._stopped.wait()
+        except TimeoutError:
+            return False
+
+    async def stop(self) -> None:
+        """Wait for a flip that is under way, and end."""
+        self._stopped.set()
+        await self._task

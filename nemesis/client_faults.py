@@ -1,13 +1,15 @@
-"""Faults that only the clients suffer: a deadline in the middle of a commit, and the loss of a store or of PD."""
+"""Faults that only the clients suffer: commit deadlines, the loss of a store or of PD, and broken connections."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import itertools
+from abc import abstractmethod
 from typing import Final, Protocol, cast
 
-from quorumquake.cluster.api import CUT_OFF_CLIENTS, HURRY_COMMITS, Evidence
+from quorumquake.cluster.api import CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS, Evidence
+from quorumquake.cluster.proxy import Direction, Proxy
 from quorumquake.harness.core.op import COMMIT_DEADLINE_US, Op, transactions_in
 from quorumquake.nemesis.effects import Unreachable
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault
@@ -18,7 +20,13 @@ from quorumquake.nemesis.targets import Plan, find_available_targets
 # commits that have become faster.
 PERCENTS: Final = (80, 95, 65, 90, 75, 100, 50, 85, 70, 25)
 EXPIRED: Final = 2  # commits that one fault ends
-PATIENCE_S: Final = 4.0
+HURRY_S: Final = 4.0  # for them
+
+DELAY_S: Final = 0.02  # longer than an announcement takes
+SETTLE_S: Final = 0.1  # for data to reach the proxy
+PATIENCE_S: Final = 2.0  # for a commit, or for its reply
+LATE_S: Final = 0.5
+STALL_S: Final = 1.5
 
 
 class HurriedClients(Protocol):
@@ -44,13 +52,13 @@ class CommitDeadline(InstantFault):
         percents = itertools.islice(itertools.cycle(PERCENTS), plan["id"] % len(PERCENTS), None)
         hurried, expired = 0, []
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(HURRY_S):
                 while len(expired) < EXPIRED:
                     notes = transactions_in(await clients.hurry(next(percents)))
                     hurried += 1
                     expired += [each[COMMIT_DEADLINE_US] for each in notes if COMMIT_DEADLINE_US in each]
         if not expired:
-            raise NotApplicable(f"no commit reached its deadline within {PATIENCE_S:g} s")
+            raise NotApplicable(f"no commit reached its deadline within {HURRY_S:g} s")
         return [], Evidence(verified=True, measured={"hurried": hurried, "expired_us": expired})
 
 
@@ -72,3 +80,91 @@ class ClientPartition(LastingFault):
         if not routes.keys() >= set(targets):
             raise NotApplicable(f"the clients do not reach {', '.join(targets)} through the proxy")
         return Injection(targets, [Unreachable(tuple(targets))])
+
+
+class _ConnectionFault(InstantFault):
+    """Disturbs the connections while a commit is on its way.
+
+    The proxy delays all requests a little, until a client announces a commit. That commit is then inside the proxy,
+    which holds it. The kinds differ in what becomes of it.
+    """
+
+    wording = ("broken connection", "broken connections")
+    needs = (CUT_CONNECTIONS,)
+    real_ms = 1_000
+
+    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
+        """Catch a commit in the proxy, and disturb it."""
+        proxy, clients = situation.proxy, situation.clients
+        if proxy is None or clients is None:
+            raise NotApplicable("the clients do not connect through the proxy")
+        async with proxy.turn:
+            with proxy.healing():
+                proxy.requests.delay_s = DELAY_S
+                try:
+                    async with asyncio.timeout(PATIENCE_S):
+                        await clients.next_commit()
+                except TimeoutError:
+                    raise NotApplicable(f"no client committed within {PATIENCE_S:g} s") from None
+                measured = {"request_bytes": await _catch(proxy.requests), **await self.disturb(proxy)}
+        return [], Evidence(verified=all(measured.values()), measured=measured)
+
+    @abstractmethod
+    async def disturb(self, proxy: Proxy) -> dict[str, int]:
+        """Act while the proxy holds the commit. Return measurements, which are 0 if the fault had no effect."""
+
+
+async def _catch(direction: Direction) -> int:
+    """Hold the data of one direction until some waits; return the number of bytes."""
+    direction.hold()
+    for _ in range(round(PATIENCE_S / SETTLE_S)):
+        await asyncio.sleep(SETTLE_S)
+        if direction.waiting:
+            break
+    return direction.waiting
+
+
+class LostCommit(_ConnectionFault):
+    """The connections break before the commit reaches the server."""
+
+    kind = "lost-commit"
+
+    async def disturb(self, proxy: Proxy) -> dict[str, int]:
+        """Cut both sides."""
+        return {"connections_cut": proxy.cut()}
+
+
+class LostReply(_ConnectionFault):
+    """The server commits, but the connections break before its reply arrives."""
+
+    kind = "lost-reply"
+
+    async def disturb(self, proxy: Proxy) -> dict[str, int]:
+        """Deliver the commit, and cut when the server has answered."""
+        proxy.requests.release()
+        return {"reply_bytes": await _catch(proxy.replies), "connections_cut": proxy.cut()}
+
+
+class LateCommit(_ConnectionFault):
+    """The commit reaches the server after its client has lost the connection."""
+
+    kind = "late-commit"
+
+    async def disturb(self, proxy: Proxy) -> dict[str, int]:
+        """Cut the side of the clients, and wait."""
+        cut = proxy.cut(only_clients=True)
+        await asyncio.sleep(LATE_S)
+        return {"connections_cut": cut}
+
+
+class Stall(_ConnectionFault):
+    """Nothing flows for a while, and the committing transaction keeps its locks."""
+
+    kind = "stall"
+    wording = ("stalled connection", "stalled connections")
+
+    async def disturb(self, proxy: Proxy) -> dict[str, int]:
+        """Hold both directions."""
+        proxy.replies.hold()
+        await asyncio.sleep(STALL_S)
+        return {"stalled_bytes": proxy.requests.waiting + proxy.replies.waiting}

@@ -12,14 +12,12 @@ from quorumquake.harness.config.option_types import NONE
 from quorumquake.harness.core.errors import EnvironmentFailure, unknown_name
 from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, RegionTransfer, Shuffle, Split
-from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline
+from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline, LateCommit, LostCommit, LostReply, Stall
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
-from quorumquake.nemesis.connection_faults import LateCommit, LostCommit, LostReply, Stall
 from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow, DiskStall, PowerLoss, StorePowerLoss
-from quorumquake.nemesis.distance_faults import Delay, ZoneLoss
 from quorumquake.nemesis.fault import Fault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
-from quorumquake.nemesis.network_faults import Degrade, Partition
+from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLoss
 from quorumquake.nemesis.own_faults import Own, is_own
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
 from quorumquake.nemesis.situation import Topology

@@ -20,8 +20,7 @@ from quorumquake.cluster.api import (
 from quorumquake.cluster.hosts.clocks import TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks
 from quorumquake.cluster.hosts.exits import Events
-from quorumquake.cluster.hosts.host import Host
-from quorumquake.cluster.hosts.profile import ServerProfile
+from quorumquake.cluster.hosts.host import Host, ServerProfile
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.linux.network import NodeNetworks, TryCommands
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from quorumquake.cluster.hosts.profile import ServerProfile
+from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.server_exits import DISK_FULL, NO_RESOURCES, Cause, ServerExit
 

@@ -1,8 +1,10 @@
-"""A way to reach a node. CONTRIBUTING.md shows how to add one."""
+"""A way to reach a node, and what is known about its server. CONTRIBUTING.md shows how to add both."""
 
 from __future__ import annotations
 
-from typing import Final, Literal, Protocol
+import re
+from collections.abc import Sequence
+from typing import ClassVar, Final, Literal, Protocol
 
 import msgspec
 
@@ -56,3 +58,38 @@ class Host(Machine, Protocol):
             EnvironmentFailure: the node cannot be reached, or refuses.
         """
         ...
+
+
+class ServerProfile:
+    """What the harness has to know about a kind of server. This class fits any server; a subclass knows more.
+
+    Attributes:
+        panic: finds the line of a log at which a crash begins; here those of Rust and Go.
+    """
+
+    panic: ClassVar[re.Pattern[str]] = re.compile(
+        r"^thread '.*' panicked at|^panic: |^fatal error: |^SIG(?:SEGV|BUS|FPE|ILL|ABRT): "
+    )
+
+    def has_served(self, log: Sequence[str]) -> bool:
+        """Return whether the log shows that the server had completed its start."""
+        del log
+        return False
+
+    def gave_up(self, log: Sequence[str]) -> bool:
+        """Return whether the log shows that the server gave up its start, even if it had opened its port."""
+        del log
+        return False
+
+    async def is_up(self, role: str, host_port: str) -> bool:
+        """Return whether a server that accepts connections has completed its start. Asked only in doubt."""
+        del role, host_port
+        return True
+
+    async def may_start(self, role: str) -> bool:
+        """Return whether the other servers are ready for one of this role to start."""
+        del role
+        return True
+
+    async def before_order(self, node: str, order: Order) -> None:
+        """Prepare for an order to a server. A fault waits for this, so it must be short."""

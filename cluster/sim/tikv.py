@@ -15,7 +15,7 @@ from quorumquake.cluster.sim.peer import DEEP_RAFT_CONFIG, RAFT_CONFIG, Peer, Re
 from quorumquake.cluster.sim.raft import RaftNode
 from quorumquake.cluster.sim.raft_messages import Message
 from quorumquake.cluster.sim.region_machine import SplitEntry
-from quorumquake.cluster.sim.resolved_ts import Resolver
+from quorumquake.cluster.sim.replica_reads import Resolver
 from quorumquake.harness.core.reach import ELECTIONS
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 

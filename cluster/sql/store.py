@@ -15,9 +15,8 @@ from quorumquake.cluster.api.errors import RefusedByServer, UnavailableBeforeCom
 from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql import claims
 from quorumquake.cluster.sql.connection import Connection, SqlError
-from quorumquake.cluster.sql.dialects import Begin, Dialect, Mysql, Postgresql
+from quorumquake.cluster.sql.dialects import Begin, Dialect, Mysql, Postgresql, Tidb
 from quorumquake.cluster.sql.drivers import connect
-from quorumquake.cluster.sql.tidb import Tidb
 from quorumquake.cluster.sql.transactions import Lease, OneStatement, SeveralStatements, SqlTxn, sources_of
 from quorumquake.harness.core.user_errors import OperationError
 

@@ -1,14 +1,17 @@
-"""Waits until a new cluster serves, and distributes its regions."""
+"""How PD and TiKV start and crash. Waits until a new cluster serves, and distributes its regions."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from quorumquake.cluster.hosts.host import Order, ServerProfile
 from quorumquake.cluster.hosts.tunnels import knock
+from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, until
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -19,6 +22,8 @@ STABLE_S: Final = 1.0  # without a change of the regions: a new cluster first sp
 STUCK_S: Final = 15.0  # without a change of the regions, before the disks are suspected; stores report every 10 s
 _KNOCK_S: Final = 3.0
 _PAUSE_S: Final = 0.2
+
+_LAST_LINES: Final = 50  # other threads go on logging for a moment
 
 
 async def wait_for_leader(api: PdApi, addresses: Sequence[str], check_alive: Callable[[], Awaitable[None]]) -> None:
@@ -136,3 +141,41 @@ async def spread_leaders(api: PdApi, keys: Sequence[bytes]) -> None:
         return moves
 
     await until(move_leaders, lambda moves: not moves, SPREAD_S)  # PD refuses while a region is moving
+
+
+class TikvProfile(ServerProfile):
+    """The profile of both servers."""
+
+    # TiKV logs a panic as [FATAL] with a backtrace and exits with 1. PD logs it as [FATAL] [panic], or leaves it to Go,
+    # which prints "panic: " and exits with 2. [FATAL] alone can be an error such as a wrong configuration.
+    panic = re.compile(
+        r"\[FATAL\].*\[backtrace="
+        r'|"level":"FATAL".*"backtrace":'
+        r'|\[FATAL\] \[[^]]*\] \["?panic"?\]'
+        f"|{ServerProfile.panic.pattern}"
+    )
+
+    def __init__(self, api: PdApi, meter: StoreMeter | None = None) -> None:
+        self._api = api
+        self._meter = meter
+
+    def has_served(self, log: Sequence[str]) -> bool:
+        """TiKV logs these words, and so does PD's etcd."""
+        return any("ready to serve" in line for line in log)
+
+    def gave_up(self, log: Sequence[str]) -> bool:
+        """PD opens most of its files only after its etcd serves."""
+        return any("run server failed" in line for line in log[-_LAST_LINES:])
+
+    async def is_up(self, role: str, host_port: str) -> bool:
+        """PD's port is that of its etcd."""
+        return role != "pd" or await self._api.is_up(host_port)
+
+    async def may_start(self, role: str) -> bool:
+        """TiKV panics if it starts while PD has no leader ("failed to get timestamp from PD")."""
+        return role == "pd" or bool(await self._api.leader())
+
+    async def before_order(self, node: str, order: Order) -> None:
+        """The metrics of a store end with its process."""
+        if self._meter is not None:
+            await self._meter.before_order(node, order)

@@ -16,7 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.hosts.server import Server
+from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv.pd_api import PdError, until

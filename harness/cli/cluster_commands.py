@@ -7,10 +7,9 @@ import contextlib
 from pathlib import Path
 from typing import Any
 
-from quorumquake.cluster.hosts.docker.disk_folders import clusters_with_disks
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.locality import shares_machine
-from quorumquake.cluster.hosts.docker.objects import FoundCluster, find_clusters, remove_cluster
+from quorumquake.cluster.hosts.docker.objects import FoundCluster, clusters_with_disks, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import lock_cluster, remove_abandoned_folders
 from quorumquake.cluster.hosts.docker.remote import require_unlocked
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned, layout_of

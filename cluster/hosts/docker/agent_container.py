@@ -17,9 +17,8 @@ import docker.errors
 import docker.types
 
 from quorumquake.cluster.hosts.docker import agent
-from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
-from quorumquake.cluster.hosts.docker.helper_image import ensure_helper_image
-from quorumquake.cluster.hosts.docker.labels import HELPER_PART, PART
+from quorumquake.cluster.hosts.docker.engine import HELPER_PART, PART, Engine, remove_container
+from quorumquake.cluster.hosts.docker.images import ensure_helper_image
 from quorumquake.cluster.linux.machine import COMMAND_S, NOT_INSTALLED, CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 

@@ -21,6 +21,19 @@ T = TypeVar("T")
 TIMEOUT_S: Final = 60
 CONNECTIONS: Final = 32  # so that slow calls do not block others
 
+# The labels of all our objects. `quorumquake cluster clean` and `down` find them by the first one.
+CLUSTER: Final = "quorumquake.cluster"
+NODE: Final = "quorumquake.node"
+ROLE: Final = "quorumquake.role"
+PART: Final = "quorumquake.part"  # one of the three below
+OPTIONS: Final = "quorumquake.options"  # of the network: the options of the cluster, as JSON
+OWNER: Final = "quorumquake.owner"  # of the network: the process that created it
+STAYS: Final = "quorumquake.stays"  # of the network: not empty if the cluster may outlive that process
+
+NETWORK_PART: Final = "network"
+SERVER_PART: Final = "server"
+HELPER_PART: Final = "helper"  # see helper.py
+
 
 class Engine:
     """A connection to the engine of ``DOCKER_HOST``, or else of the current context.

@@ -22,9 +22,8 @@ from typing import Any, Final, TypeVar
 import docker.errors
 
 from quorumquake.cluster.api import ASPECTS, Capability
-from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, NODE, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
-from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, NODE, PART
 from quorumquake.cluster.hosts.docker.ownership import temporary_folder
 from quorumquake.cluster.linux import netns
 from quorumquake.cluster.linux.clock.clocks import ProcessClocks

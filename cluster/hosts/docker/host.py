@@ -16,13 +16,21 @@ import docker.errors
 import docker.types
 import msgspec
 
-from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.disks import NodeDisk
+from quorumquake.cluster.hosts.docker.engine import (
+    CLUSTER,
+    NETWORK_PART,
+    NODE,
+    PART,
+    ROLE,
+    SERVER_PART,
+    Engine,
+    remove_container,
+)
 from quorumquake.cluster.hosts.docker.helper import HelpedNamespace
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, tar_archive
-from quorumquake.cluster.hosts.docker.labels import CLUSTER, NETWORK_PART, NODE, PART, ROLE, SERVER_PART
 from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
-from quorumquake.cluster.hosts.node_disk import NodeDisk
 from quorumquake.cluster.hosts.tunnels import PROXY_VARIABLES
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.cluster.linux.netns import Namespace, is_privileged

@@ -1,20 +1,23 @@
-"""The images of a cluster: pulled if they are missing, except the pause image, which is built here."""
+"""The images of a cluster and of its helper containers: pulled if they are missing, or built here."""
 
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import io
+import os
 import platform
 import struct
+import sys
 import tarfile
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import docker.errors
 import msgspec
 
-from quorumquake.cluster.hosts.docker.engine import Engine, explanation, remove_container
-from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, PART
+from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, PART, Engine, explanation, remove_container
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 ANSWER_S: Final = 30  # for a short program to end
@@ -38,6 +41,11 @@ _CODE: Final = {
 _ALIASES: Final = {"amd64": "x86_64", "arm64": "aarch64"}
 _LOAD_ADDRESS: Final = 0x400000
 _HEADERS: Final = 64 + 56
+
+# The image for helper containers that cannot borrow the programs of this machine.
+VARIABLE: Final = "QUORUMQUAKE_HELPER_IMAGE"
+DOCKERFILE: Final = Path(__file__).with_name("helper.Dockerfile")
+_BUILD_S: Final = 600  # without any output
 
 
 async def ensure_images(engine: Engine, images: Sequence[str], advice: str) -> None:
@@ -114,8 +122,7 @@ def ensure_pause_image(engine: Engine) -> None:
     Raises:
         EnvironmentFailure: it cannot be built.
     """
-    with contextlib.suppress(docker.errors.NotFound):
-        engine.call_blocking(engine.api.inspect_image, PAUSE_IMAGE)
+    if _exists(engine, PAUSE_IMAGE):
         return
     machine = str(engine.call_blocking(engine.api.version).get("Arch", ""))
     answer = engine.call_blocking(
@@ -125,10 +132,8 @@ def ensure_pause_image(engine: Engine) -> None:
         tag=PAUSE_TAG,
         changes=[f'ENTRYPOINT ["{PAUSE_PROGRAM}"]'],
     )
-    try:
-        engine.call_blocking(engine.api.inspect_image, PAUSE_IMAGE)
-    except docker.errors.NotFound:
-        raise EnvironmentFailure(f"the pause image cannot be built: {answer}") from None
+    if not _exists(engine, PAUSE_IMAGE):
+        raise EnvironmentFailure(f"the pause image cannot be built: {answer}")
 
 
 def pause_archive(machine: str = "") -> bytes:
@@ -163,3 +168,52 @@ def _pause_program(machine: str) -> bytes:
     # One segment: loaded, readable, executable.
     segment = struct.pack("<IIQQQQQQ", 1, 5, 0, _LOAD_ADDRESS, _LOAD_ADDRESS, size, size, 0x10000)
     return header + segment + code
+
+
+def ensure_helper_image(engine: Engine) -> str:
+    """Return the name of an image with bash, coreutils, curl, iproute2, iptables and python3. Blocks.
+
+    That is the image that ``QUORUMQUAKE_HELPER_IMAGE`` names, which is pulled if it is missing. Without the variable,
+    the engine builds ``helper.Dockerfile`` once.
+
+    Raises:
+        EnvironmentFailure: it cannot be pulled or built.
+    """
+    recipe, own = DOCKERFILE.read_bytes(), os.environ.get(VARIABLE)
+    image = own or f"quorumquake/helper:{hashlib.sha256(recipe).hexdigest()[:12]}"
+    if _exists(engine, image):
+        return image
+    sys.stderr.write(f"{'pulling' if own else 'building'} the image {image}, only this once ...\n")
+    reason = engine.call_blocking(_obtain, engine, image, None if own else recipe)
+    if _exists(engine, image):
+        return image
+    if own:
+        raise EnvironmentFailure(f"the image {own} is missing and cannot be pulled ({reason}): correct {VARIABLE}")
+    raise EnvironmentFailure(
+        f"the engine cannot build the image for helper containers ({reason}): "
+        f"build {DOCKERFILE} elsewhere, and set {VARIABLE} to that image"
+    )
+
+
+def _exists(engine: Engine, image: str) -> bool:
+    try:
+        engine.call_blocking(engine.api.inspect_image, image)
+    except docker.errors.NotFound:
+        return False
+    return True
+
+
+def _obtain(engine: Engine, image: str, recipe: bytes | None) -> str:
+    """Build the image, or pull it if there is no recipe; return the engine's complaint."""
+    api = engine.api
+    try:
+        if recipe is None:
+            steps = api.pull(image, stream=True, decode=True)
+        else:
+            steps = api.build(
+                fileobj=io.BytesIO(recipe), tag=image, rm=True, forcerm=True, decode=True, timeout=_BUILD_S
+            )
+        complaints = [step["errorDetail"].get("message", "") for step in steps if "errorDetail" in step]
+    except docker.errors.APIError as error:
+        return explanation(error)
+    return " ".join(" ".join(complaints).split())

@@ -17,9 +17,8 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.api import Capability
-from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
-from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, PART
 
 NEEDS_THIS_MACHINE: Final = Capability(False, "the Docker engine does not share this machine's processes and network")
 

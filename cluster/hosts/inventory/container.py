@@ -26,14 +26,19 @@ from docker.types import Mount
 
 from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
 from quorumquake.cluster.hosts.docker.helper import HOST_PATHS
-from quorumquake.cluster.hosts.docker.helper_image import VARIABLE, ensure_helper_image
-from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, VARIABLE, ensure_helper_image, ensure_pause_image
 from quorumquake.cluster.hosts.docker.locality import own_socket, shares_machine
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.inventory.file import NodeEntry
 from quorumquake.cluster.hosts.inventory.lease import APPLY_S, JobExists, Lease, LeasedJob
-from quorumquake.cluster.hosts.inventory.log_files import FOUND_FOR, merge_logs
-from quorumquake.cluster.hosts.inventory.node import LOG_BYTES, UNKNOWN_EXIT, InventoryHost, ProcessState
+from quorumquake.cluster.hosts.inventory.node import (
+    FOUND_FOR,
+    LOG_BYTES,
+    UNKNOWN_EXIT,
+    InventoryHost,
+    ProcessState,
+    merge_logs,
+)
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 

@@ -1,14 +1,19 @@
-"""The base of all hosts of an inventory: orders are jobs with a lease, and polling the state detects exits."""
+"""The base of all hosts of an inventory: orders are jobs with a lease, and polling the state detects exits.
+
+The log files count too: PD and TiKV write a panic there, and neither to the journal nor to the engine.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import re
 import shutil
 import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
@@ -22,6 +27,11 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 UNKNOWN_EXIT: Final = -1  # the server has started again, and nothing says how it had ended
 LOG_BYTES: Final = 50_000_000  # of each log, at one time
 _TIME: Final = re.compile(rb"^\d{4}-\d\d-\d\dT\S+ ", re.MULTILINE)
+
+FOUND_FOR: Final = ("pd", "tikv")  # the roles whose log files the harness finds by itself
+
+_IN_JOURNAL: Final = re.compile(r"(\d+\.\d+) \S+ \S+: (.*)")
+_OF_TIKV: Final = re.compile(r'(?:\[|\{"time":")(\d{4})/(\d\d)/(\d\d) ([\d:.]+) ([+-]\d\d:\d\d)')
 
 
 class ProcessState(NamedTuple):
@@ -185,3 +195,22 @@ class InventoryHost(ABC):
     @abstractmethod
     async def end_job(self, name: str) -> None:
         """See ``RunsJobs``."""
+
+
+def merge_logs(logs: Iterable[str], now: float) -> bytes:
+    """Return the lines of journals and files in the order of their times, each after its time."""
+    lines = sorted((line for log in logs for line in _timed(log, now)), key=lambda line: line[0])
+    return "".join(f"{at.isoformat()} {text}\n" for at, text in lines).encode()
+
+
+def _timed(log: str, now: float) -> Iterator[tuple[datetime, str]]:
+    """Give each line its time; one without gets that of the line before, or else ``now``."""
+    at = datetime.fromtimestamp(now, UTC)
+    for line in log.splitlines():
+        text = line
+        if found := _IN_JOURNAL.match(line):
+            at, text = datetime.fromtimestamp(float(found[1]), UTC), found[2]
+        elif found := _OF_TIKV.match(line):
+            with contextlib.suppress(ValueError):
+                at = datetime.fromisoformat(found.expand(r"\1-\2-\3T\4\5"))
+        yield at, text

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
+from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import DOCKER, HostsFile, NodeEntry
 from quorumquake.cluster.hosts.inventory.lease import LEASE_S, JobExists, Lease, LeasedJob
 from quorumquake.cluster.hosts.inventory.network import PortNetworks, has_rules, remove_rules, why_no_network_faults
@@ -16,7 +17,6 @@ from quorumquake.cluster.hosts.inventory.node import InventoryHost
 from quorumquake.cluster.hosts.inventory.servers import InventoryServers
 from quorumquake.cluster.hosts.inventory.ssh import Ssh
 from quorumquake.cluster.hosts.inventory.systemd import SystemdHost
-from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import all_of
 

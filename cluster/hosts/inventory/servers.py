@@ -15,10 +15,10 @@ from typing import Final
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.lease import APPLY_S, Lease
 from quorumquake.cluster.hosts.inventory.node import InventoryHost
-from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure

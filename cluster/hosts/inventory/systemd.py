@@ -14,8 +14,14 @@ from typing import Final
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.inventory.file import NodeEntry
 from quorumquake.cluster.hosts.inventory.lease import APPLY_S, JobExists, LeasedJob
-from quorumquake.cluster.hosts.inventory.log_files import FOUND_FOR, merge_logs
-from quorumquake.cluster.hosts.inventory.node import LOG_BYTES, UNKNOWN_EXIT, InventoryHost, ProcessState
+from quorumquake.cluster.hosts.inventory.node import (
+    FOUND_FOR,
+    LOG_BYTES,
+    UNKNOWN_EXIT,
+    InventoryHost,
+    ProcessState,
+    merge_logs,
+)
 from quorumquake.cluster.hosts.inventory.ssh import COMMAND_S, Ssh
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure

@@ -13,8 +13,7 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from quorumquake.cluster.hosts.inventory.lease import JobExists, LeasedJob
-from quorumquake.cluster.hosts.pods.api import Namespace
-from quorumquake.cluster.hosts.pods.pod import Pod
+from quorumquake.cluster.hosts.pods.api import Namespace, Pod
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 

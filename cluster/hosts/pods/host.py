@@ -14,9 +14,8 @@ from quorumquake.cluster.hosts.host import Order, ServerState
 from quorumquake.cluster.hosts.inventory.file import NodeEntry
 from quorumquake.cluster.hosts.inventory.lease import LeasedJob
 from quorumquake.cluster.hosts.inventory.node import LOG_BYTES, UNKNOWN_EXIT, InventoryHost, ProcessState
-from quorumquake.cluster.hosts.pods.api import Refusal
+from quorumquake.cluster.hosts.pods.api import Pod, Refusal
 from quorumquake.cluster.hosts.pods.helpers import Helper, Helpers
-from quorumquake.cluster.hosts.pods.pod import Pod
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 

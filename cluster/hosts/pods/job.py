@@ -9,9 +9,8 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from quorumquake.cluster.hosts.pods.api import Namespace, Refusal
+from quorumquake.cluster.hosts.pods.api import Namespace, Pod, Refusal
 from quorumquake.cluster.hosts.pods.helpers import NAME, START_S
-from quorumquake.cluster.hosts.pods.pod import Pod
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 # The variables of its program.

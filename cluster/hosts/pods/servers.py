@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.hosts.host import STOP_S
+from quorumquake.cluster.hosts.host import STOP_S, ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.network import remove_rules
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, Inventory
@@ -17,7 +17,6 @@ from quorumquake.cluster.hosts.inventory.servers import InventoryServers
 from quorumquake.cluster.hosts.pods.api import Refusal
 from quorumquake.cluster.hosts.pods.helpers import own_containers
 from quorumquake.cluster.hosts.pods.host import PodHost
-from quorumquake.cluster.hosts.profile import ServerProfile
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import ERROR_IN_FORCE
 from quorumquake.harness.history.server_exits import KILLED

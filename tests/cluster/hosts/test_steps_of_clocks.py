@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from quorumquake.cluster.hosts.clocks import ServerClocks
-from quorumquake.cluster.hosts.profile import ServerProfile
+from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.hosts.process_host import ProcessHost

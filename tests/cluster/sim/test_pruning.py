@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.api import Degradation
 from quorumquake.cluster.api.errors import Aborted, TooOld
+from quorumquake.cluster.sim.cluster import Pruner
 from quorumquake.cluster.sim.commit import Committer
 from quorumquake.cluster.sim.mvcc import DEFAULT, WRITE, Mvcc, Write
 from quorumquake.cluster.sim.network import Network
-from quorumquake.cluster.sim.pruning import Pruner
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.watcher import Watcher

@@ -5,10 +5,9 @@ import asyncio
 import msgspec
 import pytest
 
-from quorumquake.cluster.tikv import membership, pd_operations
-from quorumquake.cluster.tikv.membership import drain_store
+from quorumquake.cluster.tikv import pd_operations
 from quorumquake.cluster.tikv.pd_api import Region, StoreInfo, encode_key
-from quorumquake.cluster.tikv.pd_operations import PdFaults
+from quorumquake.cluster.tikv.pd_operations import PdFaults, drain_store
 
 
 class Pd:
@@ -56,7 +55,7 @@ class Pd:
 
 
 def test_a_store_leaves_although_pd_was_moving_replicas_to_it(monkeypatch):
-    monkeypatch.setattr(membership, "DRAIN_S", 0.01)
+    monkeypatch.setattr(pd_operations, "DRAIN_S", 0.01)
     pd = Pd(carries_out=True)
     pd.orders = {1, 2}
     assert asyncio.run(drain_store(pd, "10.0.0.2:20160")).verified

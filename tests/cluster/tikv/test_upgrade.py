@@ -11,7 +11,7 @@ import pytest
 from quorumquake.cluster import tikv_in_docker
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.docker.host import DockerHost
-from quorumquake.cluster.hosts.server import Server
+from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv import upgrade as module
 from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv.pd_api import MemberInfo, Region, StoreInfo

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from quorumquake.cluster.hosts.docker.labels import CLUSTER, NODE, PART, SERVER_PART
+from quorumquake.cluster.hosts.docker.engine import CLUSTER, NODE, PART, SERVER_PART
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.core.errors import ExitCode
 from tests.support.docker.shell import SMALL, SMALLEST, SUBNET

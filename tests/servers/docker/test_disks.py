@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from quorumquake.cluster.hosts.docker.disk_folders import ROOT
 from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.cluster.hosts.docker.objects import ROOT
 from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.config.given_options import docker_options

@@ -24,10 +24,9 @@ import pytest
 from quorumquake.cluster.api import Cut, Degradation
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.hosts.docker import helper as helper_container
-from quorumquake.cluster.hosts.docker.engine import Engine, remove_container
+from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, NODE, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.helper import HelpedNamespace, local_capabilities
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, ensure_pause_image, pause_archive
-from quorumquake.cluster.hosts.docker.labels import CLUSTER, HELPER_PART, NODE, PART
 from quorumquake.cluster.hosts.docker.objects import create_network, find_cluster, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import own_identity
 from quorumquake.cluster.linux.netns import is_privileged

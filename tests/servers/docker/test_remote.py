@@ -14,11 +14,11 @@ import docker.errors
 import pytest
 
 from quorumquake.cluster.hosts import tunnels
-from quorumquake.cluster.hosts.docker import helper_image, locality, remote
+from quorumquake.cluster.hosts.docker import images, locality, remote
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import create_network, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER
-from quorumquake.cluster.hosts.docker.tunnel import Tunnel
+from quorumquake.cluster.hosts.docker.remote import Tunnel
 from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned
@@ -70,7 +70,7 @@ def docker_host(docker_engine, standin_images):
 @pytest.fixture
 def engine(docker_host, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", docker_host)
-    monkeypatch.setenv(helper_image.VARIABLE, IMAGE)
+    monkeypatch.setenv(images.VARIABLE, IMAGE)
     with contextlib.closing(Engine()) as engine:
         yield engine
         for found in find_clusters(engine):
@@ -187,23 +187,23 @@ def test_the_tunnel_carries_much_data_and_comes_back(engine):
 
 @one_engine
 def test_the_engine_builds_the_image_of_the_helpers_or_says_why_not(engine, tmp_path, monkeypatch):
-    monkeypatch.delenv(helper_image.VARIABLE)
-    monkeypatch.setattr(helper_image, "DOCKERFILE", recipe := tmp_path / "Dockerfile")
+    monkeypatch.delenv(images.VARIABLE)
+    monkeypatch.setattr(images, "DOCKERFILE", recipe := tmp_path / "Dockerfile")
     recipe.write_text(f"FROM {IMAGE}\nRUN exit 7\n")
-    with pytest.raises(EnvironmentFailure, match=f"cannot build .*code: 7.*{helper_image.VARIABLE}"):
-        helper_image.ensure_helper_image(engine)
+    with pytest.raises(EnvironmentFailure, match=f"cannot build .*code: 7.*{images.VARIABLE}"):
+        images.ensure_helper_image(engine)
     recipe.write_text(f"FROM {IMAGE}\nLABEL built=yes\n")
-    assert engine.api.inspect_image(helper_image.ensure_helper_image(engine))["Config"]["Labels"] == {"built": "yes"}
+    assert engine.api.inspect_image(images.ensure_helper_image(engine))["Config"]["Labels"] == {"built": "yes"}
 
 
 @one_engine
 @pytest.mark.usefixtures("refusing_proxy")
 def test_a_build_uses_the_proxy_of_the_user(engine, tmp_path, monkeypatch):
-    monkeypatch.delenv(helper_image.VARIABLE)
-    monkeypatch.setattr(helper_image, "DOCKERFILE", recipe := tmp_path / "Dockerfile")
+    monkeypatch.delenv(images.VARIABLE)
+    monkeypatch.setattr(images, "DOCKERFILE", recipe := tmp_path / "Dockerfile")
     recipe.write_text(f'FROM {IMAGE}\nRUN test -n "$https_proxy"\n')
     with contextlib.closing(Engine()) as behind_proxy:
-        assert engine.api.inspect_image(helper_image.ensure_helper_image(behind_proxy))
+        assert engine.api.inspect_image(images.ensure_helper_image(behind_proxy))
 
 
 @one_engine

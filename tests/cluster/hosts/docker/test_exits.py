@@ -9,10 +9,10 @@ from functools import partial
 
 import pytest
 
+from quorumquake.cluster.hosts.docker.engine import NODE
 from quorumquake.cluster.hosts.docker.host import find_events
-from quorumquake.cluster.hosts.docker.labels import NODE
 from quorumquake.cluster.hosts.exits import ExitWatch, OrderedStops, explain_exit
-from quorumquake.cluster.tikv.profile import TikvProfile
+from quorumquake.cluster.tikv.readiness import TikvProfile
 from quorumquake.harness.core.time import SECOND
 
 PROFILE = TikvProfile(None)

@@ -8,8 +8,8 @@ import time
 import pytest
 
 from quorumquake.cluster.hosts import exits, servers
-from quorumquake.cluster.hosts.docker.labels import NODE
-from quorumquake.cluster.hosts.server import Server
+from quorumquake.cluster.hosts.docker.engine import NODE
+from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.config.options import DockerOptions

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 import yaml
 
-from quorumquake.cluster.hosts.pods.pod import Pod
+from quorumquake.cluster.hosts.pods.api import Pod
 from quorumquake.harness.cli.new import new_k8s
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.core.errors import UsageError
