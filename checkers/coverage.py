@@ -7,6 +7,7 @@ how transactions really committed, and which replicas really answered.
 from __future__ import annotations
 
 import builtins
+import itertools
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -17,10 +18,10 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of
-from quorumquake.checkers.overlap import operations_overlapped, transactions_overlapped
 from quorumquake.checkers.stats import clients_work, outcomes
+from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
-from quorumquake.harness.core.op import NEMESIS, READ, WORKLOAD_ERROR, transactions_in
+from quorumquake.harness.core.op import NEMESIS, OPEN_US, READ, WORKLOAD_ERROR, transactions_in
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.user_errors import MISTAKES
 from quorumquake.harness.core.verdict import Verdict
@@ -30,6 +31,7 @@ from quorumquake.harness.history.history import History
 
 LEAST_PER_S: Final = 2  # successful operations in the main phase, on average
 MOST_INFO: Final = 0.2  # share of operations with an unknown outcome, which can hide anything
+_FIRST_LOOK: Final = 200  # operations; most runs have an overlap among these
 
 
 class Shown(msgspec.Struct):
@@ -99,7 +101,7 @@ class Coverage:
             faults: the kinds of each requested fault; at least one of them must be verified.
             modes: the requested ways to commit and to read; each of them must have happened.
             limit_ns: the time limit of the main phase. If it went on, it needs no more operations.
-            overlap: two of these must have overlapped; see ``checkers.overlap``.
+            overlap: two of these must have overlapped; otherwise the run says nothing on isolation.
             counts_modes: count the ways to commit and to read even if none is required.
         """
         self._main = main
@@ -255,3 +257,41 @@ def _begin_of_final_phase(history: HistoryLike) -> int:
             break
         begin = position
     return begin
+
+
+def operations_overlapped(history: History, end: int) -> bool:
+    """Return whether a transaction began while an operation that succeeded was under way, before the index ``end``.
+
+    This is for clients that begin a transaction as soon as an operation is invoked. An operation that did not succeed
+    was a transaction if it got a start timestamp.
+    """
+    calls = calls_of(history)
+    calls = calls.where(clients_work(history)[calls.invoked] & (calls.completed >= 0) & (calls.invoked < end))
+    ok = calls.where(calls.outcome == OK_CODE)
+    if _any_inside(ok.invoked, ok.invoked, ok.completed):
+        return True
+    others = calls.completed[calls.outcome != OK_CODE].tolist()
+    begun = [at for at in others if "start_ts" in (history.op(at).ext or {})]
+    return _any_inside(history.pair[begun], ok.invoked, ok.completed)
+
+
+def transactions_overlapped(history: History) -> bool:
+    """Return whether the database confirmed the begin of a transaction while it worked on another one.
+
+    This is for clients that may wait for a connection, so that operations overlap although transactions do not. A
+    transaction that failed before its commit has no end: the database may have ended it long before its client knew.
+    """
+    times: list[list[int]] = []
+    entries = (notes[OPEN_US] for op in history.ops() for notes in transactions_in(op) if OPEN_US in notes)
+    while more := list(itertools.islice(entries, max(len(times), _FIRST_LOOK))):
+        times += more
+        whole = np.array([each for each in times if len(each) == 2], np.int64).reshape(-1, 2)
+        if _any_inside(np.array([each[0] for each in times], np.int64), whole[:, 0], whole[:, 1]):
+            return True
+    return False
+
+
+def _any_inside(points: Longs, begins: Longs, ends: Longs) -> bool:
+    """Return whether a point lies strictly between a begin and its end."""
+    points = np.sort(points)
+    return bool((np.searchsorted(points, ends, "left") > np.searchsorted(points, begins, "right")).any())

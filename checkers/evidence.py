@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 import traceback
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
 from typing import Any, Final
 
@@ -122,3 +122,21 @@ def _protected(checker: Checker, history: History, context: CheckContext) -> Ver
     verdict.took_s = time.process_time() - before
     context.report(verdict)
     return verdict
+
+
+def streaming_verdict(
+    name: str, model: str, violation: Anomaly | None, left_open: str, figures: Mapping[str, int]
+) -> Verdict:
+    """Return the final verdict of a streaming checker.
+
+    Args:
+        name: the checker's name.
+        model: the consistency model that it decides.
+        violation: the first violation, or None.
+        left_open: what only the check after the run can decide, as a sentence; empty if everything was decided.
+        figures: figures on the checker's memory.
+    """
+    if violation is not None:
+        return Verdict(name, False, [violation], {violation.name: 1}, {model: False}, dict(figures))
+    valid: Validity = "unknown" if left_open else True
+    return Verdict(name, valid, [], {}, {model: valid}, dict(figures), left_open)

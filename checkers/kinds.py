@@ -112,7 +112,7 @@ def _rw_register(order: str = "") -> Sequence[Checker]:
 def _bank() -> Sequence[Checker]:
     return [
         _checker("bank.strict_serializability:StrictSerializability")(),
-        _checker("bank.recorded_balance:RecordedBalance")(),
+        _checker("bank.balance:RecordedBalance")(),
         _checker("bank.half_commits:HalfCommits")(),
         _checker("stats:Stats")(),
     ]

@@ -1,17 +1,21 @@
-"""Prints results and messages, so that neither a terminal nor CI obeys what a history contains."""
+"""Output as text, JSON or Markdown in which no terminal, CI or renderer obeys what a history contains."""
 
 from __future__ import annotations
 
 import json
 import re
 import sys
+from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
 
 from quorumquake.harness.core.errors import without_commands
+from quorumquake.harness.core.text import escaped
 
 _STYLE: Final = re.compile(r"(\x1b\[(?:[0-2]|3[0-7])(?:;3[0-7])?m)")  # what ``terminal.Page`` uses
+# What can begin markup in a cell, for CommonMark and GitHub: also formulas, emojis and links without brackets.
+_MARKUP: Final = re.compile(r"[\\`*\[\]<>&~$@]|(?<![^\W_])_|_(?![^\W_])|:(?=\S)|(?<=[wW]{3})\.")
 
 
 def as_json(content: Any) -> str:
@@ -30,3 +34,19 @@ def show(text: str) -> None:
 def say(text: str) -> None:
     """Print a message about the progress or a problem. Commands for a terminal or for CI become text."""
     print(without_commands(text), file=sys.stderr, flush=True)  # noqa: T201
+
+
+def text_cell(text: str) -> str:
+    """Return a cell that shows this text. Control characters become escapes."""
+    # Parsers disagree about a bar behind several backslashes, but not about its number.
+    return _MARKUP.sub(r"\\\g<0>", escaped(text)).replace("|", "&#124;")
+
+
+def code_cell(text: str) -> str:
+    """Return a cell that shows this text as code, or as plain text if it would end the code or the cell."""
+    return text_cell(text) if not text or "`" in text or "|" in text else f"`{escaped(text)}`"
+
+
+def table_row(cells: Iterable[str]) -> str:
+    """Return a line of a table. The cells come from ``text_cell`` or ``code_cell``."""
+    return f"| {' | '.join(cells)} |"

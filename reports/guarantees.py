@@ -12,7 +12,7 @@ from rich.text import Text
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.reports.html import render_page
-from quorumquake.reports.live import LiveDisplay
+from quorumquake.reports.progress import LiveDisplay
 
 WAITING: Final = "testing"
 _REASON: Final = 300  # characters of a reason in a table

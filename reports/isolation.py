@@ -1,4 +1,4 @@
-"""What the runs of ``quorumquake isolation`` have shown about each level. ``Survey`` is also its JSON."""
+"""What the runs and trials of ``quorumquake isolation`` have shown about each level. ``Survey`` is also its JSON."""
 
 from __future__ import annotations
 
@@ -19,17 +19,77 @@ from quorumquake.checkers.models import (
 )
 from quorumquake.checkers.txn.freshness import MISSED_COMMIT
 from quorumquake.cluster.sql.claims import LevelClaim
-from quorumquake.cluster.sql.predicates import G2, HERMITAGE, PMP, PMP_WRITE, Trial
+from quorumquake.cluster.sql.predicates import (
+    ANOMALIES,
+    G2,
+    HERMITAGE,
+    PMP,
+    PMP_WRITE,
+    Step,
+    Trial,
+    permits,
+    shows_anomaly,
+    story_of,
+)
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.text import listed, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Results, Validity, worst
-from quorumquake.reports.isolation_predicates import FOUND, PredicateRow, predicate_rows
 from quorumquake.reports.wording import describe_anomaly
 
+FOUND, NOT_FOUND, NOT_TESTED = "found", "not found", "not tested"
+EVIDENCE: Final = "predicates.json"  # all trials of a level, in its folder
 HELD, BROKEN, UNKNOWN = "held", "broken", "unknown"
 CODES: Final = {HELD: ExitCode.VALID, BROKEN: ExitCode.ANOMALY, UNKNOWN: ExitCode.UNKNOWN}
 _RULES_OUT: Final = {PMP: SNAPSHOT_ISOLATION, PMP_WRITE: SNAPSHOT_ISOLATION, G2: SERIALIZABLE}  # and stronger models
 _VARIANTS: Final = ("-process", "-realtime", "no-version-order")  # mostly other views of a simpler anomaly
+
+
+class PredicateRow(msgspec.Struct):
+    """An anomaly on predicates at one level.
+
+    Attributes:
+        name: ``PMP``, ``PMP-write`` or ``G2``.
+        heading: the same in words.
+        result: ``found``, ``not found`` or ``not tested``.
+        permitted: whether the level permits it.
+        tries: how many trials count.
+        example: what happened, if it was found.
+        steps: the statements of the example, and their results.
+        reason: why it was not tested.
+        evidence: the file with all trials, relative to the folder of the page.
+    """
+
+    name: str
+    heading: str
+    result: str
+    permitted: bool
+    tries: int
+    example: str = ""
+    steps: list[Step] = []
+    reason: str = ""
+    evidence: str = ""
+
+    @property
+    def is_breach(self) -> bool:
+        """Whether it was found although the level forbids it."""
+        return self.result == FOUND and not self.permitted
+
+
+def predicate_rows(claim: LevelClaim, trials: Sequence[Trial]) -> list[PredicateRow]:
+    """Return a row for each anomaly."""
+    return [_row(claim, name, [trial for trial in trials if trial.anomaly == name]) for name in ANOMALIES]
+
+
+def _row(claim: LevelClaim, name: str, trials: Sequence[Trial]) -> PredicateRow:
+    tries = sum(not trial.failure for trial in trials)
+    row = PredicateRow(name, ANOMALIES[name].heading, NOT_FOUND, permits(claim, name), tries)
+    row.evidence = f"{claim.level}/{EVIDENCE}" if trials else ""
+    if shown := next(filter(shows_anomaly, trials), None):
+        row.result, row.example, row.steps = FOUND, story_of(shown), shown.steps
+    elif not tries:
+        reason = trials[0].failure if trials else "the test ended before it had finished the predicates"
+        row.result, row.reason = NOT_TESTED, f"{upper_first(reason).rstrip('.')}."
+    return row
 
 
 class LevelRun(NamedTuple):

@@ -8,8 +8,7 @@ from typing import Final
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, listed
 from quorumquake.reports.html import render_page
-from quorumquake.reports.isolation import BROKEN, UNKNOWN, LevelRow, Survey
-from quorumquake.reports.isolation_predicates import FOUND, NOT_FOUND, NOT_TESTED, PredicateRow
+from quorumquake.reports.isolation import BROKEN, FOUND, NOT_FOUND, NOT_TESTED, UNKNOWN, LevelRow, PredicateRow, Survey
 from quorumquake.reports.terminal import Page
 
 _CAVEAT: Final = "A longer test may find rarer anomalies."

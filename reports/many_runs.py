@@ -19,9 +19,9 @@ from quorumquake.harness.core.reach import Reach, total_reach
 from quorumquake.harness.core.text import count, escaped, listed, printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.harness.history.run_folder import REPORT
+from quorumquake.reports.console import table_row, text_cell
 from quorumquake.reports.known import KnownEntry, entries_of, known_labels
-from quorumquake.reports.live import LiveDisplay
-from quorumquake.reports.markdown import table_row, text_cell
+from quorumquake.reports.progress import LiveDisplay
 from quorumquake.reports.reach import missed_words
 from quorumquake.reports.terminal import Page
 from quorumquake.reports.wording import left_out_words

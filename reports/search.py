@@ -13,8 +13,8 @@ from rich.text import Text
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count, listed, printable
-from quorumquake.reports.live import LiveDisplay
 from quorumquake.reports.many_runs import verdict_of
+from quorumquake.reports.progress import LiveDisplay
 from quorumquake.reports.terminal import Page
 
 _LIVE_EVERY_S: Final = 0.5

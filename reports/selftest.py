@@ -11,7 +11,7 @@ import msgspec
 
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.history.run_folder import write_whole
-from quorumquake.reports.markdown import code_cell, table_row, text_cell
+from quorumquake.reports.console import code_cell, table_row, text_cell
 
 _HEAD = """\
 | bug | what is wrong | seen in | found by | anomaly | runs | CPU | shortest run |

@@ -261,3 +261,22 @@ def _explain_transfer(asked: Any, done: Any) -> str:
 
 def _explain_refusal(asked: Any, done: Any) -> str:
     return f"{_request(asked)} failed for lack of money, but it had read {done['read']}"
+
+
+class RecordedBalance:
+    """``TotalBalance`` if the set-up is unknown: the total is that of ``--total`` or of the first versions."""
+
+    name = TotalBalance.name
+
+    def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
+        """Judge a ``harness.history.history.History`` with the columns of ``checkers.bank.columns``."""
+        first = np.flatnonzero(history.rows["version"] == 0)
+        accounts, places = np.unique(history.rows["account"][first], return_index=True)
+        known = distinct(history.rows["account"])
+        total = context.options.get("total")
+        if total is None:
+            if not len(known) or not np.array_equal(accounts, np.arange(len(known))):
+                return Verdict(self.name, valid=True, note="the total is unknown; --total sets it")
+            total = int(history.rows["balance"][first[places]].sum())
+        permanent = np.setdiff1d(known, temporary_accounts(history))
+        return TotalBalance(len(permanent), total).check(history, context)

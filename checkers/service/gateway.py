@@ -9,8 +9,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.invariants import Finding, Undecided
-from quorumquake.checkers.service.explain import describe
-from quorumquake.checkers.service.outcomes import HINT, OUTCOME, is_only_accepted, outcomes
+from quorumquake.checkers.service.outcomes import HINT, OUTCOME, describe, is_only_accepted, outcomes
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History

@@ -15,8 +15,17 @@ import numpy as np
 from scipy.optimize import Bounds, LinearConstraint, milp
 
 from quorumquake.checkers.invariants import Finding, Undecided
-from quorumquake.checkers.service.explain import describe, describe_some, effect_of, transfers_between
-from quorumquake.checkers.service.outcomes import HINT, PENDING, answers, is_only_accepted, outcomes
+from quorumquake.checkers.service.outcomes import (
+    HINT,
+    PENDING,
+    answers,
+    describe,
+    describe_some,
+    effect_of,
+    is_only_accepted,
+    outcomes,
+    transfers_between,
+)
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, READ, Op
 from quorumquake.harness.history.history import History

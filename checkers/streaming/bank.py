@@ -21,6 +21,7 @@ from quorumquake.checkers.bank.columns import BankEncoder
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability, intervals_of
 from quorumquake.checkers.bank.timestamps import contradictions
 from quorumquake.checkers.bank.versions import BankFacts, bank_facts
+from quorumquake.checkers.evidence import streaming_verdict
 from quorumquake.checkers.graph.dsg import Dependencies, Intervals, dependencies
 from quorumquake.checkers.graph.levels import HIGHEST, REALTIME, is_cyclic, ordered
 from quorumquake.checkers.streaming.compaction import (
@@ -43,7 +44,6 @@ from quorumquake.checkers.streaming.compaction import (
     owned_by,
     who,
 )
-from quorumquake.checkers.streaming.ending import ending
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import ABSENT, CheckContext
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, Op
@@ -132,7 +132,7 @@ class StreamingBank:
         left_open = (
             f"{old} reads at old timestamps returned what was folded: the check afterwards decides" if old else ""
         )
-        return ending(self.name, "strict-serializable", self.violation, left_open, self.figures)
+        return streaming_verdict(self.name, "strict-serializable", self.violation, left_open, self.figures)
 
     def settle(self) -> None:
         """Check the window with all new operations, and fold it."""

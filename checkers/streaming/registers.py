@@ -34,6 +34,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.anomalies import rules_out
+from quorumquake.checkers.evidence import streaming_verdict
 from quorumquake.checkers.register.columns import (
     CAS,
     READ,
@@ -45,7 +46,6 @@ from quorumquake.checkers.register.columns import (
     sources,
 )
 from quorumquake.checkers.register.linearizability import Zones, zones
-from quorumquake.checkers.streaming.ending import ending
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import INFO, INVOKE, OK, Op
 from quorumquake.harness.core.verdict import Anomaly, Verdict
@@ -205,7 +205,7 @@ class StreamingRegisters:
         left_open = (
             f"{twice} keys have values that were written twice: the check afterwards decides them" if twice else ""
         )
-        return ending(self.name, "linearizable", self.violation, left_open, self.figures)
+        return streaming_verdict(self.name, "linearizable", self.violation, left_open, self.figures)
 
     def settle(self) -> None:
         """Decide the kept and new operations, and forget as many as possible."""

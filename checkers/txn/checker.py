@@ -1,24 +1,42 @@
-"""The checkers of list-append and rw-register. ``checkers.graph`` decides the models and finds the cycles."""
+"""The checkers of list-append and rw-register. ``checkers.graph`` decides the models and finds the cycles.
+
+The keys of rw-register need not begin with nil. Reads of the initial value get the value ``NIL``, which stands for it
+everywhere else. Where a transaction writes the same value again, ``checkers.txn.repeated_values`` decides which reads
+saw which of the two.
+"""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from typing import Any
 
+import numpy as np
 from msgspec import UNSET
 
+from quorumquake.checkers.arrays import first_of_each
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.graph.decide import judge_graph
 from quorumquake.checkers.graph.dsg import Case
-from quorumquake.checkers.initial_values import Beginning, Start, judge_from
+from quorumquake.checkers.initial_values import (
+    NEVER,
+    Accesses,
+    Beginning,
+    Observed,
+    Start,
+    code_of,
+    derive_beginning,
+    judge_from,
+)
 from quorumquake.checkers.txn import list_append, rw_register
-from quorumquake.checkers.txn.columns import MicroOps, Transactions, micro_ops_of, transactions_of
+from quorumquake.checkers.txn.columns import READ, MicroOps, Transactions, micro_ops_of, transactions_of
 from quorumquake.checkers.txn.explain import TxnNarrator
-from quorumquake.checkers.txn.initial import begin_with, beginning_of, code_derived, code_given
+from quorumquake.checkers.txn.facts import Facts
 from quorumquake.checkers.txn.repeated_values import RepeatedValues, decide_repeated
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.interning import NIL
 
 _Read = tuple[Case, FoundAnomalies, TxnNarrator]
@@ -49,13 +67,13 @@ class _TxnChecker(ABC):
         txns = transactions_of(history)
         from_nil = case, _, narrator = self._read(history, txns, micro_ops_of(history, txns))
         if case.prefix or context.initial is not UNSET:
-            return from_nil, Beginning(), lambda _: NIL if case.prefix else code_given(context.initial, narrator)
-        return from_nil, beginning_of(history, narrator), lambda start: code_derived(start, narrator.facts)
+            return from_nil, Beginning(), lambda _: NIL if case.prefix else _code_given(context.initial, narrator)
+        return from_nil, _beginning_of(history, narrator), lambda start: _code_derived(start, narrator.facts)
 
     def _read_from(self, initial: int, history: HistoryLike, from_nil: _Read) -> tuple[_Read, RepeatedValues]:
         """Return what ``_read`` finds if the keys begin with the value that has this code, and the ambiguous reads."""
         facts = from_nil[2].facts
-        read = from_nil if initial == NIL else self._read(history, facts.txns, begin_with(initial, facts))
+        read = from_nil if initial == NIL else self._read(history, facts.txns, _begin_with(initial, facts))
         return read, RepeatedValues(read[2].facts, of_lists=read[0].prefix, initial=initial)
 
     def _check_from(self, initial: int, history: HistoryLike, from_nil: _Read, context: CheckContext) -> Verdict:
@@ -107,3 +125,74 @@ class RwRegister(_TxnChecker):
             rw_register.anomalies_backwards(evidence, backwards, found, narrator)
             case = case._replace(before=before)
         return case, evidence, narrator
+
+
+def _code_given(value: Any, narrator: TxnNarrator) -> int:
+    """Return the code of the initial value that the user gave."""
+    if value is None:
+        return NIL
+    ops = narrator.facts.ops
+    reads = np.flatnonzero(ops.what == READ)
+    return code_of(value, ops.value[reads], lambda place: narrator.micro_op(int(reads[place]))[2])
+
+
+def _code_derived(start: Start, facts: Facts) -> int:
+    """Return the code of a value of ``_beginning_of``."""
+    return NIL if start.read is None else int(facts.ops.value[_committed_reads(facts)[start.read]])
+
+
+def _beginning_of(history: HistoryLike, narrator: TxnNarrator) -> Beginning:
+    """Derive the initial value from the facts of the history as if it began with nil."""
+    facts = narrator.facts
+    ops, txns, wrote = facts.ops, facts.txns, facts.written
+    reads = _committed_reads(facts)
+    is_odd = len(facts.odd["garbage-read"]) or _is_any_too_early(reads, facts)
+    if not is_odd and (first_of_each(wrote.key, wrote.value).all() or (ops.value[reads] == NIL).any()):
+        return Beginning()
+    values, number = np.unique(ops.value, return_inverse=True)
+    ended = np.where(txns.status == OK_CODE, txns.completion.astype(np.int64), NEVER)
+
+    def accesses(rows: Integers) -> Accesses:
+        key, txn = ops.key[rows].astype(np.int64), ops.txn[rows]
+        return Accesses(key, ops.value[rows], key * len(values) + number[rows], txns.invocation[txn], ended[txn])
+
+    def unsuccessful() -> tuple[Integers, Integers]:
+        rows = np.flatnonzero(txns.status[ops.txn] != OK_CODE)
+        return ops.key[rows], txns.invocation[ops.txn[rows]]
+
+    def text(read: int) -> str:
+        return narrator.value(int(reads[read]))
+
+    failed = txns.status[wrote.txn] == FAIL_CODE
+    observed = Observed(accesses(reads), accesses(wrote.row), failed, len(ops.keys), text, unsuccessful)
+    return derive_beginning(history, observed)
+
+
+def _committed_reads(facts: Facts) -> Integers:
+    return np.flatnonzero((facts.ops.what == READ) & facts.committed.take(facts.ops.txn))
+
+
+def _is_any_too_early(reads: Integers, facts: Facts) -> bool:
+    """Whether one of these reads returned a value that was written only later."""
+    txns, wrote = facts.txns, facts.written
+    begun = txns.invocation.take(wrote.txn)
+    first = first_of_each(wrote.key, wrote.value)
+    if not first.all():
+        begun = np.minimum.reduceat(begun, np.flatnonzero(first))[np.cumsum(first) - 1]
+    ended = np.where(txns.status == OK_CODE, txns.completion, np.iinfo(np.int32).max)
+    # The last entry is for values that no write shows.
+    return bool((np.append(begun, np.int32(-1)).take(wrote.seen[reads]) > ended.take(facts.ops.txn[reads])).any())
+
+
+def _begin_with(code: int, facts: Facts) -> MicroOps:
+    """Return the micro-operations with ``NIL`` for reads of the initial value, unless a transaction wrote it, too.
+
+    No operation wrote nil, so a read of nil gets a value that occurs nowhere else.
+    """
+    ops, wrote = facts.ops, facts.written
+    again = wrote.key[(wrote.value == code) & (facts.txns.status[wrote.txn] != FAIL_CODE)]
+    value = ops.value.copy()
+    reads = ops.what == READ
+    value[reads & (ops.value == NIL)] = np.setdiff1d(np.arange(len(value) + 1), value)[0]
+    value[reads & (ops.value == code) & ~np.isin(ops.key, again)] = NIL
+    return ops._replace(value=value)

@@ -33,9 +33,8 @@ from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.isolation import CODES, LevelRun, Survey, level_row
+from quorumquake.reports.isolation import CODES, EVIDENCE, LevelRun, Survey, level_row
 from quorumquake.reports.isolation_page import render_survey, survey_text
-from quorumquake.reports.isolation_predicates import EVIDENCE
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.wording import summary

@@ -22,8 +22,7 @@ from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.system.garbage import no_garbage_collection
 from quorumquake.reports.explorer.accesses import Accesses, Call, stores_of
 from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, OperationBlocks, pack, pack_logs, pack_versions
-from quorumquake.reports.explorer.scene import Scene
-from quorumquake.reports.explorer.selection import Selection, find_invocations, select_operations
+from quorumquake.reports.explorer.scene import Scene, Selection, find_invocations, select_operations
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.traces import Traces
 

@@ -1,25 +1,24 @@
-"""What a timeline shows beside the operations: its clock, the overview, faults, leaders, incidents and proofs."""
+"""What a timeline shows: which operations, and beside them its clock, faults, leaders, incidents and proofs."""
 
 from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
 from quorumquake.checkers.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.text import count, printable
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
+from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, read_faults
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.reports import wording
 from quorumquake.reports.explorer.lives import describe, identity
-from quorumquake.reports.explorer.selection import find_invocations
 from quorumquake.reports.fault_wording import plan_words
 from quorumquake.reports.leaders import leader_terms
 from quorumquake.reports.statistics import begin_of_epoch
@@ -33,6 +32,7 @@ _INCIDENTS, _PROOFS = 20, 400
 _OPS: Final = 100  # of one incident or proof
 _OWN_LANES, _LANES = 32, 100  # processes that get a lane each, and lanes at most
 _NAME: Final = 40  # characters
+_MOMENTS: Final = 60  # with more windows, each would be too short to show anything
 
 
 class Scene:
@@ -204,3 +204,45 @@ def _share_lanes(firsts: Sequence[int], lasts: Sequence[int]) -> list[int]:
         lanes[process] = heapq.heappop(busy)[1] if reuse else len(busy)
         heapq.heappush(busy, (lasts[process], lanes[process]))
     return lanes
+
+
+class Selection(NamedTuple):
+    """The operations that are kept.
+
+    Attributes:
+        begins: the positions of their invocations, in order.
+        windows: the first and the last position of the parts of the history of which every operation is kept; None if
+            the whole history is.
+    """
+
+    begins: Longs
+    windows: list[tuple[int, int]] | None
+
+
+def find_invocations(history: History) -> Longs:
+    """Return the positions at which clients invoked operations."""
+    return np.flatnonzero((history.type == INVOKE_CODE) & (history.process != NEMESIS_CODE))
+
+
+def select_operations(history: History, moments: Sequence[int], needed: Iterable[int], limit: int) -> Selection:
+    """Keep at most ``limit`` operations: all of them, or those in windows around the important moments.
+
+    Args:
+        history: the history.
+        moments: the positions around which to keep windows, the most important first; at least one.
+        needed: the positions of invocations that are kept wherever they are.
+        limit: the number of operations.
+    """
+    begins = find_invocations(history)
+    if len(begins) <= limit:
+        return Selection(begins, None)
+    points = np.unique(list(dict.fromkeys(moments))[:_MOMENTS])
+    ends = np.where(history.pair[begins] < 0, history.n, history.pair[begins])
+    padded = np.concatenate(([-2 * history.n], points, [3 * history.n]))
+    after = np.searchsorted(padded, begins)
+    distance = np.maximum(np.minimum(begins - padded[after - 1], padded[after] - ends), 0)
+    distance[np.isin(begins, list(needed))] = -1
+    nearest = np.argsort(distance, kind="stable")
+    radius = int(distance[nearest[limit]]) - 1  # every operation that comes this close is kept
+    spans = [(max(point - radius, 0), min(point + radius, history.n - 1)) for point in points.tolist()]
+    return Selection(begins[np.sort(nearest[:limit])], merge_spans(spans) if radius >= 0 else [])

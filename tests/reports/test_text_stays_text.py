@@ -15,9 +15,8 @@ from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import escaped
 from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.reports import plots
-from quorumquake.reports.console import say, show
+from quorumquake.reports.console import code_cell, say, show, table_row, text_cell
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
-from quorumquake.reports.markdown import code_cell, table_row, text_cell
 from quorumquake.reports.selftest import Row, write_table
 from tests.support.properties import examples
 

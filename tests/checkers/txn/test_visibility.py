@@ -6,7 +6,7 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from quorumquake.checkers.graph import causes, clocks, visibility
+from quorumquake.checkers.graph import causes, visibility
 from quorumquake.checkers.graph.dsg import Edges, Intervals
 from quorumquake.checkers.graph.levels import process_edges
 from quorumquake.checkers.graph.reachability import Reachability, greatest_before
@@ -121,8 +121,8 @@ def test_the_order_of_a_process_passes_a_transaction_of_unknown_outcome():
 @pytest.fixture
 def small_parts(monkeypatch):
     """Let small histories take many blocks and passes, as large ones do."""
-    monkeypatch.setattr(clocks, "BLOCK", 2)
-    monkeypatch.setattr(clocks, "CELLS", 40)
+    monkeypatch.setattr(causes, "BLOCK", 2)
+    monkeypatch.setattr(causes, "CELLS", 40)
     monkeypatch.setattr(causes, "AT_ONCE", 1)
     monkeypatch.setattr(visibility, "_READERS", 1)
 
@@ -144,7 +144,7 @@ def test_the_clocks_count_what_reaches_each_vertex(seed):
     one, other = (np.array(rng.choices(range(size), k=size)) for _ in range(2))
     found = np.zeros((2, size, lines), np.int64)
     graph = [Edges(*np.array(edges, np.int32).T)]
-    for part in clocks.clocks_of(size, graph, clocks.Marks(*np.array(marks).T), (one, other)):
+    for part in causes.clocks_of(size, graph, causes.Marks(*np.array(marks).T), (one, other)):
         for line in part.lines:
             found[:, part.pairs, line] += [part.table[part.one + line], part.table[part.other + line]]
     assert found.tolist() == [expected[one].tolist(), expected[other].tolist()]
@@ -153,16 +153,16 @@ def test_the_clocks_count_what_reaches_each_vertex(seed):
 def sometimes_stale(rng):
     """Return serial transactions that read one key and write another one, and whether they are causally consistent."""
     history, writers, last = Txns("rw-register"), {key: [0] for key in "abcdef"}, {}
-    causes, order = nx.DiGraph(), nx.DiGraph()
+    causal, order = nx.DiGraph(), nx.DiGraph()
     for txn in range(1, 25):  # each writes its number, and 0 stands for the initial values
         process, (read, written) = rng.randrange(10), rng.sample(list(writers), 2)
         seen = rng.choice(writers[read][-2:]) if rng.random() < 0.25 else writers[read][-1]
         history.txn(process, f"r {read} {seen or 'nil'}; w {written} {txn}")
-        causes.add_edges_from([(seen, txn), (last.get(process, 0), txn)])
-        order.add_edges_from((other, seen) for other in nx.ancestors(causes, txn) & set(writers[read]) - {seen})
+        causal.add_edges_from([(seen, txn), (last.get(process, 0), txn)])
+        order.add_edges_from((other, seen) for other in nx.ancestors(causal, txn) & set(writers[read]) - {seen})
         last[process] = txn
         writers[written].append(txn)
-    return history, nx.is_directed_acyclic_graph(nx.compose(causes, order))
+    return history, nx.is_directed_acyclic_graph(nx.compose(causal, order))
 
 
 @pytest.mark.usefixtures("small_parts")
