@@ -26,8 +26,7 @@ from side_by_side import PROCESSES, SLICE_S, WARM_UP_S
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.connection import Connection, SqlError
 from quorumquake.cluster.sql.dialects import Begin, Dialect
-from quorumquake.cluster.sql.drivers import connect
-from quorumquake.cluster.sql.store import dialect_of
+from quorumquake.cluster.sql.store import connect, dialect_of
 from quorumquake.harness.config.database_url import take_password
 from quorumquake.harness.core.rng import Streams
 from quorumquake.workloads.append import Append

@@ -11,7 +11,6 @@ import time
 from collections.abc import Coroutine, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, Final, Literal, TypeVar
 
 import msgspec
@@ -65,7 +64,7 @@ class DockerCluster(TikvCluster):
         layout: the layout of the cluster. The attribute also has the stores that join later.
         origin: whether ``start`` creates the cluster, and for how long, or it exists already.
         client: the name of the client library that will use it.
-        upgrade_to: the tag of the images to which its nodes can be upgraded; empty: they cannot.
+        next_release: the tag of the images to which its nodes can be upgraded; empty: they cannot.
         shares_machine: whether its servers are processes of this machine; also an attribute. If not, faults that need
             their processes, sockets or files have the capability ``locality.NEEDS_THIS_MACHINE``.
 
@@ -81,7 +80,7 @@ class DockerCluster(TikvCluster):
         layout: Layout,
         origin: Origin,
         client: str = library.DEFAULT,
-        upgrade_to: str = "",
+        next_release: str = "",
         *,
         shares_machine: bool = True,
     ) -> None:
@@ -96,20 +95,17 @@ class DockerCluster(TikvCluster):
         super().__init__(list(self.hosts.values()), client, events, trial)
         self.meter.shared = False
         self.clocks = ServerClocks(self.servers, self.witness_skew) if shares_machine else None
-        membership = SimpleNamespace(add_store=self.add_store, remove_store=self.remove_store)
-        self.faults = CombinedFaults(*self.faults.parts, self.clocks, membership)
         if layout.options.disks:
             self.disks = ServerDisks(
                 self.servers, lambda: {h.name: h.disk for h in self.hosts.values() if h.disk and h.network}
             )
             if self.clocks:
                 self.clocks.traceable = self.disks.unhindered
-            self.faults = CombinedFaults(*self.faults.parts, self.disks)
         self.delays = Delays(self.networks, self.reachable)
         self.zoned: ZonedCluster | None = None
-        delaying = SimpleNamespace(degrade=self.delays.degrade)
-        self.faults = CombinedFaults(delaying, *self.faults.parts)
-        self.upgrades = NodeUpgrades(self, upgrade_to, self._replace) if upgrade_to else None
+        # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
+        self.faults = CombinedFaults(self.delays, *self.faults.parts, self.clocks, self.disks, _Membership(self))
+        self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
         self._lock: socket.socket | remote.RemoteLock | None = None
@@ -311,37 +307,26 @@ class DockerCluster(TikvCluster):
 
     async def heal(self) -> list[str]:
         """Also remove the rules that delay packets."""
-        return (await self.delays.heal() if self.shares_machine else []) + await super().heal()
+        return (await self.delays.clear() if self.shares_machine else []) + await super().heal()
 
-    async def add_store(self, node: str) -> Evidence:
-        """Create and start a store, and wait until it serves a region."""
-        if node not in self.hosts:
-            spec, first = self.layout.new_store(node), self.layout.image("tikv")
-            images = [host.image for host in self.hosts.values() if host.role == "tikv"]
-            host = self._host(spec, first if first in images else images[0])  # PD refuses one older than all others
-            self.hosts[node] = host
-            self.servers.add(host)
-            self.layout = msgspec.structs.replace(self.layout, nodes=(*self.layout.nodes, spec))
-            await self._create_host(host)
-        await self.servers[node].order("start")
-        evidence = await wait_for_store(self.api, self.servers[node].host_port)
-        if self.zoned:
-            await self.zoned.admit(node)
-        return evidence
+    async def add_host(self, node: str) -> None:
+        """Create the containers of a new store."""
+        spec, first = self.layout.new_store(node), self.layout.image("tikv")
+        images = [host.image for host in self.hosts.values() if host.role == "tikv"]
+        host = self._host(spec, first if first in images else images[0])  # PD refuses one older than all others
+        self.hosts[node] = host
+        self.servers.add(host)
+        self.layout = msgspec.structs.replace(self.layout, nodes=(*self.layout.nodes, spec))
+        await self._create_host(host)
 
-    async def remove_store(self, node: str) -> Evidence:
-        """Drain a store and remove it, if it exists."""
-        if node not in self.hosts:
-            return Evidence(verified=True, measured={"state": "gone"})
-        evidence = await drain_store(self.api, self.servers[node].host_port)
-        if evidence.verified:
-            await self.servers[node].order("kill")
-            await self._keep_log(node)
-            await self.hosts[node].remove()
-            del self.hosts[node], self.servers[node]
-            rest = tuple(spec for spec in self.layout.nodes if spec.name != node)
-            self.layout = msgspec.structs.replace(self.layout, nodes=rest)
-        return evidence
+    async def remove_host(self, node: str) -> None:
+        """Kill a server and remove its containers; keep its log."""
+        await self.servers[node].order("kill")
+        await self._keep_log(node)
+        await self.hosts[node].remove()
+        del self.hosts[node], self.servers[node]
+        rest = tuple(spec for spec in self.layout.nodes if spec.name != node)
+        self.layout = msgspec.structs.replace(self.layout, nodes=rest)
 
     async def _replace(self, node: str, image: str) -> None:
         """Replace the container of a stopped server by one of this image; keep its log and its files."""
@@ -384,6 +369,34 @@ class DockerCluster(TikvCluster):
             "engine": self._engine.version + ("" if self.shares_machine else " (distant)"),
             **self.facts,
         }
+
+
+class _Membership:
+    """Implements ``cluster.api.Membership``."""
+
+    def __init__(self, cluster: DockerCluster) -> None:
+        self._cluster = cluster
+
+    async def add_store(self, node: str) -> Evidence:
+        """Create and start a store, and wait until it serves a region."""
+        cluster = self._cluster
+        if node not in cluster.hosts:
+            await cluster.add_host(node)
+        await cluster.servers[node].order("start")
+        evidence = await wait_for_store(cluster.api, cluster.servers[node].host_port)
+        if cluster.zoned:
+            await cluster.zoned.admit(node)
+        return evidence
+
+    async def remove_store(self, node: str) -> Evidence:
+        """Drain a store and remove it, if it exists."""
+        cluster = self._cluster
+        if node not in cluster.hosts:
+            return Evidence(verified=True, measured={"state": "gone"})
+        evidence = await drain_store(cluster.api, cluster.servers[node].host_port)
+        if evidence.verified:
+            await cluster.remove_host(node)
+        return evidence
 
 
 def layout_of(found: FoundCluster) -> Layout | None:

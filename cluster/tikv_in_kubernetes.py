@@ -8,6 +8,7 @@ import os
 import time
 from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any, ClassVar, Final
 
 from msgspec.structs import replace
@@ -59,8 +60,7 @@ class KubernetesCluster(ClusterWithHosts):
 
     def __init__(self, spec: RunSpec, proxy: Proxy | None) -> None:
         namespace, _, name = spec.cluster_choice.place.partition("/")
-        self.is_inside = OWN_POD in os.environ
-        self.space = Namespace(namespace, "" if self.is_inside else spec.context)
+        self.space = Namespace(namespace, "" if OWN_POD in os.environ else spec.context)
         self._image = spec.image
         with ThreadPoolExecutor(1) as thread:  # the caller may have an event loop
             self.pods = thread.submit(asyncio.run, _find_pods(self.space, name)).result()
@@ -72,9 +72,9 @@ class KubernetesCluster(ClusterWithHosts):
         self._guard: asyncio.Task[None] | None = None
         file = _Pods(nodes={pod.name: _entry_of(pod) for pod in self.pods})
         url = ",".join(f"{node.advertised}:{node.ports[0]}" for node in file.nodes.values() if node.role == "pd")
-        self._join(ExternalCluster(f"pd://{url}", spec.client, proxy, Access.of(spec)), file)
+        super().__init__(ExternalCluster(f"pd://{url}", spec.client, proxy, Access.of(spec)), file, Path())
 
-    def _nodes_of(self, file: HostsFile, profile: ServerProfile | None) -> PodInventory:
+    def _inventory_of(self, file: HostsFile, profile: ServerProfile | None) -> PodInventory:
         helpers = Helpers(self.space, self._image, (os.environ.get(OWN_POD, ""), os.environ.get(OWN_UID, "")))
         hosts = {pod.name: PodHost(pod, file.nodes[pod.name], helpers) for pod in self.pods}
         self._pod_nodes = PodInventory(file, hosts, profile or ServerProfile())

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, ignore_step
 from quorumquake.cluster.hosts.host import ServerProfile
-from quorumquake.cluster.hosts.inventory.file import HostsFile, read_hosts
+from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.meter import StoreMeter
@@ -37,19 +37,15 @@ class ClusterWithHosts:
     """Adds faults to ``cluster``, which does all the rest. Implements ``cluster.api.Cluster``.
 
     Raises:
-        UsageError: the file at ``path`` is wrong.
+        UsageError: ``file``, which is at ``path``, does not fit the cluster.
     """
 
-    def __init__(self, cluster: ExternalCluster, path: Path) -> None:
-        self._path, file = path, read_hosts(path)
+    def __init__(self, cluster: ExternalCluster, file: HostsFile, path: Path) -> None:
         if file.cluster_id and not cluster.pd_addresses:
             raise UsageError(
                 f"{path} has the id of a TiKV cluster: add --cluster pd://HOST:PORT, so that it is checked"
             )
-        self._join(cluster, file)
-
-    def _join(self, cluster: ExternalCluster, file: HostsFile) -> None:
-        self._cluster, self.hosts_file = cluster, file
+        self._cluster, self.hosts_file, self._path = cluster, file, path
         self.nodes = tuple(Node(name, node.role) for name, node in file.nodes.items())
         self._api = ScopedPdApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
         profile, self._pd, self.meter = None, None, None
@@ -57,11 +53,11 @@ class ClusterWithHosts:
             open_api = partial(PdApi, cluster.pd_addresses, access=cluster.access)
             self.meter = StoreMeter(open_api, self._api.name_at, every_s=0)
             profile, self._pd = _RestartedByOthers(self._api, self.meter), PdFaults(self._api, self._api.name_at)
-        self.inventory = self._nodes_of(file, profile)
+        self.inventory = self._inventory_of(file, profile)
         self.faults = CombinedFaults(self.inventory.servers, self.inventory.networks, self._pd)
         self._needs: Collection[str] = ()
 
-    def _nodes_of(self, file: HostsFile, profile: ServerProfile | None) -> Inventory:
+    def _inventory_of(self, file: HostsFile, profile: ServerProfile | None) -> Inventory:
         return Inventory(file, self._path, profile)
 
     def __getattr__(self, name: str) -> Any:

@@ -28,10 +28,10 @@ from quorumquake.cluster.api.errors import Unavailable as Unavailable
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit as UnavailableBeforeCommit
 from quorumquake.cluster.api.errors import Undetermined as Undetermined
 from quorumquake.cluster.api.errors import WriteConflict as WriteConflict
-from quorumquake.cluster.connect import connect as connect
 from quorumquake.cluster.sim.bugs.bug import Bug as Bug
 from quorumquake.cluster.sim.bugs.catalogue import BUGS as BUGS
 from quorumquake.cluster.sim.cluster import SimCluster as SimCluster
+from quorumquake.cluster.tikv.clients.library import connect as connect
 from quorumquake.cluster.tikv.external import ExternalCluster as ExternalCluster
 from quorumquake.harness.check.dependency_graph import dependency_graph as dependency_graph
 from quorumquake.harness.check.files import judge_file as judge_file

@@ -3,6 +3,5 @@
 # ruff: noqa: F403
 
 from quorumquake.cluster.api.cluster import *
-from quorumquake.cluster.api.combined_faults import CombinedFaults as CombinedFaults
 from quorumquake.cluster.api.faults import *
 from quorumquake.cluster.api.store import *

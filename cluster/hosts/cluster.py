@@ -137,7 +137,7 @@ class HostCluster:
 
     async def heal(self) -> list[str]:
         """Remove all faults, including those of other programs; return one sentence for each failure."""
-        failures = await self.disks.heal() if self.disks else []
+        failures = await self.disks.clear() if self.disks else []
         try:
             await self.networks.clear()
         except EnvironmentFailure as failure:

@@ -108,7 +108,7 @@ class ServerDisks:
             f"the disk of {node} is {word}" for node, disk in self._disks().items() for word in await disk.residue()
         ]
 
-    async def heal(self) -> list[str]:
+    async def clear(self) -> list[str]:
         """Remove all faults, also those of another process; return one sentence for each failure."""
         failures = []
         for node, disk in self._disks().items():

@@ -172,11 +172,11 @@ class Delays:
             EnvironmentFailure: one had ended by itself, so the latencies of the run are too good; or a rule stays.
         """
         failures = self.failures()
-        failures += await self.heal() if self._processes else []
+        failures += await self.clear() if self._processes else []
         if failures:
             raise EnvironmentFailure(failures[0])
 
-    async def heal(self) -> list[str]:
+    async def clear(self) -> list[str]:
         """Remove all delays, also the rules of another harness; return a sentence if that fails."""
         async with self._lock:
             self._zones, self._slow_ms = None, {}

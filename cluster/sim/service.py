@@ -23,12 +23,12 @@ from urllib.parse import unquote
 import httpx
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.connect import SIMULATED
 from quorumquake.cluster.service import BROKEN, REFUSED, NoAnswer, Request, Response
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.machine import MACHINE, Machine, simulated_machines
 from quorumquake.cluster.sim.network import LATENCY_NS
+from quorumquake.cluster.tikv.clients.library import SIMULATED
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import SECOND, Clock

@@ -19,9 +19,8 @@ from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sql.claims import claims_of, name_server
 from quorumquake.cluster.sql.connection import DRIVERS, Connection, SqlError
 from quorumquake.cluster.sql.dialects import TABLE
-from quorumquake.cluster.sql.drivers import connect, tcp_addresses
 from quorumquake.cluster.sql.parameters import parameters_of
-from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, SqlStore, dialect_of
+from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, SqlStore, connect, dialect_of, tcp_addresses
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError

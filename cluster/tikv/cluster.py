@@ -60,7 +60,7 @@ class TikvCluster(HostCluster):
         super().__init__(hosts, TikvProfile(self.api, self.meter), events, try_commands)
         self.pd = PdFaults(self.api, self.servers.name_at)
         self.client_links = ClientLinks()
-        self.faults = CombinedFaults(*self.faults.parts, self.client_links, self.pd)
+        self.faults = CombinedFaults(self.servers, self.networks, self.client_links, self.pd)
         self.facts: dict[str, Any] = {}
         self._client = client
 

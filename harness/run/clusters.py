@@ -59,7 +59,7 @@ def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Any:
         raise UsageError(f"--hosts needs {RUNNING}")
     from quorumquake.cluster.with_hosts import ClusterWithHosts  # noqa: PLC0415 (only needed here)
 
-    return ClusterWithHosts(cluster, Path(spec.hosts))
+    return ClusterWithHosts(cluster, read_hosts(Path(spec.hosts)), Path(spec.hosts))
 
 
 def _without_hosts(spec: RunSpec, proxy: Proxy | None) -> Cluster:

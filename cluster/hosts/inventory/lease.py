@@ -10,7 +10,8 @@ import contextlib
 import re
 import shlex
 import time
-from typing import Final, Literal, Protocol
+from abc import ABC, abstractmethod
+from typing import Final, Literal
 
 import msgspec
 
@@ -56,26 +57,26 @@ class JobExists(EnvironmentFailure):
     """The node has a job with this name already."""
 
 
-class RunsJobs(Protocol):
+class RunsJobs(ABC):
     """A node that keeps jobs running without the harness. Each method raises an EnvironmentFailure if it fails."""
 
     name: str
 
+    @abstractmethod
     async def start_job(self, job: LeasedJob) -> None:
         """Start ``job.script``, so that ``job.undo`` follows however it ends. Raises ``JobExists``, too."""
-        ...
 
+    @abstractmethod
     async def job_output(self, name: str) -> str:
         """Return what a job has printed."""
-        ...
 
+    @abstractmethod
     async def renew_job(self, name: str) -> bool:
         """Send the signal USR1 to a job; return False if it does not run."""
-        ...
 
+    @abstractmethod
     async def end_job(self, name: str) -> None:
         """Undo the fault of a job and remove it, if it exists."""
-        ...
 
 
 class Lease:

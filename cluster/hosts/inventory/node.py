@@ -10,7 +10,7 @@ import re
 import shutil
 import tempfile
 import time
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
@@ -20,7 +20,7 @@ from typing import IO, Final, NamedTuple
 from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import Order, ServerState
 from quorumquake.cluster.hosts.inventory.file import NodeEntry
-from quorumquake.cluster.hosts.inventory.lease import Lease, LeasedJob
+from quorumquake.cluster.hosts.inventory.lease import Lease, LeasedJob, RunsJobs
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.harness.core.errors import EnvironmentFailure
 
@@ -46,8 +46,8 @@ class ProcessState(NamedTuple):
         return self.state.status in ("running", "paused")
 
 
-class InventoryHost(ABC):
-    """Implements ``Host`` and ``RunsJobs``. A subclass says how to reach the node.
+class InventoryHost(RunsJobs):
+    """Implements ``Host``. A subclass says how to reach the node.
 
     Attributes:
         events: the starts and exits that ``state`` has found; their reader removes them.
@@ -86,7 +86,7 @@ class InventoryHost(ABC):
         """Whether the server was running at the last call of ``state``."""
         return self._last is not None and self._last.state.status == "running"
 
-    def require_usable(self) -> None:  # noqa: B027 (most nodes always are)
+    def require_usable(self) -> None:
         """Raise an EnvironmentFailure if the first call of ``state`` has found that no run can use this node."""
 
     def log_files(self) -> list[str]:
@@ -179,22 +179,6 @@ class InventoryHost(ABC):
     @abstractmethod
     async def jobs(self) -> list[str]:
         """Return the names of the jobs of this server, also those of other runs."""
-
-    @abstractmethod
-    async def start_job(self, job: LeasedJob) -> None:
-        """See ``RunsJobs``."""
-
-    @abstractmethod
-    async def job_output(self, name: str) -> str:
-        """See ``RunsJobs``."""
-
-    @abstractmethod
-    async def renew_job(self, name: str) -> bool:
-        """See ``RunsJobs``."""
-
-    @abstractmethod
-    async def end_job(self, name: str) -> None:
-        """See ``RunsJobs``."""
 
 
 def merge_logs(logs: Iterable[str], now: float) -> bytes:

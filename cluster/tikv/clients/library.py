@@ -1,8 +1,10 @@
-"""The client libraries for real clusters, as ``--client`` names them."""
+"""The client libraries for real clusters, as ``--client`` names them, and ``connect`` for applications."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Sequence
+from contextvars import ContextVar
 from functools import cache, partial
 from typing import Final, NamedTuple, Protocol
 
@@ -11,11 +13,15 @@ from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
+from quorumquake.cluster.tikv.pd_api import parse_pd_url
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.system.install_hint import install_hint
 
 CLIENT_GO: Final = "client-go"
 DEFAULT: Final = "tikv-client"  # of runs that were recorded before there was a choice
+
+SIMULATED: Final[ContextVar[Callable[[], Store] | None]] = ContextVar("SIMULATED", default=None)
+"""In a service that runs in the simulation: opens a client of the simulated cluster."""
 
 
 class LibraryChoice(NamedTuple):
@@ -119,3 +125,37 @@ def describe_library(library: str) -> str:
     """Return name and version."""
     version = build.client_version() if library == CLIENT_GO else tikv_client.client_version()
     return f"{library} {version}".strip()
+
+
+def connect(
+    url: str,
+    client: str | None = None,
+    *,
+    cacert: str | os.PathLike[str] | None = None,
+    cert: str | os.PathLike[str] | None = None,
+    key: str | os.PathLike[str] | None = None,
+    keyspace: str | None = None,
+) -> Store:
+    """Return a client of the cluster at ``url``. It connects at its first use.
+
+    In a service that the harness runs in the simulation (``--target asgi:MODULE:APP``), the client belongs to the
+    simulated cluster, whatever the URL.
+
+    Args:
+        url: ``pd://HOST:PORT[,HOST:PORT...]``.
+        client: ``tikv-client`` or ``client-go``; None: client-go if it is there or can be built.
+        cacert: the file of the CA, for TLS.
+        cert: the file of the client's certificate.
+        key: the file of its private key.
+        keyspace: the name of a keyspace, in a cluster with API version 2.
+
+    Raises:
+        UsageError: the URL is malformed, a file is wrong, or tikv-client would need TLS or a keyspace.
+        EnvironmentFailure: client-go cannot be built, or there is no client library.
+    """
+    addresses = parse_pd_url(url)
+    if simulated := SIMULATED.get():
+        return simulated()
+    cacert, cert, key = (os.fspath(each or "") for each in (cacert, cert, key))
+    access = Access(cacert, cert, key, keyspace or "")
+    return store_opener(client or choose_library().name, addresses, access=access)()

@@ -42,7 +42,7 @@ def play(lab, networks):
         try:
             await body(delays)
         finally:
-            assert await delays.heal() == []
+            assert await delays.clear() == []
         assert await delays.residue() == []
         await until(lambda: not delay_processes(lab.nodes))
 

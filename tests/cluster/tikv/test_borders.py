@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
+from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.tikv import pd_operations, readiness
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.cluster import TikvCluster
@@ -64,8 +65,9 @@ async def ours(_):
 
 
 async def of_the_user(folder):
-    (folder / "hosts.toml").write_text('cluster-id = 7\n[faults.idle]\nstart = ":"\nverify = ":"\n')
-    cluster = ClusterWithHosts(ExternalCluster("pd://127.0.0.1:1"), folder / "hosts.toml")
+    path = folder / "hosts.toml"
+    path.write_text('cluster-id = 7\n[faults.idle]\nstart = ":"\nverify = ":"\n')
+    cluster = ClusterWithHosts(ExternalCluster("pd://127.0.0.1:1"), read_hosts(path), path)
     cluster.expect(["merge_region"], ENDS)
     await cluster.start(INSIDE)
     await cluster.occupy(INSIDE)

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 from quorumquake.cluster.sql.connection import SqlError
-from quorumquake.cluster.sql.drivers import connect
+from quorumquake.cluster.sql.store import connect
 
 START_S = 120
 
