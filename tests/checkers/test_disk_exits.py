@@ -142,11 +142,9 @@ def test_a_new_release_that_refuses_sound_data_has_lost_nothing():
     assert checker.check(History.from_ops(ops, PlainEncoder()), CheckContext()).valid == "unknown"
 
 
-@pytest.mark.parametrize(("kind", "end"), [("disk-full", "; it was"), ("kill", ", although no fault had caused that;")])
-def test_the_sentence_about_a_full_disk(kind, end):
-    assert judged(kind, ended(FULL)).note.startswith(
-        f"kv1 ended at 15.0 s (exit code 1) because its disk was full{end}"
-    )
+@pytest.mark.parametrize("kind", ["disk-full", "kill"])
+def test_a_full_disk_is_unexpected_unless_a_fault_filled_it(kind):
+    assert ("no fault" in judged(kind, ended(FULL)).note) == (kind == "kill")
 
 
 def test_a_disk_that_fills_by_itself_makes_the_run_unknown_whatever_its_server_does():

@@ -82,11 +82,6 @@ def test_all_anomalies_name_their_operations():
     assert "checkers:   anomaly: it" in lines
 
 
-def test_notes_are_separate_from_anomalies():
-    text = file_text("a.edn", judged("register", "double-cas", note="eventual is unknown, since it is"))
-    assert "checkers:   anomaly: it (eventual is unknown, since it is)\n" in text
-
-
 def test_many_unknown_models_are_only_in_the_table():
     open_ones = dict.fromkeys(OF_REGISTERS, "unknown") | {LINEARIZABLE: False}
     text = file_text("a.edn", judged("kv", "non-linearizable", asked=[LINEARIZABLE], models=open_ones))

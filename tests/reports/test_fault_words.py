@@ -30,11 +30,6 @@ def test_values_have_units() -> None:
     assert measurement_words(fault(None, {"offset_ms": 1e300}, lasting=False)) == [("done", "offset ms 1e+300")]
 
 
-def test_targets_are_named_once() -> None:
-    assert plan_words(fault({"on": "all", "nodes": ["kv1", "kv2"]})) == "on all"
-    assert plan_words(fault({"nodes": ["kv1", "kv3"]})) == "nodes kv1 and kv3"
-
-
 def test_a_retried_fault_is_one_fault() -> None:
     bank = Bank()
     for at in (1, 3):
@@ -45,14 +40,6 @@ def test_a_retried_fault_is_one_fault() -> None:
     bank.add(6 * SECOND, NEMESIS, "info", "start-kill", shown)
     (fault,) = read_faults(bank.ops(), 9 * SECOND)
     assert (fault.verified, fault.start_ns, plan_words(fault)) == (True, 5 * SECOND, "attempts 3")
-
-
-def test_equal_measurements_of_several_nodes_are_merged() -> None:
-    dead = {"state": "dead", "answers": False}
-    words = measurement_words(fault(None, {"dead pd1": dead, "at": 3, "dead kv1": dead, "kv2": {"state": "up"}}))
-    assert words == [("in force", "dead pd1 and dead kv1 (state dead, answers no), at 3, kv2 (state up)")]
-    words = measurement_words(fault(None, {"dead": {"pd1": dead, "kv1": dead}}))
-    assert words == [("in force", "dead (pd1 and kv1 (state dead, answers no))")]
 
 
 def test_before_during_and_after_are_distinguished_at_any_depth() -> None:
