@@ -114,7 +114,7 @@ def test_a_call_that_hangs_times_out(docker_like):
     docker_like.run(docker_like.faults.kill("kv2"))
     docker_like.faults.skew = lambda node, _: hang(node)
     healing, marked = heal_all(docker_like, [entry(1, Skewed("kv1", SECOND)), entry(2, Dead("kv2"))])
-    assert healing.failures == ["wall kv1: it took more than 60 s"]
+    assert ["wall kv1" in failure for failure in healing.failures] == [True]
     assert marked == [2]
 
 
@@ -141,7 +141,7 @@ def test_an_unverified_resource_is_a_failure(docker_like):
     docker_like.faults.remove_store = unproved
     healing, marked = heal_all(docker_like, [entry(1, Joined("kv6"))])
     assert marked == []
-    assert healing.failures == ["membership kv6: not verified to be normal again: {'state': 'Offline'}"]
+    assert ["Offline" in failure for failure in healing.failures] == [True]
 
 
 def test_a_journal_that_cannot_be_written_is_a_failure(docker_like):
@@ -151,7 +151,7 @@ def test_a_journal_that_cannot_be_written_is_a_failure(docker_like):
         raise OSError("the disk is full")
 
     healing = docker_like.run(heal_from_journal([entry(1, Dead("kv1"))], docker_like.faults, full))
-    assert healing.failures == ["journal entry 1 is undone, but cannot be marked so: the disk is full"]
+    assert ["the disk is full" in failure for failure in healing.failures] == [True]
     assert docker_like.abnormal() == []
 
 

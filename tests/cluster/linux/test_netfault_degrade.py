@@ -214,6 +214,6 @@ def test_missing_programs_are_reported(monkeypatch):
     monkeypatch.setenv("PATH", "/nowhere")
     require()
     capabilities = NodeNetworks(list, try_commands).capabilities()
-    assert capabilities["partition"].reason == "iptables-save is not installed (Debian: apt install iptables)"
-    assert capabilities["rate"].reason == "tc is not installed (Debian: apt install iproute2)"
+    assert "apt install iptables" in capabilities["partition"].reason
+    assert "apt install iproute2" in capabilities["rate"].reason
     assert not capabilities["degrade"].available

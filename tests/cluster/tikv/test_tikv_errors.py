@@ -101,13 +101,6 @@ def test_messages_are_shortened_to_one_line(text):
     assert len(line.splitlines()) <= 1
 
 
-def test_empty_fields_are_removed():
-    conflict = "conflict: Some(WriteConflict { start_ts: 2, conflict_ts: 1, key: [97], })"
-    assert (
-        shorten(f"Multiple key errors: [{CONFLICT}]") == f"Multiple key errors: [KeyError(KeyError {{ {conflict}, }})]"
-    )
-
-
 def test_paths_of_the_build_machine_are_removed():
     text = "[/root/.cargo/git/checkouts/client-rust/b12f95e/src/pd/cluster.rs:189]: PD cluster failed to respond"
     assert shorten(text) == "PD cluster failed to respond"

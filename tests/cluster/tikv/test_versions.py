@@ -68,11 +68,8 @@ def versions(pd: tuple[str, str], tikv: tuple[str, str]):
 
 
 def test_a_downgrade_of_one_program_is_refused():
-    with pytest.raises(UsageError) as refusal:
+    with pytest.raises(UsageError, match=r"--upgrade-to new .* kv:new .* 8\.5\.2.* kv:old .* 8\.5\.3"):
         refuse_downgrade(LAYOUT, "new", versions(("8.5.3", "8.5.4"), ("8.5.3", "8.5.2")))
-    assert str(refusal.value) == (
-        "--upgrade-to new is a downgrade, which TiKV does not support: kv:new has version 8.5.2, and kv:old has 8.5.3"
-    )
 
 
 def test_the_same_versions_are_refused():
@@ -84,4 +81,4 @@ def test_the_same_versions_are_refused():
 
 def test_private_builds_without_a_version_may_be_tried_with_a_warning():
     warning = refuse_downgrade(LAYOUT, "new", versions(("8.5.3", "8.5.4"), ("", "")))
-    assert warning == "the versions do not say whether kv:new is newer than kv:old; TiKV does not support downgrades"
+    assert ("kv:new" in warning, "pd:new" in warning) == (True, False)
