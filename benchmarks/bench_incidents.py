@@ -13,7 +13,7 @@ from pathlib import Path
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.run.plan import make_spec
-from quorumquake.harness.run.stored import diagnose_run
+from quorumquake.harness.run.stored import check_of
 
 CLASSES = tomllib.loads(Path(__file__).with_name("bug_classes.toml").read_text())
 
@@ -28,7 +28,7 @@ def main(first: str = "101", last: str = "", *names: str) -> None:
             if results.valid is not False:
                 continue
             started = time.process_time()
-            results = diagnose_run(results, history, spec)
+            results = check_of(spec).diagnose(results, history)
             took = time.process_time() - started
             if not results.incidents:
                 sys.exit(f"{name} with seed {seed} has no incident: {results.warnings}")

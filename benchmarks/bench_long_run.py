@@ -25,13 +25,14 @@ import bench_check
 import msgspec
 
 from quorumquake.harness.check.stored_run import write_spec
+from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.epoch_sizes import MOST, WORKLOADS
 from quorumquake.harness.core.planned import LONG_RUN
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history
 from quorumquake.harness.history.run_folder import HISTORY, RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.harness.run.stored import judge_recorded
+from quorumquake.harness.run.stored import check_of
 
 STEP_NS = 50_000  # between two entries
 BALANCE = LONG_RUN * bench_check.LARGEST_AMOUNT
@@ -120,7 +121,7 @@ def seeds(runs: int) -> None:
                 folder = RunFolder.create(Path(name), "run", str(seed))
                 write_spec(folder, plan.spec, plan.cluster)
                 failure = record_run(plan, folder).failure
-                results, _ = judge_recorded(folder, interrupted=False)
+                results, _ = check_run(check_of(plan.spec), folder, reuse=True)
                 verdicts[results.valid] += 1
                 epochs += results.details_of("epochs").get("epochs", 0)
                 if failure or results.valid is not True:

@@ -27,9 +27,9 @@ from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.config.database_url import is_database
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.watcher import Watcher
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder

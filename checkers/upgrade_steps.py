@@ -10,12 +10,12 @@ import numpy as np
 
 from quorumquake.checkers.stats import NOTABLE_NS, clients_work, measure_recovery, outages
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 
-UPGRADE: Final = "upgrade"  # the operation of the nemesis that replaces a node
 LEAST: Final = 20  # successful operations, for a latency
 _LEADERS: Final = ("leaders_before", "leaders_left", "leaders_back")
 

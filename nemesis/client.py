@@ -10,7 +10,7 @@ import asyncio
 import functools
 import math
 from collections import Counter
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, cast
 
 import msgspec
@@ -20,7 +20,6 @@ from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features.upgrade.steps import UpgradeGenerator
 from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
@@ -33,7 +32,6 @@ from quorumquake.nemesis.requests import answer
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import PD, TIKV, ClientProcesses, NotApplicable, Situation, Topology
-from quorumquake.nemesis.upgrade import UPGRADE, RollingUpgrade, Upgrades
 
 HEAL_ATTEMPTS: Final = 3
 PD_ELECTION_S: Final = 10.0
@@ -67,9 +65,9 @@ class NemesisClient:
         split_keys: the keys at which regions start from the beginning.
         journal: records every fault before it is injected; None if no fault can outlive this process.
         clients: the processes of the clients; None if the clients run in this process.
+        others: what carries out further operations, by their names.
 
     Attributes:
-        upgrade: the state of the rolling upgrade; None if the schedule has none.
         verified: how many instant faults of each kind were verified.
     """
 
@@ -82,6 +80,7 @@ class NemesisClient:
         journal: Journal | None = None,
         *,
         clients: ClientProcesses | None = None,
+        others: Mapping[str, Callable[[Op], Awaitable[Op]]] | None = None,
     ) -> None:
         self._faults = cluster.faults
         self._schedule = schedule
@@ -99,25 +98,21 @@ class NemesisClient:
         self._active = ActiveFaults(cluster.faults)
         self._entries: dict[int, int] = {}  # the journal entries of the active faults
         self._to_undo_again: dict[int, ActiveFault] = {}  # undone, but that was not verified; by journal entry
-        upgrades = cast("Upgrades", getattr(cluster, "upgrades", None))  # only some clusters have them
-        self.upgrade = RollingUpgrade(self._topology, upgrades) if schedule.upgrade else None
+        self._others = others or {}
 
     @property
     def threads(self) -> int:
-        """How many operations it may have to carry out at a time: one of each kind of fault."""
-        return max(1, len({fault.kind for fault in self._schedule.faults}))
+        """How many operations it may have to carry out at a time: one of each kind."""
+        return max(1, len({fault.kind for fault in self._schedule.faults})) + len(self._others)
 
-    def generator(self) -> Generator:
+    def generator(self) -> ScheduleGenerator:
         """The operations of the main phase. It must also receive those of the clients."""
-        faults = ScheduleGenerator(
+        return ScheduleGenerator(
             self._schedule,
             real=self._real,
             one_at_a_time=self._hosts is not None,
             late_splits=LateSplits(self._schedule, self._topology),
         )
-        if self._schedule.upgrade is None or self.upgrade is None:
-            return faults
-        return UpgradeGenerator(faults, self._schedule.upgrade, self.upgrade, self._faults.pd_leader)
 
     def further(self, schedule: Schedule) -> Generator:
         """The operations of another schedule, for a main phase that goes on. It has the same kinds of faults."""
@@ -138,22 +133,13 @@ class NemesisClient:
             result = await self.heal_all()
             value = {"healed": result.healed, "targets": [], "evidence": msgspec.to_builtins(result.evidence)}
             return _completion(op, value, "; ".join(result.failures))
-        try:
-            targets, evidence = await self._dispatch(op)
-            error = "" if evidence.verified or op.f not in FAULTS else "it did not come about"
-            if op.f == UPGRADE and not evidence.verified:
-                error = f"the new server does not serve: {evidence.measured['why']}"
-        except NotApplicable as reason:
-            targets, evidence, error = [], Evidence(verified=False), str(reason)
-        except Exception as failure:  # noqa: BLE001 (the run goes on, and heals at its end)
-            targets, evidence, error = [], Evidence(verified=False), f"{type(failure).__name__}: {failure}"
-        return _completion(op, {**op.value, "targets": targets, "evidence": msgspec.to_builtins(evidence)}, error)
+        if op.f in self._others:
+            return await self._others[op.f](op)
+        return await carry_out(op, self._dispatch(op), lambda _: "it did not come about" if op.f in FAULTS else "")
 
     async def _dispatch(self, op: Op) -> Performed:
         if op.f in REQUESTS:
             return [], await answer(op.f, op.value, self._faults)
-        if op.f == UPGRADE and self.upgrade is not None:
-            return await self.upgrade.perform(op.value["node"], self._faults)
         verb, _, kind = op.f.partition("-")
         if verb == "start" and isinstance(fault := FAULTS.get(kind), LastingFault):
             return await self._start(fault, dict(op.value))
@@ -327,6 +313,18 @@ class NemesisClient:
             ends_at=ends_at,
             proxy=self._proxy,
         )
+
+
+async def carry_out(op: Op, work: Awaitable[Performed], why_not: Callable[[Evidence], str]) -> Op:
+    """Do the work of an operation and return its completion. ``why_not`` gives the error if it is not verified."""
+    try:
+        targets, evidence = await work
+        error = "" if evidence.verified else why_not(evidence)
+    except NotApplicable as reason:
+        targets, evidence, error = [], Evidence(verified=False), str(reason)
+    except Exception as failure:  # noqa: BLE001 (the run goes on, and heals at its end)
+        targets, evidence, error = [], Evidence(verified=False), f"{type(failure).__name__}: {failure}"
+    return _completion(op, {**op.value, "targets": targets, "evidence": msgspec.to_builtins(evidence)}, error)
 
 
 def _completion(op: Op, value: Mapping[str, Any], error: str) -> Op:

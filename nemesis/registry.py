@@ -10,6 +10,7 @@ import msgspec
 from quorumquake.cluster.api import ASPECTS, FAULT_ABILITIES, WHY_UNLISTED, Capability, Node
 from quorumquake.harness.config.option_types import NONE
 from quorumquake.harness.core.errors import EnvironmentFailure, unknown_name
+from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, RegionTransfer, Shuffle, Split
 from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline, LateCommit, LostCommit, LostReply, Stall
@@ -21,7 +22,6 @@ from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLo
 from quorumquake.nemesis.own_faults import Own, is_own
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
 from quorumquake.nemesis.situation import Topology
-from quorumquake.nemesis.upgrade import UPGRADE, UPGRADE_WORDING
 
 T = TypeVar("T")
 
@@ -242,7 +242,7 @@ def _why_missing(need: str, capabilities: Capabilities) -> str:
 def wording_of(kind: str) -> Wording:
     """Return what one and several faults of any kind are called; the steps of an upgrade count as a kind."""
     if kind == UPGRADE:
-        return UPGRADE_WORDING
+        return "upgraded server", "upgraded servers"
     return (FAULTS[kind].wording if kind in FAULTS else None) or (f"{kind} fault", f"{kind} faults")
 
 

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError, unknown_name
+from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.replaced import Replaced, replaces
 from quorumquake.harness.core.rng import Streams
@@ -23,9 +24,21 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, Elections, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.targets import Plan, describe_targets
-from quorumquake.nemesis.upgrade import UPGRADE, UpgradePlan
 
 PROOF_NS = 100 * MILLISECOND  # what the simulated cluster needs to prove most faults
+
+
+class UpgradePlan(msgspec.Struct, frozen=True):
+    """The steps of an upgrade. Which node comes next is decided when a step begins.
+
+    Attributes:
+        old, new: the tags of the images.
+        starts: when the steps are due, in nanoseconds since the start of the main phase.
+    """
+
+    old: str
+    new: str
+    starts: tuple[int, ...]
 
 
 class Schedule(msgspec.Struct, frozen=True):

@@ -106,6 +106,7 @@ from quorumquake.harness.run.run import Finished as Finished
 from quorumquake.harness.run.run import run as run
 from quorumquake.harness.run.stored import judge as judge
 from quorumquake.harness.run.stored import judge_run as judge_run
+from quorumquake.harness.run.stored import write_report as write_report
 from quorumquake.nemesis.fault import Fault as Fault
 from quorumquake.nemesis.fault import Injection as Injection
 from quorumquake.nemesis.fault import InstantFault as InstantFault
@@ -119,7 +120,6 @@ from quorumquake.nemesis.schedule import draw_schedule as draw_schedule
 from quorumquake.nemesis.situation import NotApplicable as NotApplicable
 from quorumquake.nemesis.situation import Situation as Situation
 from quorumquake.nemesis.situation import Topology as Topology
-from quorumquake.reports.html import write_report as write_report
 from quorumquake.workloads.bank import Bank as Bank
 from quorumquake.workloads.parts.base import TxnWorkload as TxnWorkload
 from quorumquake.workloads.parts.client import Reads as Reads

@@ -7,7 +7,8 @@ template's escaping, and the page forbids itself to load anything, and to run an
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,16 +24,15 @@ from quorumquake.checkers.stats import by_kind
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
+from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.text import count, duration, either, instant, length, listed, period, printable
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, read_regular, write_whole
-from quorumquake.harness.history.server_exits import equal_failures
 from quorumquake.reports import fault_wording, model_table, wording
 from quorumquake.reports.explorer.embed import build_explorer
-from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import leader_moves, leader_terms, read_leaders
 from quorumquake.reports.long_run import (
     anomalies_of,
@@ -45,29 +45,26 @@ from quorumquake.reports.long_run import (
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
 from quorumquake.reports.plots import performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
-from quorumquake.reports.reach import reach_section
+from quorumquake.reports.reach import missed_line
 from quorumquake.reports.reads import reads_section
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.sections import BRIEF, balances_section, error_rows, kind_rows, leaders_section, outage_rows
-from quorumquake.reports.server_exits import describe_equal, exits_in
 from quorumquake.reports.settings import applied_command, applied_settings
 from quorumquake.reports.statistics import Overview, begin_of_epoch, completed, overview
 from quorumquake.reports.story import list_steps
 from quorumquake.reports.timeline import draw_timeline, window_around
 from quorumquake.reports.traces import Traces
-from quorumquake.reports.upgrade import upgrade_section
 
 _TEMPLATES: Final = Path(__file__).parent / "templates"
 _TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}
 _FAULTS: Final = 200
 _TEXT: Final = 4_000  # characters of any other value
 
+Sections = Callable[[Results, RunFolder], Sequence[Section]]  # returns what the features of a run add
 
-def write_report(folder: RunFolder, history: History, *, trace_url: str = "") -> Path:
+
+def write_run_report(folder: RunFolder, history: History, sections: Sections, trace_url: str = "") -> Path:
     """Write ``report.html`` into a run folder and return its path.
-
-    The same folder gives the same bytes. Missing files count as empty: the run may have been killed before its end.
-    ``trace_url`` takes the place of the run's ``--trace-url``.
 
     Raises:
         UsageError: the options or the results of the run are damaged.
@@ -75,19 +72,21 @@ def write_report(folder: RunFolder, history: History, *, trace_url: str = "") ->
     """
     spec, results = _read(folder.spec, dict[str, Any]) or {}, _read(folder.results, Results) or Results()
     spec |= {"trace_url": trace_url} if trace_url else {}
-    leaders = read_leaders(folder.leaders)
+    added = sections(results, folder)
     if isinstance(history, LongHistory):
-        page = _render_long_run(folder, results, history, spec, leaders)
+        page = _render_long_run(folder, results, history, spec, added)
     else:
-        page = render_report(results, history, spec, leaders, NodeLogs.open(folder), facts=run_facts(folder))
+        leaders, logs = read_leaders(folder.leaders), NodeLogs.open(folder)
+        page = render_report(results, history, spec, leaders, logs, facts=run_facts(folder), sections=added)
     write_whole(folder.report, page.encode())
     return folder.report
 
 
-def write_epoch_report(epoch: EpochFolder, results: Results, history: History) -> Path:
+def write_epoch_report(epoch: EpochFolder, results: Results, history: History, sections: Sections) -> Path:
     """Write the report on one epoch of a long run into its folder, and return its path. It raises the same."""
     spec, facts = _read(epoch.run.spec, dict[str, Any]), {"epoch": str(epoch.number), **run_facts(epoch.run)}
-    write_whole(epoch.report, render_report(results, history, spec, (), NodeLogs.open(epoch.run), facts=facts).encode())
+    logs, added = NodeLogs.open(epoch.run), sections(results, epoch.run)
+    write_whole(epoch.report, render_report(results, history, spec, (), logs, facts=facts, sections=added).encode())
     return epoch.report
 
 
@@ -120,6 +119,7 @@ def render_report(
     logs: NodeLogs | None = None,
     *,
     facts: Mapping[str, str] | None = None,
+    sections: Sequence[Section] = (),
 ) -> str:
     """Return the report as HTML.
 
@@ -130,6 +130,7 @@ def render_report(
         leaders: the changes of leaders, if they were recorded.
         logs: the logs of the nodes, if there are any.
         facts: what the header says about the run, see ``run_facts``.
+        sections: what the features of the run add.
     """
     spec = spec or {}
     threads = _threads(spec)
@@ -149,6 +150,7 @@ def render_report(
         results,
         seen,
         spec,
+        sections,
         facts=facts or {},
         length_ns=seen.duration_ns - begin,
         incidents=show_incidents(history, results, traces),
@@ -171,16 +173,17 @@ def render_report(
 
 
 def _render_long_run(
-    folder: RunFolder, results: Results, history: LongHistory, spec: Mapping[str, Any], leaders: Sequence[LeaderChange]
+    folder: RunFolder, results: Results, history: LongHistory, spec: Mapping[str, Any], sections: Sequence[Section]
 ) -> str:
     """Return the report on a run with epochs. It has no operations: the reports on single epochs have them."""
     seen, outline = overview(history, _threads(spec)), history.outline
-    moves = leader_moves(leader_terms(leaders), seen.causes)
+    moves = leader_moves(leader_terms(read_leaders(folder.leaders)), seen.causes)
     absent = ("story", "window", "logs_left_out", "reads", "balances")
     return _render(
         results,
         seen,
         spec,
+        sections,
         facts=run_facts(folder),
         length_ns=seen.duration_ns,
         incidents=[(msgspec.structs.replace(incident, ops=[]), []) for incident in results.incidents],
@@ -201,8 +204,14 @@ def _threads(spec: Mapping[str, Any]) -> int:
     return threads if type(threads) is int and threads > 0 else 0
 
 
-def _render(results: Results, seen: Overview, spec: Mapping[str, Any], **values: Any) -> str:
+def _render(
+    results: Results, seen: Overview, spec: Mapping[str, Any], sections: Sequence[Section], **values: Any
+) -> str:
     """Add the parts that need no operations."""
+    placed: dict[str, list[tuple[Section, Markup]]] = defaultdict(list)
+    for section in sections:
+        template = _environment().from_string('{% import "parts.html.j2" as parts %}' + section.template)
+        placed[section.place].append((section, Markup(template.render(section.values).rstrip())))  # noqa: S704 (escaped)
     return render_page(
         "report",
         wording.headline(results),
@@ -214,11 +223,9 @@ def _render(results: Results, seen: Overview, spec: Mapping[str, Any], **values:
         seen=seen,
         notes=_notes(spec, results, seen),
         models={model: valid for model, valid in results.models.items() if is_model(model)},
-        upgrade=upgrade_section(results),
-        reach=reach_section(results),
-        exits=[(describe_equal(equal), equal[0].lines) for equal in equal_failures(exits_in(results))],
+        missed=missed_line(results),
+        sections=placed,
         outages=outage_rows(seen.outages),
-        known=[entry for entry in entries_of([results.known]) if entry.covers],
         options=applied_settings(spec),
         command=applied_command(spec),
         **values,

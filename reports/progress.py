@@ -16,6 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorumquake.harness.config.epoch_sizes import LONG_S
+from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import (
     EPOCH,
     FAIL,
@@ -30,7 +31,6 @@ from quorumquake.harness.core.op import (
 )
 from quorumquake.harness.core.text import count, escaped, length, printable
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.watcher import Watcher
 
 _LIVE_EVERY: Final = 0.1  # seconds between two updates of the live line
 _PLAIN_EVERY: Final = 5.0  # seconds between two plain lines

@@ -81,7 +81,6 @@ def reach_section(results: Results) -> dict[str, Any]:
     seen = len(ROWS) - len(reach.not_seen()) - len(reach.not_measured())
     return {
         "gist": f"{seen} of {len(ROWS)} kinds of events were seen in the servers",
-        "missed": missed_line(results),
         "rows": [(row_name(row), _number(reach, row, "not measured"), _MEANINGS[row]) for row in ROWS],
         "notes": [f"{upper_first(note)}." for note in _notes(reach, "not measured")],
     }

@@ -83,3 +83,15 @@ class ReadsReplicas(Protocol):
             StoreError: another replica answered, or none.
         """
         ...
+
+
+class CollectsGarbage(Protocol):
+    """The part of a ``Store`` that garbage collection needs."""
+
+    async def current_timestamp(self) -> int:
+        """Get a timestamp from PD."""
+        ...
+
+    async def collect_garbage(self, safe_point: int) -> int:
+        """Raise the safe point."""
+        ...

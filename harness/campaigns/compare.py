@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from quorumquake.checkers.upgrade_steps import Step
 from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
@@ -17,7 +18,7 @@ from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
-from quorumquake.harness.run.stored import history_of, judge_run
+from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.nemesis.registry import expand
 from quorumquake.reports.comparison import AFTER, ComparedRun, Side, Upgrade, compare_sides
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
@@ -51,7 +52,7 @@ def compare(
     if common := {each.path for each in folders[0]} & {each.path for each in folders[1]}:
         raise UsageError(f"both {path_a} and {path_b} contain the run {min(common)}")
     specs = [[read_spec(folder) for folder in side] for side in folders]
-    upgraded = [{bool(spec.upgrade_to) for spec in side} for side in specs]
+    upgraded = [{len(spec.releases) > 1 for spec in side} for side in specs]
     one_upgrades = sorted(upgraded, key=max) == [{False}, {True}]
     test_of = partial(_test_of, names_upgrade=not one_upgrades)
     known = read_known(Path(typed["known"])) if typed.get("known") else None
@@ -95,11 +96,11 @@ def _read_upgrade(path: str, specs: Sequence[Sequence[RunSpec]], known: Known) -
     steps: list[Step] = []
     for folder in folders:
         spec = read_spec(folder)
-        if not spec.upgrade_to or not spec.docker:
+        if len(spec.releases) < 2:
             raise UsageError(f"the run {folder.path} had no rolling upgrade, as --upgrade needs it")
-        if spec.docker.version not in releases[0] or spec.upgrade_to not in releases[1]:
-            change = f"from {spec.docker.version} to {spec.upgrade_to}"
-            raise UsageError(f"the run {folder.path} had an upgrade {change}, which is not one from A to B")
+        old, new = spec.releases
+        if old not in releases[0] or new not in releases[1]:
+            raise UsageError(f"the run {folder.path} had an upgrade from {old} to {new}, which is not one from A to B")
         results = _read_results(folder, known)
         runs.append(_read_run(folder, spec, results, _test_of(spec, names_upgrade=False)))
         steps += steps_in(results)
@@ -125,7 +126,7 @@ def _test_of(spec: RunSpec, *, names_upgrade: bool) -> str:
     usual = {option.name: option.default for option in workload_class(spec.workload).OPTIONS}
     changed = {name: value for name, value in spec.workload_options.items() if value != usual.get(name)}
     options = [f"{name}={value}" for name, value in changed.items() if "\n" not in str(value)]  # not whole files
-    upgrade = "; upgrade" if spec.upgrade_to and names_upgrade else ""
+    upgrade = "; upgrade" if len(spec.releases) > 1 and names_upgrade else ""
     faults = expand([*spec.nemesis, *spec.left_out], {}) if spec.left_out else spec.nemesis  # whatever the seed chose
     return f"{' '.join([spec.workload, *options])}; {', '.join(faults) or 'no faults'}{upgrade}"
 
@@ -144,11 +145,11 @@ def _upgrade_note(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> str:
     """Say which side was upgraded, if only one was, and from which release to which."""
     words: list[str] = []
     for name, side in (("A", a), ("B", b)):
-        releases = sorted({(spec.docker.version if spec.docker else "", spec.upgrade_to) for spec in side})
-        changes = [f"from {old} to {new}" for old, new in releases if new]
-        stayed = listed([old for old, _ in releases])
+        releases = sorted({spec.releases or ("",) for spec in side})
+        changes = [f"from {' to '.join(each)}" for each in releases if len(each) > 1]
+        stayed = listed([each[0] for each in releases])
         words.append(f"{name} was upgraded {listed(changes)}" if changes else f"{name} ran {stayed} throughout")
-    advice = " Give the runs without an upgrade first, to see what it costs." if a[0].upgrade_to else ""
+    advice = " Give the runs without an upgrade first, to see what it costs." if len(a[0].releases) > 1 else ""
     return f"{words[0]}, and {words[1]}.{advice}"
 
 
@@ -185,7 +186,7 @@ def _read_run(folder: RunFolder, spec: RunSpec, results: Results, test: str) -> 
     verdict = verdict_of(results.exit_code) if results.stage == "judged" else "failed"
     measures: dict[str, float] = {}
     if verdict != "failed":
-        history = history_of(folder, spec)
+        history = history_of(check_of(spec), folder)
         seen = overview(history, spec.concurrency)
         measures = measure(history, seen) | {f"{AFTER}{kind}": took for kind, took in recoveries(seen).items()}
     return ComparedRun(

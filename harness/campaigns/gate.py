@@ -29,7 +29,7 @@ from quorumquake.reports.many_runs import LiveRuns, RunOutcome
 from quorumquake.reports.reads import READ_MEASURES
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
-DEEP_WORKLOAD: Final = "scans"  # every deep gate has it
+_ADDED_BY_OPTION: Final = {"deep": "scans"}  # the workload that every gate with the option has
 _OF_WORKLOADS: Final = ("workload-opt", "model", "fail-fast")  # options that suit only the workloads of the file
 MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput")
 
@@ -132,9 +132,7 @@ def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutc
     specs = {name: spec for each in rounds for name, spec in each.items()}
     groups: dict[str, list[RunOutcome]] = {}
     for name, outcome in outcomes.items():
-        spec = specs[name]
-        releases = (spec.docker.version, spec.upgrade_to) if spec.docker else ()
-        groups.setdefault("-to-".join(filter(None, releases)), []).append(outcome)
+        groups.setdefault("-to-".join(specs[name].releases), []).append(outcome)
     return groups
 
 
@@ -170,8 +168,8 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
     if gate.upgrade:
         clusters.append({"version": gate.versions[0], "upgrade-to": gate.versions[-1]})
     options = dict.fromkeys(gate.workloads, common)
-    if common.get("deep"):
-        options.setdefault(DEEP_WORKLOAD, {name: value for name, value in common.items() if name not in _OF_WORKLOADS})
+    for added in (workload for option, workload in _ADDED_BY_OPTION.items() if common.get(option)):
+        options.setdefault(added, {name: value for name, value in common.items() if name not in _OF_WORKLOADS})
     for workload, nemesis, cluster in itertools.product(options, gate.nemesis, clusters):
         own = read_options({"nemesis": nemesis, "seed": seed, **cluster}, RUN | SERVERS)
         releases = "-to-".join(cluster.values())

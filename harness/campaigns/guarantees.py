@@ -13,16 +13,16 @@ import msgspec
 
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
+from quorumquake.harness.campaigns.promises import ADDED_BY_OPTION, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count, either, upper_first
-from quorumquake.harness.features.deep.feature import STORES, require_depth
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster, obstacle
-from quorumquake.harness.run.plan import plan_run, spec_of, used_client
+from quorumquake.harness.run.plan import defaults_of, plan_run, spec_of, used_client
+from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
 from quorumquake.reports.console import as_json, say, show
@@ -30,7 +30,7 @@ from quorumquake.reports.guarantees import NOT_APPLICABLE, NOT_TESTED, LiveTable
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import RunOutcome, known_in, missed_by_all
 from quorumquake.reports.run_facts import merged_facts, run_facts
-from quorumquake.workloads.parts.registry import APPLICATION, mistakes, workload_class
+from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistakes, workload_class
 
 REAL_FAULTS: Final = ("partition", "kill", "pause", "clock")  # others take minutes on a real cluster
 OWN: Final = frozenset({"only", "max-recovery", "format"})  # options that runs do not have
@@ -46,7 +46,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
         UsageError: there is no promise of that name, or an option is wrong.
         EnvironmentFailure: the page cannot be written.
     """
-    chosen = _choose(typed.get("only", ()), deep=typed.get("deep", False))
+    chosen = _choose(typed)
     if (bug := typed.get("bug", "")).startswith(APPLICATION) and bug not in mistakes():
         raise unknown_name("application mistake", bug, mistakes())
     if "nemesis" in typed and not typed.get("hosts") and not cluster_in(typed).in_kubernetes:
@@ -101,8 +101,10 @@ def _summary(rows: Sequence[Row], runs: Sequence[RunOutcome], page: Path) -> str
     return "\n".join([*lines, f"report: {page}"])
 
 
-def _choose(names: Sequence[str], *, deep: bool) -> dict[str, Guarantee]:
-    known = {each.name: each for each in (*GUARANTEES, *(DEEP_GUARANTEES if deep or names else ()))}
+def _choose(typed: Mapping[str, Any]) -> dict[str, Guarantee]:
+    names = typed.get("only", ())
+    added = [each for option, some in ADDED_BY_OPTION.items() if typed.get(option) or names for each in some]
+    known = {each.name: each for each in (*GUARANTEES, *added)}
     require_names("promise", names, known)
     return {name: known[name] for name in names} or known
 
@@ -112,15 +114,15 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
     cluster, bug = cluster_in(common), str(common.get("bug", ""))
     faults = {"nemesis": (ALL,)} if cluster.owned else {}
     possible = guarantee.nemesis or (None if cluster.simulated else REAL_FAULTS)
-    stores = max(guarantee.stores, common.get("kv", STORES if common.get("deep") else SERVERS["kv"].default))
-    servers = {"kv": stores} if cluster.new_servers else {}
     for number, (workload, options) in enumerate(guarantee.workloads):
+        stores = {"kv": SERVERS["kv"].default, **defaults_of(workload, common), **common}["kv"]
+        servers = {"kv": max(guarantee.stores, stores)} if cluster.new_servers else {}
         elsewhere = bug.startswith(APPLICATION) and bug not in mistakes(workload)
         given = {name: value for name, value in common.items() if name != "bug" or not elsewhere}
         own = {"max_recovery": round(max_recovery_s)} if workload == "recovery" and max_recovery_s else options
         seed = Streams(common["seed"])(guarantee.name, number).below(2**32)  # other faults for each run
         spec = spec_of(workload, {**given, **servers, **faults, "seed": seed, "workload-opt": own}, {})
-        require_depth(spec)
+        features_of(spec).refuse(make_workload(workload, spec.workload_options, "check"))
         names = tuple(
             name
             for name in spec.nemesis

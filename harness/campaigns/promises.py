@@ -159,3 +159,4 @@ DEEP_GUARANTEES: Final = (
         (("scans", {}),),
     ),
 )
+ADDED_BY_OPTION: Final = {"deep": DEEP_GUARANTEES}

@@ -28,7 +28,7 @@ from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.stored import judge
 from quorumquake.reports.wording import first_finding
-from quorumquake.workloads.parts.registry import workload_class
+from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 GENERATION: Final = 50  # runs
 
@@ -136,7 +136,7 @@ class Search:
         self._parents: list[RunSpec] = []  # runs that reached something new
         choices = {name: values for name, values in _SETTINGS.items() if name not in fixed}
         workload = workload_class(base.workload)
-        if getattr(workload, "has_transactions", False):
+        if traits_of(workload).has_transactions:
             choices |= {name: values for name, values in _MODES.items() if name not in fixed}
         self._choices = choices
         self._sizes = {

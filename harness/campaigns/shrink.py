@@ -29,7 +29,7 @@ from quorumquake.harness.run.scenario import Recorded, Scenario
 from quorumquake.harness.run.stored import judge
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import FAULTS, names_of
-from quorumquake.workloads.parts.registry import make_workload
+from quorumquake.workloads.parts.registry import make_workload, traits_of
 
 T = TypeVar("T")
 
@@ -160,7 +160,7 @@ class _Shrinker:
         found, end = self._anomaly()
         limit = (end // SECOND + 2) * SECOND
         operations = operations_of(self._history, spec.concurrency)
-        independent = getattr(workload, "independent", lambda _, value: value)
+        independent = traits_of(workload).independent
         operations = {
             index: msgspec.structs.replace(op, value=independent(op.f, op.value))
             for index, op in operations.items()

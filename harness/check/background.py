@@ -1,4 +1,4 @@
-"""Judges epochs in another process, one after the other, while the run goes on."""
+"""Checks epochs in another process, one after the other, while the run goes on."""
 
 from __future__ import annotations
 
@@ -6,31 +6,34 @@ import contextlib
 import os
 import select
 import socket
+import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from quorumquake.harness.check.parts import SEARCH_S, EpochCheck
+from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.parts import check_epoch
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import EnvironmentFailure, describe
 from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.feature import Features, names_of, sections_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.run_folder import REPORT, RunFolder
 from quorumquake.harness.system.children import Child, die_with_parent
 from quorumquake.harness.system.frames import Frames, frame
 from quorumquake.reports.epoch_words import REPORTED
-from quorumquake.reports.html import write_epoch_report
 from quorumquake.reports.wording import first_finding
 
+SEARCH_S: Final = 120  # of CPU time for the searches in an epoch
 RENEW_AFTER: Final = 1_000_000  # entries; a new process starts without the memory that the old one has kept
 NICENESS: Final = 5  # the cluster under test may share the machine
 
 
-class Job(msgspec.Struct):
-    """An epoch to judge.
+class Request(msgspec.Struct):
+    """An epoch to check.
 
     Attributes:
         epoch: its number.
@@ -60,12 +63,12 @@ class Outcome(msgspec.Struct):
 OnOutcome = Callable[[Outcome], None]
 
 
-class Judges:
+class BackgroundChecks:
     """The jobs of a run. The process starts with the first one, and ends with the harness."""
 
-    def __init__(self, folder: RunFolder) -> None:
-        self._folder = folder
-        self._jobs: deque[tuple[Job, OnOutcome]] = deque()  # the process works on the first one
+    def __init__(self, folder: RunFolder, features: Features) -> None:
+        self._arguments = str(folder.path), os.getpid(), *names_of(features.catalogue)
+        self._jobs: deque[tuple[Request, OnOutcome]] = deque()  # the process works on the first one
         self._child: Child | None = None
         self._entries = 0
 
@@ -73,7 +76,7 @@ class Judges:
         """Return the number of jobs that are not done."""
         return len(self._jobs)
 
-    def submit(self, job: Job, on_outcome: OnOutcome) -> None:
+    def submit(self, job: Request, on_outcome: OnOutcome) -> None:
         """Add a job. ``poll`` calls the function."""
         self._jobs.append((job, on_outcome))
         if len(self._jobs) == 1:
@@ -82,7 +85,7 @@ class Judges:
     def _begin(self) -> None:
         try:
             if self._child is None:  # in a session of its own, because Ctrl-C must not end it
-                self._child = Child.spawn(serve, str(self._folder.path), os.getpid(), start_new_session=True)
+                self._child = Child.spawn(serve, *self._arguments, start_new_session=True)
             self._child.connection.sendall(frame(msgspec.json.encode(self._jobs[0][0])))
         except OSError as error:
             self._end(Outcome(error=f"its process did not start: {error.strerror}"))
@@ -119,7 +122,7 @@ class Judges:
         self._child, self._entries = None, 0
 
 
-def serve(connection: socket.socket, path: str, harness_pid: int) -> None:
+def serve(connection: socket.socket, path: str, harness_pid: int, *features: str) -> None:
     """Do the jobs that the harness sends."""
     die_with_parent(harness_pid)
     os.nice(NICENESS)
@@ -127,27 +130,29 @@ def serve(connection: socket.socket, path: str, harness_pid: int) -> None:
     while block := connection.recv(1 << 16):
         for message in frames.feed(block):
             try:
-                outcome = _do(folder, msgspec.json.decode(message, type=Job))
-            except Exception as error:  # noqa: BLE001 (the harness says it, and judges the epoch again at the end)
+                outcome = _do(folder, features, msgspec.json.decode(message, type=Request))
+            except Exception as error:  # noqa: BLE001 (the harness says it, and checks the epoch again at the end)
                 outcome = Outcome(error=describe(error)[0])
             connection.sendall(frame(msgspec.json.encode(outcome)))
 
 
-def _do(folder: RunFolder, job: Job) -> Outcome:
-    spec, epoch = read_spec(folder), EpochFolder(folder, job.epoch)
-    check = EpochCheck(spec, known=spec.accepted, seconds=SEARCH_S)
-    history = check.load(epoch.open())
+def _do(folder: RunFolder, features: Sequence[str], job: Request) -> Outcome:
+    from quorumquake.reports.html import write_epoch_report  # noqa: PLC0415 (slow, and only this process needs it)
+
+    check = Check(Features.named(read_spec(folder), features), deadline=time.process_time() + SEARCH_S)
+    epoch = EpochFolder(folder, job.epoch)
+    history = check.load(epoch)
     if history is None:
         return Outcome()
     if not job.is_sealed:
-        return _outcome(check.results_of(history), history.n)
-    judged = check.judge(history, folder)
+        return _outcome(check.history(history, folder, is_whole=False), history.n)
+    checked = check_epoch(check, history, folder)
     with contextlib.suppress(EnvironmentFailure):  # a full disk must not hide an anomaly
         epoch.compress()
-        judged.save(epoch)
-        if judged.results.valid is False and len(list(folder.epochs.glob(f"*/{REPORT}"))) < REPORTED:
-            write_epoch_report(epoch, judged.results, history)
-    return _outcome(judged.results, history.n)
+        checked.save(epoch)
+        if checked.results.valid is False and len(list(folder.epochs.glob(f"*/{REPORT}"))) < REPORTED:
+            write_epoch_report(epoch, checked.results, history, sections_of(check.features.catalogue))
+    return _outcome(checked.results, history.n)
 
 
 def _outcome(results: Results, entries: int) -> Outcome:

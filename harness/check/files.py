@@ -1,14 +1,15 @@
 """Judges files with histories: runs the checkers and merges their verdicts into ``Results``.
 
-``judge_run.py`` judges the histories of runs.
+``one_history.py`` checks the histories of runs.
 """
 
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 from msgspec import UNSET
@@ -24,6 +25,7 @@ from quorumquake.checkers.old_reads import UnconfirmedReads
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.untimed import Untimed, judgeable
 from quorumquake.harness.check.readings import Readings
+from quorumquake.harness.config.options import HistoryOptions
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly
@@ -38,22 +40,14 @@ from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.run_folder import is_in_run
 from quorumquake.harness.history.source import Source
 
+_SEARCH_SHARE: Final = 0.9  # of the time limit; the rest is for explaining the anomalies
+
 Report = Callable[[Results], None]
 
 
 def ignore(results: Results) -> None:
     """Do not report intermediate results."""
     del results
-
-
-def names_of(known: Sequence[KnownAnomaly]) -> frozenset[str]:
-    """Return the names of these anomalies."""
-    return frozenset(entry.anomaly for entry in known)
-
-
-def accepting(known: Sequence[KnownAnomaly], report: Report) -> Report:
-    """Take what is known out of intermediate results, too."""
-    return lambda results: report(accept(results, known))
 
 
 @replaces(tell="report")
@@ -117,7 +111,8 @@ def judge_file(
     about.warnings += [*history.warnings, *missing_checks(history, checkers)]
     initial = initial_in(source, initial)
     options = {} if total is None else {"total": total}
-    context = CheckContext(options, models=asked, deadline=deadline, known=names_of(known), initial=initial)
+    explained = frozenset(entry.anomaly for entry in known)
+    context = CheckContext(options, models=asked, deadline=deadline, known=explained, initial=initial)
     verdicts = readings.settle(
         run_checkers(checkers, history, context, about, lambda now: report(accept(readings.provisional(now), known))),
         lambda other: run_checkers(checkers, other, context, about, ignore),
@@ -263,3 +258,8 @@ def _numbered(verdict: Verdict, history: History) -> Verdict:
         for anomaly in verdict.anomalies
     ]
     return msgspec.structs.replace(verdict, anomalies=anomalies)
+
+
+def search_deadline(options: HistoryOptions) -> float:
+    """Return when the searches of a check that begins now give up."""
+    return time.process_time() + options.check_timeout_s * _SEARCH_SHARE

@@ -6,8 +6,9 @@ and the default models. ``benchmarks/bench_memory.py`` compares them with measur
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Final, NamedTuple
+import os
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorumquake.checkers.kind_detection import detect_kind
 from quorumquake.harness.core.errors import UsageError
@@ -15,11 +16,20 @@ from quorumquake.harness.history.extent import Extent, extent_of
 from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
 from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.system.memory import GB, MB, Memory, Room, amount
+from quorumquake.harness.system.memory import ADDRESS_SPACE, GB, MB, Memory, Room, amount
+
+if TYPE_CHECKING:  # the check of a file needs no features
+    from quorumquake.harness.feature import Features
 
 REPORT: Final = 140 * MB  # pandas, matplotlib and the timeline, whose size has a limit
 SMALL: Final = 1 << 20  # bytes of a history that is not worth an estimate
 
+OFF: Final = "QUORUMQUAKE_NO_MEMORY_WATCH"  # for a workload whose check needs much less than the estimate
+
+_SHARE: Final = 0.85  # of the available memory that the estimate may reach, since it can be too low
+LEAST: Final = 32 * MB  # to end a run whose check takes less would not help
+_LIBRARIES: Final = 200 * MB  # of address space, which they reserve and do not use
+SIMULATED: Final = 700  # bytes that the simulated cluster keeps of each operation
 _USUAL_NUMBERS: Final = 8  # of any operation: index, time, process and a value, in both entries
 _HEAD: Final = 128 << 10  # bytes from which the kind is guessed
 
@@ -157,3 +167,58 @@ def needs(need: float, room: Room | None) -> str:
     """``needs about 3.1 GB of memory; 12 GB are available on this machine``."""
     available = "" if room is None else f"; {amount(room.usable)} are available {room.where}"
     return f"needs about {amount(need)} of memory{available}"
+
+
+# The memory of a run that is not over.
+
+
+def forecast(features: Features) -> str:
+    """Return a sentence on the memory of a run that has not begun; empty if it is unknown or not notable.
+
+    That of a run with epochs does not grow.
+    """
+    spec = features.spec
+    if not spec.rate or spec.operations is not None or not features.settings.one_history or os.environ.get(OFF):
+        return ""
+    profile = profile_of(spec.workload)
+
+    def need_at(seconds: float) -> float:
+        operations = spec.rate * seconds
+        return profile.cost.of(profile.extent(operations)) + spec.simulated * SIMULATED * operations
+
+    room = None if spec.cluster_choice.in_kubernetes else Memory().room()  # the Job has its own memory
+    return outlook(f"at {spec.rate:,g} operations a second", need_at, spec.time_limit_s, room)
+
+
+def overhead(room: Room | None) -> int:
+    """Return the bytes that the end of any run takes."""
+    return REPORT + (_LIBRARIES if room is not None and room.where == ADDRESS_SPACE else 0)
+
+
+def budget(room: Room) -> float:
+    """Return the bytes that the estimate of a check may reach."""
+    return (room.usable - overhead(room)) * _SHARE
+
+
+def outlook(basis: str, need_at: Callable[[float], float], limit_s: float, room: Room | None) -> str:
+    """Return the sentence on a run of ``limit_s`` seconds. ``need_at`` gives the bytes for a length in seconds."""
+    need = need_at(limit_s)
+    fits = room is None or need <= budget(room)
+    if need < LEAST or (fits and not is_notable(need + overhead(room), room)):
+        return ""
+    sentence = f"{basis}, the check of this run {needs(need + overhead(room), room)}"
+    if fits or room is None:
+        return sentence
+    low, high = 0.0, limit_s
+    while high - low > 0.5:
+        middle = (low + high) / 2
+        low, high = (middle, high) if need_at(middle) <= budget(room) else (low, middle)
+    advice = f"--time-limit {_rounded_down(low)} would fit" if low >= 2 else "it needs more memory"
+    return f"{sentence}. The run will probably end early; {advice}"
+
+
+def _rounded_down(seconds: float) -> str:
+    """Return a time limit that leaves a tenth for the error of the forecast."""
+    seconds *= 0.9
+    unit, name = next((each for each in ((3600, "h"), (60, "m")) if seconds >= 5 * each[0]), (1, "s"))
+    return f"{int(seconds // unit)}{name}"

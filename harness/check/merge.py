@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
 from quorumquake.checkers.incidents.diagnosis import MOST_INCIDENTS
-from quorumquake.checkers.old_reads import DROPPED, dropped_warnings
+from quorumquake.checkers.old_reads import DROPPED
 from quorumquake.checkers.stats import Stats
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, Verdict, exit_code, worst
 
-_WARNINGS: Final = 20
+_WARNINGS: Final = 20  # of all epochs
 _COUNTED: Final = frozenset(  # the details of checkers that add up
     ("acknowledged", "read_back", "whole", "half", "denied", "shown", "stuck", "reads", "complete_reads",
      "transactions", "with_read_timestamp", DROPPED)
@@ -51,10 +51,12 @@ class Merger:
             replace(new, count=old.count + new.count, anomalies=[*old.anomalies, *new.anomalies][:SHOWN_OF_EACH])
             for old, new in zip(about.known, known, strict=False)
         ] or known
-        about.warnings = list(dict.fromkeys([*about.warnings, *results.warnings]))[:_WARNINGS]
+        about.warnings = list(dict.fromkeys([*about.warnings, *results.warnings]))
+        about.reach = results.reach
         about.exceeds_assumptions |= results.exceeds_assumptions
         about.took_s += results.took_s
         if epoch is not None:
+            del about.warnings[_WARNINGS:]
             self._models = results.models if self._models is None else _in_both(self._models, results.models)
 
     def _add_verdict(self, new: Verdict, epoch: int | None) -> None:
@@ -87,7 +89,6 @@ class Merger:
             valid=valid,
             exit_code=int(exit_code(valid, interrupted=self._about.interrupted)),
             verdicts=verdicts,
-            warnings=[*self._about.warnings, *dropped_warnings(verdicts)],
             models={name: it if is_final or it is False else "unknown" for name, it in (self._models or {}).items()},
         )
         places = {id(anomaly): at for at, anomaly in enumerate(results.anomalies())}

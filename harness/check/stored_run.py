@@ -14,10 +14,9 @@ from quorumquake.harness.config.options import UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_regular
 from quorumquake.harness.system.version import own_version
-from quorumquake.workloads.parts.registry import make_workload, source_folder, use_source_folder
+from quorumquake.workloads.parts.registry import source_folder, use_source_folder
 
 # The newest ``schema_version`` of run folders, which only those with epochs have. docs/compatibility.md lists them.
 FORMAT: Final = 2
@@ -64,11 +63,6 @@ def read_results(folder: RunFolder) -> Results:
     except (OSError, msgspec.MsgspecError):
         return Results()
     return results if results.schema_version <= Results().schema_version else Results()
-
-
-def load_history(folder: RunFolder, spec: RunSpec) -> History:
-    """Load the history of a run with the columns of its workload."""
-    return History.load(folder.path, make_workload(spec.workload, spec.workload_options, "check").encoder())
 
 
 def write_spec(folder: RunFolder, spec: RunSpec, cluster: Cluster, trace_seed: str = "") -> None:

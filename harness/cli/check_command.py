@@ -9,13 +9,12 @@ import time
 import traceback
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final
 
 import msgspec
 from msgspec import UNSET
 
 from quorumquake.checkers.stats import outcomes
-from quorumquake.harness.check.files import Report, judge_file
+from quorumquake.harness.check.files import Report, judge_file, search_deadline
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.memory_estimate import REPORT, need_of_file, need_of_run, notice
 from quorumquake.harness.config.options import CheckOptions, HistoryOptions
@@ -43,8 +42,6 @@ from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import file_text, results_json, run_text
 
-_SEARCH_SHARE: Final = 0.9  # of the time limit; the rest is for explaining the anomalies
-
 
 class _Message(msgspec.Struct):
     """A message from the child process: intermediate results, or the outcome.
@@ -67,7 +64,7 @@ def check(targets: Sequence[str], options: CheckOptions) -> ExitCode:
     codes: list[ExitCode] = []
     with interrupt_on(signal.SIGTERM):
         for number, target in enumerate(targets, start=1):
-            outcome, ended = _judge_limited(target, options)
+            outcome, ended = _check_limited(target, options)
             if outcome.error:
                 say(outcome.error)
             if outcome.output:
@@ -81,13 +78,13 @@ def check(targets: Sequence[str], options: CheckOptions) -> ExitCode:
     return worst_code(codes)
 
 
-def _judge_limited(target: str, options: CheckOptions) -> tuple[_Message, Ended]:
+def _check_limited(target: str, options: CheckOptions) -> tuple[_Message, Ended]:
     """Judge one target in a child process. If that does not finish, its last results count."""
     started, cpu = time.monotonic(), _cpu_of_children()
     run = long_run_at(Path(target))
     limits = Limits(options.check_timeout_s * (len(epochs_of(run)) if run else 1), options.check_memory)
     child = run_limited(
-        limits, lambda send: _judge(target, options, lambda message: send(msgspec.json.encode(message)))
+        limits, lambda send: _check(target, options, lambda message: send(msgspec.json.encode(message)))
     )
     messages = [msgspec.json.decode(report, type=_Message) for report in child.reports]
     for message in messages:
@@ -125,7 +122,7 @@ def _where_short() -> str:
     return "" if room is None else f" {room.where}"
 
 
-def _judge(target: str, options: CheckOptions, send: Callable[[_Message], None]) -> None:
+def _check(target: str, options: CheckOptions, send: Callable[[_Message], None]) -> None:
     """Judge one target in this process, and send the outcome, whatever happens."""
     try:
         send(_outcome(target, options, lambda results: send(_Message(results=results))))
@@ -146,7 +143,7 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _Message:
         return _outcome_of_run(target, options, report)
     keep_freed_memory()
     is_json = options.format == "json"  # the text does not show the SHA-256
-    results, history = judge_history(path, options, report, _read_known(options), sha256=is_json)
+    results, history = check_file(path, options, report, _read_known(options), sha256=is_json)
     return _outcome_of_file(target, options, results, history)
 
 
@@ -164,23 +161,17 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
     for name, value in {**own, "--order": options.order, "--ignore-fields": options.ignore_fields}.items():
         if value not in (None, ()):
             raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
-    from quorumquake.harness.check.stored_run import read_results  # noqa: PLC0415 (as judge_again)
-    from quorumquake.harness.run.stored import judge_again  # noqa: PLC0415 (only needed for runs, and slow)
+    from quorumquake.harness.check.stored_run import read_results  # noqa: PLC0415 (only needed for runs, and slow)
+    from quorumquake.harness.cli.run_checks import check_again, check_one_epoch  # noqa: PLC0415 (the same)
 
+    known = None if options.known is None else _read_known(options)
     if epoch := EpochFolder.at(Path(target)):
-        results, history = judge_epoch(epoch, options, _read_known(options) if options.known is not None else None)
+        results, history = check_one_epoch(epoch, options, known)
         return _outcome_of_file(target, options, results, history)
     folder = RunFolder.open(Path(target))
     announce_run(folder, options)
-    before, deadline = read_results(folder), _search_deadline(options)
-    results, history = judge_again(
-        folder,
-        interrupted=before.interrupted,
-        models=options.model,
-        deadline=deadline,
-        report=report,
-        known=None if options.known is None else _read_known(options),
-    )
+    before = read_results(folder)
+    results, history = check_again(folder, options, before.interrupted, report, known)
     results.failure = before.failure  # the history does not show it
     error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP)) else ""
     if error:  # valid says less than the user has asked
@@ -193,25 +184,11 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
     return _Message(output=output, error=error, code=results.exit_code)
 
 
-def judge_epoch(
-    epoch: EpochFolder, options: HistoryOptions, known: Sequence[KnownAnomaly] | None = None
-) -> tuple[Results, History]:
-    """Judge one epoch of a long run by itself. Raises UsageError."""
-    from quorumquake.harness.check.stored_run import read_spec  # noqa: PLC0415
-    from quorumquake.harness.run.stored import check_of  # noqa: PLC0415 (as in _outcome_of_run)
-
-    check = check_of(read_spec(epoch.run), options.model, known, _search_deadline(options))
-    history = check.load(epoch.open())
-    if history is None:
-        raise UsageError(f"{epoch.path} has no operations")
-    return check.diagnose(history, epoch.run), history
-
-
 def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:
     return read_known(Path(options.known)) if options.known else ()
 
 
-def judge_history(
+def check_file(
     path: Path,
     options: HistoryOptions,
     report: Report = lambda _: None,
@@ -230,7 +207,7 @@ def judge_history(
         columns=options.columns,
         order=options.order,
         ignore_fields=options.ignore_fields,
-        deadline=_search_deadline(options),
+        deadline=search_deadline(options),
         report=report,
         known=known,
         sha256=sha256,
@@ -253,10 +230,6 @@ def _announce(path: Path, need: float, options: HistoryOptions | None) -> None:
         sentence = notice(f"the report on {path}", need and need + REPORT)
     if sentence:
         say(harmless(sentence))
-
-
-def _search_deadline(options: HistoryOptions) -> float:
-    return time.process_time() + options.check_timeout_s * _SEARCH_SHARE
 
 
 def in_run_folder(path: Path) -> bool:

@@ -13,24 +13,25 @@ from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.seeds import run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
-from quorumquake.harness.check.case import diagnose_run
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
-from quorumquake.harness.check.parts import EpochCheck, Judged
+from quorumquake.harness.check.memory_estimate import forecast
+from quorumquake.harness.check.parts import Checked, history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
 from quorumquake.harness.cli.check_command import (
     announce_run,
+    check_file,
     in_run_folder,
     is_bare_history,
-    judge_epoch,
-    judge_history,
     run_output,
 )
 from quorumquake.harness.cli.history_commands import history_options
+from quorumquake.harness.cli.run_checks import check_again, check_one_epoch
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, HistoryOptions, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.verdict import code_of
-from quorumquake.harness.features.memory_watch import forecast
+from quorumquake.harness.feature import sections_of
+from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
@@ -38,12 +39,12 @@ from quorumquake.harness.run.plan import Plan, plan_run, spec_of, used_client
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
-from quorumquake.harness.run.stored import history_of, judge_again
+from quorumquake.harness.run.stored import check_of, features_of, write_report
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import NEMESES
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.epoch_words import REPORTED, invalid_epochs
-from quorumquake.reports.html import write_epoch_report, write_file_report, write_report
+from quorumquake.reports.html import write_epoch_report, write_file_report
 from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.progress import LiveLine
@@ -118,7 +119,7 @@ def _name_skipped(plan: Plan) -> None:
 
 
 def _forecast_memory(spec: RunSpec) -> None:
-    if sentence := forecast(spec):
+    if sentence := forecast(features_of(spec)):
         say(sentence)
 
 
@@ -172,10 +173,16 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     if (is_bare or runs) and "trace-url" in typed:
         raise UsageError(f"--trace-url is for the folder of one run, which {path} is not")
     if epoch:
-        show(str(write_epoch_report(epoch, *judge_epoch(epoch, history_options(HistoryOptions, typed)))))
+        show(
+            str(
+                write_epoch_report(
+                    epoch, *check_one_epoch(epoch, history_options(HistoryOptions, typed)), sections_of(FEATURES)
+                )
+            )
+        )
         return ExitCode.VALID
     if is_bare:
-        results, history = judge_history(path, history_options(HistoryOptions, typed))
+        results, history = check_file(path, history_options(HistoryOptions, typed))
         show(str(write_file_report(path, results, history)))
         return ExitCode.VALID
     if others := [name for name in typed if name != "trace-url"]:
@@ -187,12 +194,12 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     before = read_results(folder)
     announce_run(folder)
     if before.stage == "judged":
-        spec = read_spec(folder)
-        history = history_of(folder, spec)
+        check = check_of(read_spec(folder))
+        history = history_of(check, folder)
         if before.valid is False and not before.incidents and not folder.is_long:  # an earlier release has judged it
-            folder.write_json(folder.results, diagnose_run(before, history, spec, folder=folder))
+            folder.write_json(folder.results, check.diagnose(before, history, folder))
     else:
-        results, history = judge_again(folder, interrupted=before.interrupted)
+        results, history = check_again(folder, None, before.interrupted)
         folder.write_json(folder.results, results)
     _report_epochs(folder)
     show(str(write_report(folder, history, trace_url=typed.get("trace-url", ""))))
@@ -203,8 +210,8 @@ def _report_epochs(folder: RunFolder) -> None:
     """Write the reports on the first epochs with an anomaly, to which that on the run links."""
     for number in invalid_epochs(read_results(folder))[:REPORTED]:
         epoch = EpochFolder(folder, number)
-        if (judged := Judged.saved(epoch)) and (history := EpochCheck(read_spec(folder)).load(epoch.open())):
-            write_epoch_report(epoch, judged.results, history)
+        if (checked := Checked.saved(epoch)) and (history := check_of(read_spec(folder)).load(epoch)):
+            write_epoch_report(epoch, checked.results, history, sections_of(FEATURES))
 
 
 def replay(target: str, typed: dict[str, Any]) -> ExitCode:

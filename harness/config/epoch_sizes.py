@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.planned import LONG_RUN
 
 WORKLOADS: Final = ("bank", "append", "rw-register", "register")
@@ -23,18 +22,10 @@ class Sizes(NamedTuple):
 
 
 def why_no_epochs(spec: RunSpec) -> str:
-    """Return why the run has one history however long it is; empty if it may have epochs."""
+    """Return why the run has one history however long it is; empty if only a feature could prevent epochs."""
     if spec.workload not in WORKLOADS:
         return f"it is for the workloads {', '.join(WORKLOADS)}"
-    if spec.operations is not None:
-        return "the scenario has chosen the operations"
-    return "the steps of an upgrade are measured on one history" if spec.upgrade_to else ""
-
-
-def require_epochs(spec: RunSpec) -> None:
-    """Raise a UsageError if the run asks for epochs, but can have none."""
-    if spec.epoch_size and (reason := why_no_epochs(spec)):
-        raise UsageError(f"--epoch-size does not work here: {reason}")
+    return "" if spec.operations is None else "the scenario has chosen the operations"
 
 
 def sizes_of(spec: RunSpec, weight: int) -> Sizes:

@@ -369,6 +369,11 @@ class RunSpec:
         return bool(self.hosts) or self.cluster_choice.in_kubernetes
 
     @property
+    def releases(self) -> tuple[str, ...]:
+        """The tags of the images that its servers run, in order; empty unless the run starts the servers."""
+        return tuple(filter(None, (self.docker.version, self.upgrade_to))) if self.docker else ()
+
+    @property
     def simulated(self) -> bool:
         """Whether the cluster is simulated."""
         return self.cluster_choice.simulated

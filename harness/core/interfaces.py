@@ -378,3 +378,47 @@ class StreamsChecks(Protocol):
     def streaming(self) -> Streaming:
         """Return a new checker, which must receive every entry."""
         ...
+
+
+# Progress and reports.
+
+
+class Watcher:
+    """Receives the progress of a run. This one ignores it."""
+
+    def say(self, sentence: str) -> None:
+        """Report what happens now."""
+
+    def step(self, what: str) -> None:
+        """Receive the next step before or after the operations, such as ``creating the containers``."""
+
+    def observe(self, op: Op) -> None:
+        """Receive each invocation and completion."""
+
+    def tick(self) -> None:
+        """Called about ten times a second of the cluster's time, even if no operation completes."""
+
+    def judged(self, operations: int) -> None:
+        """Receive how many operations of a long run have been judged so far."""
+
+
+class Section(msgspec.Struct, frozen=True):
+    """A folded part of the report on a run.
+
+    Attributes:
+        name: its anchor.
+        title: its heading.
+        gist: the words beside the heading.
+        template: its content in Jinja, which escapes every value. ``parts`` has the macros of ``parts.html.j2``.
+        values: those of the template.
+        place: where it stands among the other folded parts.
+        is_open: whether it is unfolded at first.
+    """
+
+    name: str
+    title: str
+    gist: str
+    template: str
+    values: dict[str, Any]
+    place: Literal["after anomalies", "before faults", "after faults"] = "after faults"
+    is_open: bool = False

@@ -40,6 +40,7 @@ HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all fault
 # What the nemesis does for workloads after that; see ``nemesis.requests``.
 LEAD_FROM: Final = "lead-from"
 AWAIT_REPLICAS: Final = "await-replicas"
+UPGRADE: Final = "upgrade"  # the operation of the nemesis that replaces a node
 COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.features.deep.safe_point``
 REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLLECT)
 

@@ -55,3 +55,19 @@ class RealClock:
         left = when - self.now()
         if left > 0:
             await asyncio.sleep(left / SECOND)
+
+
+class Since:
+    """A clock that starts at 0 now: a history counts from the first operation, not from the start of the cluster."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._origin = clock.now()
+
+    def now(self) -> int:
+        """Nanoseconds since this clock was made."""
+        return self._clock.now() - self._origin
+
+    async def sleep_until(self, when: int) -> None:
+        """Return at ``when``."""
+        await self._clock.sleep_until(when + self._origin)

@@ -6,76 +6,85 @@ import asyncio
 import contextlib
 import time
 import traceback
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final
 
-from quorumquake.cluster.api import Cluster
+from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.harness.core.errors import ExitCode, describe
+from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import Case, Feature, Run
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.server_exits import START_S, ServerExit
+from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures, read_exits
+from quorumquake.reports.server_exits import describe_equal, exits_in
 
 EVERY_S: Final = 1.0
+_SECTION: Final = """\
+{% for sentence, lines in exits %}
+<p><b>{{ sentence }}</b></p>
+{% if lines %}<pre class="lines">{% for line in lines %}<span>{{ line }}</span>
+{% endfor %}</pre>{% endif %}
+{% endfor %}"""
 
 
-@contextlib.asynccontextmanager
-async def watching_exits(
-    cluster: Cluster, origin_ns: int, path: Path, report: Callable[[str], None]
-) -> AsyncIterator[None]:
-    """Write all exits to ``path`` while the block runs, and once more at its end.
+class ExitWatch(Feature):
+    """Writes all exits during the run and once more at its end, unless the cluster cannot see them.
 
-    If the exits cannot be found at the end, the file says since when. This makes the run unknown.
-
-    Args:
-        cluster: if it cannot see the exits of its servers, nothing happens.
-        origin_ns: the start of the run, in nanoseconds since 1970.
-        path: the file.
-        report: receives a sentence about an exit as soon as it is found, then the line of its log that names the
-            cause. Of equal failures, it receives the first of each server.
-
-    Raises:
-        EnvironmentFailure: the file cannot be written at the end, so the run must not count as valid.
+    If they cannot be found at the end, the file says since when, which makes the run unknown. If it cannot be written
+    then, the run fails.
     """
-    watch = _Watch(cluster, origin_ns, path, report)
-    if not await watch.update():
-        yield
-        return
-    task = asyncio.get_running_loop().create_task(watch.run(), name="exit watch")
-    try:
-        yield
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
-        await watch.finish()
+
+    @contextlib.asynccontextmanager
+    async def beside(self) -> AsyncIterator[None]:
+        async with contextlib.AsyncExitStack() as stack:
+            if self.run.folder is not None:
+                watch = _Watch(self.run, self.run.folder.exits)
+                self.run.tasks.append(watch.follow)
+                stack.push_async_callback(watch.finish)
+            yield
+
+    def amend(self, results: Results, case: Case) -> Results:
+        """Judge the exits apart from the other checkers, because dropped writes do not excuse a crash."""
+        exits = read_exits(case.folder.exits) if case.is_whole and case.folder else case.exits
+        if exits is not None:
+            results.verdicts.append(case.run_checker(ServerExits(exits)))
+        return results
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        exits = [(describe_equal(equal), equal[0].lines) for equal in equal_failures(exits_in(results))]
+        title, gist = "Servers that ended by themselves", "no fault had stopped them"
+        return [Section("exits", title, gist, _SECTION, {"exits": exits}, is_open=True)] if exits else []
 
 
 class _Watch:
-    def __init__(self, cluster: Cluster, origin_ns: int, path: Path, report: Callable[[str], None]) -> None:
-        self._cluster = cluster
-        self._origin_ns = origin_ns
-        self._path = path
-        self._report = report
+    """Announces an exit at once, then the line of its log with the cause; of equal failures, each server's first."""
+
+    def __init__(self, run: Run, path: Path) -> None:
+        self._run, self._path = run, path
         self._written: list[ServerExit] | None = None
         self._reported: set[tuple[str, bool, object]] = set()
         self._explained: set[object] = set()
         self._seen_until = 0  # since the start of the run
         self._failure: Exception | None = None  # why the last attempt found nothing
 
-    async def run(self) -> None:
+    async def follow(self) -> None:
         while True:
-            await asyncio.sleep(EVERY_S)
             with contextlib.suppress(Exception):  # for example, the disk is full: try again in a second
-                await self.update()
+                if not await self.update():
+                    return
+            await asyncio.sleep(EVERY_S)
 
     async def update(self) -> bool:
         """Write and report new exits; return False if the cluster cannot see any.
 
         If they cannot be found, the next call finds them.
         """
-        now = time.time_ns() - self._origin_ns
+        now = time.time_ns() - self._run.origin_ns
         try:
-            exits = await self._cluster.find_exits(self._origin_ns)
+            exits = await self._run.cluster.find_exits(self._run.origin_ns)
         except Exception as error:  # noqa: BLE001 (``finish`` records it if it persists)
             self._failure = error
             return True
@@ -110,7 +119,7 @@ class _Watch:
         is_new = each.likeness not in self._explained
         self._explained.add(each.likeness)
         for line in (sentence, *(each.evidence if is_new else ())):
-            self._report(line)
+            self._run.watcher.say(line)
 
 
 def _explain(failure: Exception) -> list[str]:

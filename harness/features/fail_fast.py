@@ -5,46 +5,60 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import Modified, NextOp, later
-from quorumquake.harness.core.interfaces import Context, Generator, Streaming
+from quorumquake.harness.core.interfaces import Context, Generator, Streaming, StreamsChecks, Workload
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.feature import Feature, Phase
 
 CHECK_EVERY_NS: Final = 3 * SECOND
 MOST_UNCHECKED_NS: Final = 4_500 * MILLISECOND  # the docs promise 5 s; the rest is for a client process to begin
 _POLL_NS: Final = 100 * MILLISECOND
 
 
-class FailFast:
-    """Checks a history while it is recorded, for ``--fail-fast``. Without ``make_checker`` it finds nothing.
+class FailFast(Feature):
+    """Checks a history while it is recorded, for ``--fail-fast``."""
 
-    ``reason`` says in a sentence why it stopped the run, or why it gave up.
-    """
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.fail_fast
 
-    def __init__(self, make_checker: Callable[[], Streaming] | None) -> None:
-        self._make_checker = make_checker
-        self._is_found = False
+    def refuse(self, workload: Workload) -> None:
+        if not isinstance(workload, StreamsChecks):
+            raise UsageError(f"--fail-fast does not work with {self.spec.workload}, which has no streaming checker")
+        if self.spec.model:
+            raise UsageError("--fail-fast does not go together with --model: it checks the claim of the workload")
+
+    def join(self) -> bool:
+        run, workload = self.run, self.run.workload
         self._checked_until = 0
         self._unsettled: dict[int, Callable[[], None]] = {}  # settles each epoch that has new completions
-        self.reason = ""
+        self._reason = ""  # why it stopped the run, or why it gave up
+        if not isinstance(workload, StreamsChecks):
+            return False
+        run.followers.append(lambda epoch: self._observer(workload.streaming(), epoch))
+        run.on_anomaly.append(self._stop_at)
+        run.closing.callback(lambda: self._reason and run.warnings.insert(0, self._reason))
+        return True
 
-    def observer(self, epoch: int = 0) -> Callable[[Op], None]:
+    def _observer(self, checker: Streaming | None, epoch: int) -> Callable[[Op], None]:
         """Return the function that checks the next entry of a history. Each epoch has a history of its own."""
-        checker = self._make_checker and self._make_checker()
 
         def call(method: str, *arguments: Any) -> None:
             nonlocal checker
-            if checker is None or self._is_found:
+            if checker is None or self.run.has_seen_enough:
                 return
             try:
                 getattr(checker, method)(*arguments)
             except Exception as error:  # noqa: BLE001 (the check after the run decides)
                 checker = None
-                self.reason = f"--fail-fast gave up: {type(error).__name__}: {error}"
+                self._reason = f"--fail-fast gave up: {type(error).__name__}: {error}"
                 return
             if checker.violation is not None:
-                self.stop_at(checker.violation, epoch)
+                self._stop_at(checker.violation, epoch)
 
         def settle() -> None:
             call("settle")
@@ -57,31 +71,26 @@ class FailFast:
 
         return observe
 
-    def recorded_until(self, time: int) -> None:
-        """Take note that the history is complete until this time. Now and then, check also blocks that are not full."""
-        if time >= self._checked_until + CHECK_EVERY_NS:
+    def tick(self) -> None:
+        """Now and then, check also the blocks that are not full."""
+        if (time := self.run.recorded_until) >= self._checked_until + CHECK_EVERY_NS:
             unsettled, self._unsettled, self._checked_until = self._unsettled, {}, time
             for _, settle in sorted(unsettled.items()):
                 settle()
 
-    def paced(self, generator: Generator) -> Generator:
-        """Start no operation after an anomaly, nor while the check is behind.
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        """Start no operation of the main phase after an anomaly, nor while the check is behind.
 
         That happens if a client process is frozen: the sequencer then holds back the completions of all others.
         """
 
         def next_op(ctx: Context) -> NextOp:
-            is_held = self._is_found or ctx.time > self._checked_until + MOST_UNCHECKED_NS
+            is_held = self.run.has_seen_enough or ctx.time > self._checked_until + MOST_UNCHECKED_NS
             return later(ctx, ctx.time + _POLL_NS) if is_held else generator.next(ctx)
 
-        return generator if self._make_checker is None else Modified(generator, next_op)
+        return Modified(generator, next_op) if phase == "main" else generator
 
-    def stop_at(self, anomaly: Anomaly, epoch: int = 0) -> None:
-        """Take an anomaly."""
-        if self._make_checker is not None and not self._is_found:
-            self._is_found = True
-            self.reason = f"--fail-fast stopped the run{f' in epoch {epoch}' if epoch else ''}: {anomaly.explanation}"
-
-    def found(self) -> bool:
-        """Whether there is an anomaly."""
-        return self._is_found
+    def _stop_at(self, anomaly: Anomaly, epoch: int = 0) -> None:
+        if not self.run.has_seen_enough:
+            self.run.has_seen_enough = True
+            self._reason = f"--fail-fast stopped the run{f' in epoch {epoch}' if epoch else ''}: {anomaly.explanation}"

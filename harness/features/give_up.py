@@ -8,45 +8,34 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
 from typing import Final
 
-from quorumquake.checkers.server_exits import SERVERS
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.whole_run import has_certain_anomaly
 from quorumquake.harness.core.errors import GAVE_UP
 from quorumquake.harness.core.generators import Modified, NextOp, is_taken
 from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import Feature, Phase
 
 PATIENCE_S: Final = 45.0  # after the main phase; elections and the locks of dead clients take up to 40 s
-HEAL_S: Final = 10.0  # for the faults of a cluster that is removed afterwards
 _LOOK_S: Final = 5.0  # between two checks, and ten times as long as the last one took
 
 
-class GiveUp:
-    """Watches the phases after the main phase.
+class GiveUp(Feature):
+    """Watches the phases after the main phase."""
 
-    Args:
-        spec: that of the run.
-        judge: judges the run so far, with its known anomalies.
-
-    Attributes:
-        reason: why the run must end now; empty if it need not.
-    """
-
-    def __init__(self, spec: RunSpec, judge: Callable[[], Results]) -> None:
-        self._spec, self._judge = spec, judge
+    def join(self) -> bool:
         self._main_ended = self._next_look = math.inf  # in seconds of the monotonic clock
-        self.reason = ""
+        return self.run.workers is not None
 
-    def after(self, main: Generator) -> Generator:
-        """Return the main phase, and count from its end."""
-        last_ns = self._spec.time_limit_ns
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        """Count from the end of the main phase."""
+        last_ns = self.spec.time_limit_ns
 
         def next_op(ctx: Context) -> NextOp:
             nonlocal last_ns
-            answer = main.next(ctx)
+            answer = generator.next(ctx)
             if is_taken(answer, ctx):
                 last_ns = max(last_ns, ctx.time)
             elif answer is None:  # it is asked late if all threads hang
@@ -54,26 +43,15 @@ class GiveUp:
                 self._next_look = self._main_ended + PATIENCE_S
             return answer
 
-        return Modified(main, next_op)
+        return Modified(generator, next_op) if phase == "main" else generator
 
     def tick(self) -> None:
-        """Judge the run if that is due."""
-        if self.reason or (began := time.monotonic()) < self._next_look:
+        """Check the run if that is due."""
+        run = self.run
+        if run.alarm or run.folder is None or (began := time.monotonic()) < self._next_look:
             return
-        if self.is_certain():
+        if has_certain_anomaly(Check(run.features), run.folder):
             waited = f"{began - self._main_ended:.0f} s after the main phase"
-            self.reason = f"{GAVE_UP} {waited}, because an anomaly was certain"
+            run.alarm = f"{GAVE_UP} {waited}, because an anomaly was certain"
         now = time.monotonic()
         self._next_look = now + _LOOK_S + 10 * (now - began)
-
-    def is_certain(self) -> bool:
-        """Whether the run has an anomaly that it does not accept, and that no further read can excuse.
-
-        Readbacks can still show that tikv-client has caused those of the clients.
-        """
-        try:
-            verdicts = self._judge().verdicts
-        except Exception:  # noqa: BLE001 (the check after the run decides)
-            return False
-        may_be_excused = self._spec.client == "tikv-client"
-        return any(each.valid is False and (each.checker == SERVERS or not may_be_excused) for each in verdicts)

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.planned import LONG_RUN
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.feature import Feature
 
 WORKLOADS: Final = ("append", "bank", "register", "rw-register")  # others may read far back
 ROUND_OPS: Final = 20_000
@@ -21,20 +21,22 @@ ROUND_OPS_PER_THREAD: Final = 200
 ROUND_NS: Final = 60 * SECOND
 
 
-class Pruning:
-    """Follows the operations of a run, and prunes its cluster if that is simulated and the workload allows it."""
+class Pruning(Feature):
+    """Follows the operations of a simulated run, and prunes its cluster if the workload allows it."""
 
-    def __init__(self, spec: RunSpec, cluster: object) -> None:
-        allowed = spec.workload in WORKLOADS and spec.operations is None
-        self._pruner = cluster.pruner if allowed and isinstance(cluster, SimCluster) else None
-        self._spec = spec
-        self._round_ops = max(ROUND_OPS, ROUND_OPS_PER_THREAD * spec.concurrency)
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.simulated and spec.workload in WORKLOADS and spec.operations is None
+
+    def join(self) -> bool:
+        self._pruner = getattr(self.run.cluster, "pruner", None)
+        self._round_ops = max(ROUND_OPS, ROUND_OPS_PER_THREAD * self.spec.concurrency)
         self._invoked = 0
         self._ok = 0  # since the last round
         self._due = ROUND_NS
+        return True
 
     def observe(self, op: Op) -> None:
-        """Receive an invocation or a completion."""
         if op.type == INVOKE:
             self._invoked += 1
         elif op.type == OK:
@@ -44,11 +46,11 @@ class Pruning:
 
     def _round(self) -> bool:
         """Prune; return False if that is not possible now. Only a long run prunes what its history could show."""
-        pruner, spec, is_long = self._pruner, self._spec, self._invoked >= LONG_RUN
+        pruner, spec, is_long = self._pruner, self.spec, self._invoked >= LONG_RUN
         if pruner is None:
             return True
-        # A deep run collects garbage, and a planted bug may read any version.
-        prunes_versions = not spec.deep and (is_long or spec.bug is None)
+        # A run that collects garbage needs no pruning, and a planted bug may read any version.
+        prunes_versions = not self.settings.collects_garbage and (is_long or spec.bug is None)
         if prunes_versions and not pruner.prune_versions(round(spec.staleness_s * 1000)):
             return False
         if is_long:

@@ -2,82 +2,72 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
-from typing import Protocol
+from typing import Final
 
 import msgspec
 
+from quorumquake.cluster.api.cluster import Meter
 from quorumquake.harness.core.errors import UsageError, describe
+from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import Case, Feature
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import RunFolder, read_regular
+from quorumquake.reports.reach import reach_section
+
+_SECTION: Final = """\
+{{ parts.table(["event", "times", "meaning"], rows) }}
+<p class="caption">From the start of the main phase on. A bug that needs one of these events cannot show without it. \
+{{ notes | join(" ") }}</p>"""
 
 
-class Meter(Protocol):
-    """Counts what the servers do. A cluster that can do that has one as its attribute ``meter``.
+class ReachWatch(Feature):
+    """Counts from the start of the main phase on. No verdict depends on the table, so an error is only a warning."""
 
-    Attributes:
-        every_s: the seconds between two readings; 0 if one at the end is enough.
-    """
-
-    every_s: float
-
-    async def begin(self) -> None:
-        """Count from now on."""
-        ...
-
-    async def read(self) -> Reach:
-        """Return the counts so far. It waits a few seconds at most."""
-        ...
-
-    async def close(self) -> None:
-        """Stop counting."""
-        ...
-
-
-@contextlib.asynccontextmanager
-async def watching_reach(
-    cluster: object, folder: RunFolder | None, warn: Callable[[str], None], verified: Mapping[str, int] | None = None
-) -> AsyncIterator[None]:
-    """Count while the block runs, and write the table into the folder. ``warn`` receives what goes wrong.
-
-    ``verified`` counts the verified faults of each kind meanwhile.
-    """
-    import asyncio  # noqa: PLC0415 (slow, and a check only needs the records)
-
-    meter: Meter | None = getattr(cluster, "meter", None)
-    if meter is None or folder is None:
-        yield
-        return
-    errors: list[str] = []
-    elections = _Elections(folder.leaders)
-
-    async def record() -> None:
-        try:
-            folder.write_json(folder.reach, _with_faults(elections.complete(await meter.read()), verified or {}))
-        except Exception as error:  # noqa: BLE001 (no verdict of a run depends on the table)
-            errors.append(describe(error)[0])
-
-    async def record_often() -> None:
-        while True:
-            await asyncio.sleep(meter.every_s)
-            await record()
-
-    async with contextlib.AsyncExitStack() as stack:
-        stack.push_async_callback(meter.close)
-        await meter.begin()
-        tasks = [asyncio.create_task(record_often(), name="reach watch")] if meter.every_s else []
-        try:
+    @contextlib.asynccontextmanager
+    async def beside(self) -> AsyncIterator[None]:
+        run, folder = self.run, self.run.folder
+        meter: Meter | None = getattr(run.cluster, "meter", None)
+        if meter is None or folder is None:
             yield
-        finally:
-            for task in tasks:
-                task.cancel()
-                await asyncio.wait([task])
-            await record()
-    if errors:
-        warn(f"{folder.reach.name} may be incomplete: {errors[0]}")
+            return
+        errors: list[str] = []
+        elections, verified = _Elections(folder.leaders), run.nemesis.verified if run.nemesis else {}
+
+        async def record() -> None:
+            try:
+                folder.write_json(folder.reach, _with_faults(elections.complete(await meter.read()), verified))
+            except Exception as error:  # noqa: BLE001 (see the class)
+                errors.append(describe(error)[0])
+
+        async def record_often() -> None:
+            while meter.every_s:
+                await asyncio.sleep(meter.every_s)
+                await record()
+
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(meter.close)
+            await meter.begin()
+            stack.push_async_callback(record)
+            run.tasks.append(record_often)
+            yield
+        if errors:
+            run.warnings.append(f"{folder.reach.name} may be incomplete: {errors[0]}")
+
+    def amend(self, results: Results, case: Case) -> Results:
+        if case.is_whole and case.folder is not None and (reach := read_reach(case.folder.reach)):
+            results.reach = reach
+        return results
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        reach = reach_section(results)
+        return [Section("reach", "What the run reached", reach["gist"], _SECTION, reach)] if reach else []
 
 
 def _with_faults(reach: Reach, verified: Mapping[str, int]) -> Reach:

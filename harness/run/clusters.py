@@ -14,18 +14,23 @@ from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import RemoteService, ServiceCluster
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.cluster.sql.cluster import SqlCluster
+from quorumquake.cluster.sql.claims import REPEATABLE_READ, level_claim
+from quorumquake.cluster.sql.cluster import SqlCluster, identify
+from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import require_access
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.check.claims import session_of
+from quorumquake.harness.check.claims import has_tikv_transactions, tests_the_level
+from quorumquake.harness.config.database_url import DatabaseUrl
 from quorumquake.harness.config.option_types import ASGI, NONE
-from quorumquake.harness.config.options import RUNNING, UNNAMED_HOSTS, RunSpec
+from quorumquake.harness.config.options import RUN, RUNNING, UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
+from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.faults import OF_DISKS
 from quorumquake.nemesis.own_faults import OWN
 from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, NEMESES
+from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
 
@@ -143,9 +148,43 @@ def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
     return tuple(OWN + name if name in own else name for name in names)
 
 
-def obstacle(workload: Any, cluster: Cluster) -> str:
+def obstacle(workload: Workload | type[Workload], cluster: Cluster) -> str:
     """Return why a workload, or its class, cannot run on this cluster; empty if it can."""
     capabilities = cluster.capabilities()
-    found = [capabilities.get(need, _NO_SERVICE) for need in getattr(workload, "needs", ())]
+    found = [capabilities.get(need, _NO_SERVICE) for need in traits_of(workload).needs]
     lacking = [capability for capability in found if not capability.available]
     return lacking[0].reason if lacking else ""
+
+
+def for_database(spec: RunSpec, workload: Workload) -> RunSpec:
+    """Ask the database what it is, and complete the spec: the server, the level, and locks if the level needs them.
+
+    Raises:
+        EnvironmentFailure: the database does not answer.
+        UsageError: it cannot do what the run asks for.
+    """
+    if judges_only_timestamps(workload):
+        raise UsageError(f"the workload {spec.workload} has neither `kind` nor `checkers`, so {NO_TIMESTAMPS}")
+    if spec.reader and not tests_the_level(workload):
+        raise UsageError(f"--reader is for append and rw-register: {spec.workload} must read its own writes")
+    if spec.reader and DatabaseUrl.parse(spec.reader).protocol != DatabaseUrl.parse(spec.cluster).protocol:
+        raise UsageError("--reader must be the same kind of database as --cluster")
+    server, default_level = identify(spec.cluster)
+    claim = level_claim(server, spec.isolation or default_level)
+    spec = dataclasses.replace(spec, server=server, isolation=claim.level)
+    if not has_tikv_transactions(spec):
+        for option in (RUN["commit"], RUN["read-from"], RUN["staleness"]):
+            if getattr(spec, option.field) != option.off:
+                raise UsageError(
+                    f"--{option.name} needs TiKV, or TiDB at {REPEATABLE_READ}; this is {server} at {claim.level}"
+                )
+    must_lock = claim.needs_locks and traits_of(workload).has_transactions
+    return dataclasses.replace(spec, locks="pessimistic", added_locks=True) if must_lock and not spec.locks else spec
+
+
+def session_of(spec: RunSpec) -> Session:
+    """Return how the clients of a run use its database. Before ``for_database``, only the URL is known."""
+    needs_locks = bool(spec.server) and level_claim(spec.server, spec.isolation).needs_locks
+    return Session(
+        spec.cluster, spec.server, spec.isolation or "", needs_locks and spec.locks == "pessimistic", spec.reader
+    )

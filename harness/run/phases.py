@@ -1,4 +1,4 @@
-"""The operations of a run, phase by phase: the main phase under faults, and the reads after the faults are healed.
+"""The operations of a run, phase by phase: the main phase under faults, the healing, and the reads after it.
 
 On a real cluster the last phase reads commits back, since tikv-client may report a commit that it applied only
 partially.
@@ -6,64 +6,58 @@ partially.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Sequence
+from functools import partial
 
-from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.generators import (
     any_of,
     clients,
     deferred,
     marked_final,
-    sequence,
+    on_nemesis,
+    phases,
     stagger,
     time_limit,
     written,
 )
-from quorumquake.harness.core.interfaces import Generator, Inspects, ReadsBack, Workload
+from quorumquake.harness.core.interfaces import Generator, Inspects, ReadsBack
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.features.extension import extension, until_upgraded
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import Feature, Phase, Run
 from quorumquake.harness.history.history import History
-from quorumquake.nemesis.client import NemesisClient
-from quorumquake.nemesis.schedule import Schedule
-
-READBACK_LIMIT_NS: Final = 60 * SECOND
-
-Judge = Callable[[], tuple[Results, History]]  # judges the history so far
+from quorumquake.harness.run.stored import judge_run
+from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 
 
-def main_phase(
-    spec: RunSpec,
-    load: Generator,
-    nemesis: NemesisClient | None,
-    schedule: Schedule,
-    *,
-    judge: Callable[[], Verdict] | None,
-    say: Callable[[str], object],
-) -> Generator:
-    """The operations of the clients, and the faults. With ``judge`` it may last longer: see ``extension``."""
-    limit, operations = spec.time_limit_ns, spec.operations
-    work = _work(load, spec.rate, "rate") if operations is None else clients(written(operations))
-    if nemesis is None:
-        main = time_limit(work, limit)
-    elif schedule.upgrade is None:
-        main = any_of(time_limit(work, limit), time_limit(nemesis.generator(), limit))
-    else:
-        main = until_upgraded(work, nemesis, limit)
-    return main if judge is None else sequence(main, extension(work, nemesis, schedule, judge, say))
+def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
+    """Return the operations of clients and nemesis, with what the features make of each phase."""
+    spec, nemesis, limit_ns = run.features.spec, run.nemesis, run.features.spec.time_limit_ns
+
+    def wrapped(phase: Phase, generator: Generator) -> Generator:
+        for feature in features:
+            generator = feature.wrap_generator(phase, generator)
+        return generator
+
+    load = wrapped("load", run.workload.generator())
+    run.work = _work(load, spec.rate, "rate") if spec.operations is None else clients(written(spec.operations))
+    main = time_limit(run.work, limit_ns)
+    if nemesis is not None:
+        main = any_of(main, time_limit(nemesis.generator(), limit_ns))
+    healing = [] if nemesis is None else [on_nemesis(nemesis.healing())]
+    final = phases(*_final_phases(run))
+    return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(lambda: final))))
 
 
-def final_phases(spec: RunSpec, workload: Workload, judge: Judge | None) -> list[Generator]:
-    """The phases after the healing. Only with ``judge`` are commits read back."""
+def _final_phases(run: Run) -> list[Generator]:
+    spec, workload = run.features.spec, run.workload
     if spec.operations is not None:  # they include those after the faults
         return []
     final = workload.final_generator()
     last = [] if final is None else [clients(marked_final(final))]
     if isinstance(workload, Inspects):
         last.append(workload.inspection(_work(workload.generator(), spec.rate, "rate after the faults")))
-    if judge is not None and isinstance(workload, ReadsBack):
-        last.append(clients(readback(workload, spec.readback, judge)))
+    if run.folder is not None and run.cluster.pd_addresses and isinstance(workload, ReadsBack):
+        last.append(clients(readback(workload, spec.readback, partial(judge_run, run.folder, known=()))))
     return last
 
 
@@ -73,7 +67,7 @@ def _work(load: Generator, rate: float, name: str) -> Generator:
     return stagger(work, round(SECOND / rate), name) if rate else work
 
 
-def readback(workload: ReadsBack, share: float, judge: Judge) -> Generator:
+def readback(workload: ReadsBack, share: float, judge: Callable[[], tuple[Results, History]]) -> Generator:
     """Read back a share of the commits, or all of them if the history contradicts itself.
 
     ``judge`` judges the history when the phase begins.

@@ -22,20 +22,20 @@ from quorumquake.cluster.tikv.clients.library import (
     describe_library,
     require_access,
 )
-from quorumquake.harness.check.claims import for_database
 from quorumquake.harness.check.files import require_models
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
-from quorumquake.harness.config.epoch_sizes import require_epochs
-from quorumquake.harness.config.given_options import cluster_in, read_options, run_fields, use_replacements
+from quorumquake.harness.config.given_options import read_options, run_fields, use_replacements
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
-from quorumquake.harness.core.interfaces import HasModes, StreamsChecks, Workload
+from quorumquake.harness.core.interfaces import HasModes, Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import TRACEPARENT
-from quorumquake.harness.features.deep.feature import deep_defaults, elections_of, keeps_settings, require_depth
-from quorumquake.harness.run.clusters import faults_on_hosts, make_cluster, obstacle
+from quorumquake.harness.feature import Settings
+from quorumquake.harness.features.catalogue import FEATURES
+from quorumquake.harness.run.clusters import faults_on_hosts, for_database, make_cluster, obstacle
+from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis import short_runs
 from quorumquake.nemesis.blast_radius import narrow, require_allowed
@@ -43,11 +43,10 @@ from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.registry import ALL, FAULTS, Selection, expand, names_of, select
 from quorumquake.nemesis.schedule import Schedule, complete_schedule, draw_schedule, shortest_limit_ns
 from quorumquake.nemesis.situation import Topology
-from quorumquake.nemesis.upgrade import UpgradePlan
 from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.client import Keyspace
 from quorumquake.workloads.parts.modes import Modes
-from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistake_option, options_in_file
+from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistake_option, options_in_file, traits_of
 from quorumquake.workloads.parts.registry import workload_options as resolve_options
 
 _FIXES_LENGTH: Final = frozenset(("time-limit", "target", "epoch-size"))
@@ -76,13 +75,13 @@ def plan_run(spec: RunSpec) -> Plan:
         UsageError: the options do not fit together.
         EnvironmentFailure: the cluster cannot have one of the faults, or an SQL database does not answer.
     """
-    require_depth(spec)
-    require_epochs(spec)
     run_id = "sim" if spec.simulated else secrets.token_hex(6)
     workload = make_workload(spec.workload, spec.workload_options, run_id)
-    if spec.target and SERVICE not in getattr(workload, "needs", ()):
+    traits, features = traits_of(workload), features_of(spec)
+    features.refuse(workload)
+    if spec.target and SERVICE not in traits.needs:
         raise UsageError(f"--target is for the workload http, not for {spec.workload}")
-    pipelining.check_options(spec, getattr(workload, "usual_locks", ""))
+    pipelining.check_options(spec, traits.usual_locks)
     if spec.uses_library:
         require_access(spec.client, Access.of(spec))
     cluster = make_cluster(spec)
@@ -94,33 +93,28 @@ def plan_run(spec: RunSpec) -> Plan:
         cluster = make_cluster(spec)
     set_modes(workload, spec)
     is_drawn = spec.faults is None and spec.operations is None  # the author of a scenario decides what it shows
-    needs_overlap = is_drawn and spec.concurrency > 1 and getattr(workload, "has_transactions", False)
+    needs_overlap = is_drawn and spec.concurrency > 1 and traits.has_transactions
     spec = dataclasses.replace(spec, needs_overlap=needs_overlap)
-    if spec.fail_fast and not isinstance(workload, StreamsChecks):
-        raise UsageError(f"--fail-fast does not work with {spec.workload}, which has no streaming checker")
-    if spec.fail_fast and spec.accepted:
-        raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
     if spec.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in spec.nemesis:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
     selection = select(spec.nemesis, cluster.capabilities(), cluster.nodes)
-    spec = _fitted(spec)
+    spec = _fitted(spec, features.settings)
     kinds = tuple(kind for kind in selection.kinds if names_of([kind])[0] in spec.nemesis)
     selection = msgspec.structs.replace(selection, kinds=kinds) if spec.left_out else selection
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
-    schedule = _schedule_of(spec, selection, topology)
+    schedule = _schedule_of(spec, selection, topology, features.settings)
     if spec.is_guest:
         schedule = _on_hosts(spec, schedule, cluster, Keyspace(workload.name, run_id))
-    if spec.upgrade_to and spec.docker:
-        upgrade = UpgradePlan.of(spec.docker.version, spec.upgrade_to, topology, spec.time_limit_ns)
-        schedule = msgspec.structs.replace(schedule, upgrade=upgrade)
+    for feature in features.each:
+        schedule = feature.wrap_schedule(schedule, topology)
     return Plan(spec, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id))
 
 
-def _fitted(spec: RunSpec) -> RunSpec:
+def _fitted(spec: RunSpec, settings: Settings) -> RunSpec:
     """Leave out the faults of ``all`` for which the run has no time. A stored run keeps its choice."""
     if not spec.unnamed or spec.left_out or spec.faults is not None:
         return spec
-    election_ns = short_runs.QUICK_ELECTION_NS if spec.deep and not keeps_settings(spec) else short_runs.ELECTION_NS
+    election_ns = short_runs.QUICK_ELECTION_NS if settings.has_quick_elections else short_runs.ELECTION_NS
     stream = Streams(spec.seed)("left out")
     left_out = short_runs.choose_left_out(
         spec.nemesis, spec.unnamed, stream, limit_ns=spec.time_limit_ns, election_ns=election_ns
@@ -142,15 +136,13 @@ def _require_models(spec: RunSpec, workload: Workload) -> None:
     if not spec.model:
         return
     require_known(spec.model)
-    kind = getattr(workload, "kind", None)
+    kind = traits_of(workload).kind
     if kind is None:
         raise UsageError(f"the workload {spec.workload} is not judged by consistency models; omit --model")
     require_models(spec.model, kind)
-    if spec.fail_fast:
-        raise UsageError("--fail-fast does not go together with --model: it checks the claim of the workload")
 
 
-def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology) -> Schedule:
+def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology, settings: Settings) -> Schedule:
     """Return the faults that a scenario names, or draw them."""
     if spec.faults is None:
         if spec.simulated:
@@ -163,7 +155,7 @@ def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology) -> Sch
             interval_ns=spec.interval_ns,
             limit_ns=spec.time_limit_ns,
             calm_start=spec.simulated,
-            elections=elections_of(spec),
+            elections=settings.elections,
             calm_end_ns=short_runs.calm_end_ns(spec.time_limit_ns) if spec.left_out else 0,
         )
         schedule = short_runs.tightened(schedule) if spec.left_out else schedule
@@ -235,6 +227,11 @@ def make_spec(workload: str, workload_options: Mapping[str, Any] | None = None, 
     return spec_of(workload, {**read_options(options, RUN | SERVERS), "workload-opt": workload_options or {}}, {})
 
 
+def defaults_of(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the defaults that the features give a run with these options."""
+    return {name: value for feature in FEATURES for name, value in feature.defaults(workload, given).items()}
+
+
 def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) -> RunSpec:
     """Make the spec of a run from the options of the command line and, where it has none, of the TOML file.
 
@@ -247,8 +244,7 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
         options = {**typed.get("workload-opt", {}), **mistake_option(workload, str(bug))}
         typed, file = ({name: value for name, value in given.items() if name != "bug"} for given in (typed, file))
         typed["workload-opt"] = options
-    if (chosen := {**file, **typed}).get("deep"):
-        file = deep_defaults(workload, new_servers=cluster_in(chosen).new_servers) | file
+    file = defaults_of(workload, {**file, **typed}) | file
     fields = run_fields(typed, file)
     cluster, bug, names = parse_cluster(fields["cluster"]), fields["bug"], fields["nemesis"]
     if bug is not None and bug not in BUGS:

@@ -11,19 +11,20 @@ from pathlib import Path
 import msgspec
 
 from quorumquake.harness.check.claims import claim_of
-from quorumquake.harness.check.stored_run import read_results, write_spec
+from quorumquake.harness.check.parts import history_of
+from quorumquake.harness.check.stored_run import read_results, read_spec, write_spec
+from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.verdict import Results, code_of
-from quorumquake.harness.core.watcher import Watcher
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
-from quorumquake.harness.run.live import record_run
+from quorumquake.harness.run.live import LiveRun
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
-from quorumquake.harness.run.stored import history_of, judge_recorded
+from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.system.garbage import no_garbage_collection
-from quorumquake.reports.html import write_report
 
 
 class Finished(msgspec.Struct):
@@ -51,20 +52,40 @@ def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
 
     run_in_job(plan, folder, watcher.say)
     results = read_results(folder)
-    return Finished(folder, results, history_of(folder, spec), ExitCode(results.exit_code), results.failure)
+    return Finished(folder, results, history_of(check_of(spec), folder), ExitCode(results.exit_code), results.failure)
 
 
 def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
-    """Do the same in this process, and in an empty folder."""
-    spec = plan.spec
-    write_spec(folder, spec, plan.cluster, plan.trace_seed)
-    claim = claim_of(spec, plan.workload)
-    folder.write_json(folder.results, Results(stage="running", workload=spec.workload, claim=claim))
-    recorded = record_run(plan, folder, watcher)
+    """Carry out a run in this process, and in an empty folder: set up, run the phases, release, check, report."""
+    _write_beginning(plan, folder)
+    live = LiveRun(plan, folder, watcher)
+
+    async def steps() -> None:
+        try:
+            await live.set_up()  # start the cluster and the clients, write the initial values
+            await live.run_phases()  # the load under faults, the healing, the final reads
+        finally:
+            await live.release()  # undo all faults, save the logs, stop the cluster
+
+    live.record(steps())  # after the first operation, an error becomes ``live.failure``
+
     watcher.say("checking the history")
-    results, history = judge_recorded(folder, interrupted=recorded.interrupted)
-    results.warnings += recorded.warnings
-    failure = recorded.failure or faults_left(spec, folder)
+    results, history = check_run(check_of(read_spec(folder)), folder, interrupted=live.interrupted, reuse=True)
+    results.warnings += live.run.warnings
+
+    _report(plan, folder, results, history, live.failure or faults_left(plan.spec, folder))
+    return Finished(folder, results, history, ExitCode(results.exit_code), results.failure)
+
+
+def _write_beginning(plan: Plan, folder: RunFolder) -> None:
+    write_spec(folder, plan.spec, plan.cluster, plan.trace_seed)
+    claim = claim_of(plan.spec, plan.workload)
+    folder.write_json(folder.results, Results(stage="running", workload=plan.spec.workload, claim=claim))
+
+
+def _report(plan: Plan, folder: RunFolder, results: Results, history: History, failure: Exception | None) -> None:
+    """Write the results and the report. If that fails, the results say so."""
+    spec = plan.spec
     _note_failure(results, failure)
     try:
         write_spec(folder, spec, plan.cluster, plan.trace_seed)  # again: the cluster can describe more of itself now
@@ -78,7 +99,6 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
         _note_failure(results, failure)
     if failure and describe(failure)[1] == ExitCode.INTERNAL:
         traceback.print_exception(failure)
-    return Finished(folder, results, history, ExitCode(results.exit_code), results.failure)
 
 
 def _note_failure(results: Results, failure: Exception | None) -> None:

@@ -1,34 +1,47 @@
-"""Judges the run in a folder: its history, or its epochs."""
+"""The check and the report of a recorded run, with the features of the catalogue. Nothing here needs a cluster."""
 
 from __future__ import annotations
 
-import contextlib
+import dataclasses
+import functools
 import math
-import time
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, ParamSpec
 
-from quorumquake.harness.check.case import coverage_of, diagnose_run, judge
+import quorumquake
 from quorumquake.harness.check.files import Report, ignore
-from quorumquake.harness.check.parts import EpochCheck, Judged, long_history
-from quorumquake.harness.check.stored_run import load_history, read_spec
-from quorumquake.harness.check.whole import judge_epochs
+from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
-from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.replaced import replaces
-from quorumquake.harness.core.text import count
-from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.features.reach import read_reach
-from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
+from quorumquake.harness.core.replaced import replaces, warn_replaced
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import Features, sections_of
+from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.history.server_exits import read_exits
-from quorumquake.reports.console import say
-from quorumquake.workloads.parts.registry import make_workload
+from quorumquake.harness.history.server_exits import ServerExit
 
-_PROGRESS_S: Final = 10.0
+P = ParamSpec("P")
+
+
+def features_of(spec: RunSpec) -> Features:
+    """Make the features of a run."""
+    return Features(spec, FEATURES)
+
+
+def check_of(
+    spec: RunSpec,
+    models: Sequence[str] = (),
+    deadline: float = math.inf,
+    report: Report = ignore,
+    known: Sequence[KnownAnomaly] | None = None,
+) -> Check:
+    """Return how to check a run; the arguments are those of ``judge_run``."""
+    spec = spec if known is None else dataclasses.replace(spec, accepted=tuple(known))
+    return Check(features_of(spec), models, deadline, report)
 
 
 @replaces(tell="report")
@@ -46,76 +59,73 @@ def judge_run(
     The arguments are those of ``judge``. If ``known`` is None, the run says which anomalies are accepted.
     Each epoch of a long run gets the time until ``deadline``.
     """
-    spec = read_spec(folder)
-    if folder.is_long:
-        return judge_epochs(folder, check_of(spec, models, known, deadline), interrupted=interrupted, report=report)
-    history = load_history(folder, spec)
-    results = judge(
-        history,
-        spec,
-        interrupted=interrupted,
-        models=models,
-        deadline=deadline,
-        report=report,
-        exits=read_exits(folder.exits),
-        known=spec.accepted if known is None else known,
-    )
-    if reach := read_reach(folder.reach):
-        results.reach = reach
-    return diagnose_run(results, history, spec, report, folder=folder), history
+    return check_run(check_of(read_spec(folder), models, deadline, report, known), folder, interrupted=interrupted)
 
 
-def judge_recorded(folder: RunFolder, *, interrupted: bool) -> tuple[Results, History]:
-    """Judge a run that has just ended. The epochs of a long one were judged while it went on."""
-    if not folder.is_long:
-        return judge_run(folder, interrupted=interrupted)
-    spec = read_spec(folder)
-    return judge_epochs(folder, EpochCheck(spec, known=spec.accepted), interrupted=interrupted, reuse=True)
+def _takes_names(judge: Callable[P, Results]) -> Callable[P, Results]:
+    """Let ``judge`` also take the name of a workload and its options instead of a spec, as in the first release."""
+
+    @functools.wraps(judge)
+    def call(history: History, *names: Any, **others: Any) -> Any:
+        names = (*names, *(others.pop(name) for name in ("workload", "options") if name in others))
+        if names and isinstance(names[0], str):
+            make_spec = quorumquake.make_spec  # by the facade, because the plan needs this module and the clusters
+            warn_replaced("judge(history, workload, options)", "judge(history, spec)")
+            asked = {"nemesis": others.pop("nemeses", ()), "client_anomalies": others.pop("client_anomalies", None)}
+            if others.pop("simulated", True):
+                del asked["client_anomalies"]  # it has no effect there
+            else:
+                asked["cluster"] = "docker"
+            names = (make_spec(*names, **asked),)
+        return judge(history, *names, **others)  # pyright: ignore[reportCallIssue]
+
+    return call
 
 
-def judge_again(
-    folder: RunFolder,
+@replaces(tell="report")
+@_takes_names
+def judge(
+    history: History,
+    spec: RunSpec,
     *,
-    interrupted: bool,
+    interrupted: bool = False,
     models: Sequence[str] = (),
     deadline: float = math.inf,
     report: Report = ignore,
-    known: Sequence[KnownAnomaly] | None = None,
-) -> tuple[Results, History]:
-    """Do what ``judge_run`` does. Of a long run, also save the outcome of each epoch, and show the progress."""
-    if not folder.is_long:
-        return judge_run(folder, interrupted=interrupted, models=models, deadline=deadline, report=report, known=known)
-    epochs, next_line = count(len(epochs_of(folder)), "epoch"), time.monotonic() + _PROGRESS_S
+    exits: Sequence[ServerExit] | None = None,
+    known: Sequence[KnownAnomaly] = (),
+    is_part: bool = False,
+) -> Results:
+    """Judge the history of a run.
 
-    def on_epoch(epoch: EpochFolder, judged: Judged) -> None:
-        nonlocal next_line
-        with contextlib.suppress(EnvironmentFailure):  # the folder may be read-only
-            judged.save(epoch)
-        if time.monotonic() >= next_line:
-            next_line = time.monotonic() + _PROGRESS_S
-            say(f"{epoch.number + 1:,} of {epochs} judged")
+    Args:
+        history: loaded with the encoder of the workload.
+        spec: the spec of the run.
+        interrupted: whether the user stopped the run.
+        models: the consistency models that decide whether the run is valid. Empty: those of the spec, or its claim.
+        deadline: when searches give up, in seconds of ``time.process_time()``.
+        report: receives intermediate results, which count if the check does not finish.
+        exits: the servers that ended by themselves; None if nothing is known about them.
+        known: the anomalies that are accepted.
+        is_part: it is an epoch or the beginning of a run, so it need not show enough by itself.
 
-    check = check_of(read_spec(folder), models, known, deadline)
-    return judge_epochs(folder, check, interrupted=interrupted, report=report, on_epoch=on_epoch)
-
-
-def check_of(spec: RunSpec, models: Sequence[str], known: Sequence[KnownAnomaly] | None, deadline: float) -> EpochCheck:
-    """Return how to judge the epochs of a run; the arguments are those of ``judge_run``."""
-    accepted = spec.accepted if known is None else tuple(known)
-    return EpochCheck(spec, tuple(models), accepted, seconds=deadline - time.process_time())
-
-
-def history_of(folder: RunFolder, spec: RunSpec) -> History:
-    """Return the history of a run. That of a long run is not read before it is needed."""
-    return long_history(folder, spec) if folder.is_long else load_history(folder, spec)
+    Raises:
+        UsageError: the history is malformed, or the spec has unknown names.
+    """
+    check = check_of(spec, models, deadline, report, known)
+    return check.history(history, is_whole=not is_part, interrupted=interrupted, exits=exits)
 
 
-def judge_main_phase(folder: RunFolder) -> Verdict:
-    """Judge whether the main phase of a run has shown enough, also if it still goes on."""
-    spec = read_spec(folder)
-    workload = make_workload(spec.workload, spec.workload_options, "check")
-    coverage = coverage_of(spec, workload, {**workload.MINIMUMS, "final": 0})
-    try:
-        return coverage.check(load_history(folder, spec), CheckContext())
-    except UsageError as error:  # the checks after the run report it
-        return Verdict(coverage.name, "unknown", note=str(error))
+def write_report(folder: RunFolder, history: History, *, trace_url: str = "") -> Path:
+    """Write ``report.html`` into a run folder and return its path.
+
+    The same folder gives the same bytes. Missing files count as empty: the run may have been killed before its end.
+    ``trace_url`` takes the place of the run's ``--trace-url``.
+
+    Raises:
+        UsageError: the options or the results of the run are damaged.
+        EnvironmentFailure: the report cannot be written.
+    """
+    from quorumquake.reports.html import write_run_report  # noqa: PLC0415 (slow, and a check does not need it)
+
+    return write_run_report(folder, history, sections_of(FEATURES), trace_url)

@@ -202,7 +202,7 @@ class Connection(asyncio.Protocol):
     def begin(self, process: int, opened: OpenOp) -> None:
         """Let the process carry out an operation, with a deadline for its commit if a fault asks for one."""
         deadline = self._pool.deadlines.take(opened.op, opened.completion)
-        self.send(messages.Do(process, opened.op, deadline, self._pool.bounds_of(process)))
+        self.send(messages.Do(process, opened.op, deadline, [each.hand_over(process) for each in self._pool.wrappers]))
 
     def announce_commits(self, *, on: bool) -> None:
         """Let the process announce each commit, or not."""

@@ -1,10 +1,10 @@
-"""Starts client processes quickly: the host is a process that has imported everything they need, and forks them.
+"""Starts client processes quickly: a fork server has imported everything they need.
 
-The fork server of the standard library would import the caller's main module in each process. The host imports only the
-workload. It does not import tikv-client, because the threads of tikv-client do not survive a fork.
+The fork server of the standard library would import the caller's main module in each process. Ours imports only the
+workload and the features that wrap stores. It does not import tikv-client, whose threads do not survive a fork.
 
-All these processes end with the harness, even if it is killed: the kernel kills the host when the harness ends, and the
-client processes when the host ends.
+All these processes end with the harness, even if it is killed: the kernel kills the server when the harness ends, and
+the client processes when the server ends.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ import msgspec
 
 from quorumquake.harness.system.children import Child, die_with_parent, fork
 from quorumquake.harness.workers.messages import Job
-from quorumquake.harness.workers.process import load_workload, run_client_process
+from quorumquake.harness.workers.process import load_workload, load_wrappers, run_client_process
 
 _STDERR: Final = 2
 
 
-class Host:
-    """The host of a run, as the harness sees it.
+class ForkServer:
+    """The fork server of a run, as the harness sees it.
 
     Args:
         job: what the client processes need.
@@ -49,12 +49,12 @@ class Host:
     def start_process(self) -> socket.socket:
         """Start a client process and return the socket to it. If the start fails, the socket is closed at once."""
         ours, theirs = socket.socketpair()
-        with theirs, contextlib.suppress(OSError):  # the host has exited
+        with theirs, contextlib.suppress(OSError):  # the server has exited
             socket.send_fds(self._process.connection, [b"!"], [theirs.fileno()])
         return ours
 
     def close(self) -> None:
-        """End the host and all its client processes."""
+        """End the server and all its client processes."""
         self._process.kill()
 
 
@@ -63,7 +63,8 @@ def serve(control: socket.socket, job_json: str, harness_pid: int) -> NoReturn:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the client processes
     die_with_parent(harness_pid)
     job = msgspec.json.decode(job_json, type=Job)
-    load_workload(job)  # imports its module
+    load_workload(job)  # these two import modules
+    load_wrappers(job)
     gc.collect()
     gc.freeze()  # a collection would copy the memory that the client processes share
     while (request := socket.recv_fds(control, 1, 1))[0]:

@@ -12,10 +12,10 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.cluster.bounds import Bounds
 from quorumquake.cluster.sql.store import Session
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op, TimedOp
 
@@ -32,9 +32,10 @@ class Job(msgspec.Struct, frozen=True):
         client: the name of the client library.
         routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
         session: how to use an SQL database instead.
-        value_size: the size to which values are padded; see ``harness.features.deep.padding``.
         access: the paths of the certificates, and the keyspace.
         guards_old_reads: whether other programs may collect garbage; see ``cluster.old_reads``.
+        wrappers: the features that wrap the stores, by ``harness.feature.names_of``.
+        spec: what they are made of, without the faults and operations of a scenario; None if there are none.
     """
 
     workload: str
@@ -45,9 +46,10 @@ class Job(msgspec.Struct, frozen=True):
     client: str = DEFAULT
     routes: Sequence[str] = ()
     session: Session | None = None
-    value_size: str = ""
     access: Access = PLAIN
     guards_old_reads: bool = False
+    wrappers: Sequence[str] = ()
+    spec: RunSpec | None = None
 
 
 # From the harness to a client process.
@@ -62,7 +64,7 @@ class Do(msgspec.Struct, array_like=True, tag=1):
     process: int
     op: Op
     deadline_percent: int = 0
-    bounds: Bounds | None = None  # in a deep run
+    handed: Sequence[Any] = ()  # for each of ``Job.wrappers``
 
 
 class Cancel(msgspec.Struct, array_like=True, tag=2):

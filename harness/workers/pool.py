@@ -8,24 +8,25 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import itertools
 import os
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Coroutine, Sequence
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.errors import Unavailable
-from quorumquake.cluster.bounds import Bounds
 from quorumquake.cluster.sql.store import Session
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
+from quorumquake.harness.feature import Feature, names_of
 from quorumquake.harness.system.aio import shield
 from quorumquake.harness.workers.connection import (
     CLIENT_KILLED,
@@ -36,8 +37,9 @@ from quorumquake.harness.workers.connection import (
     RemoteClient,
 )
 from quorumquake.harness.workers.deadlines import CommitDeadlines
-from quorumquake.harness.workers.fork_server import Host
+from quorumquake.harness.workers.fork_server import ForkServer
 from quorumquake.harness.workers.messages import Committing, Job, Stop
+from quorumquake.workloads.parts.registry import traits_of
 
 PER_WORKER: Final = 3  # logical processes of a client process, at least
 MARGIN_S: Final = 2.0  # a client process hangs if an operation exceeds its deadline by this much
@@ -73,8 +75,7 @@ class WorkerPool:
         deadline_ns: the time limit of an operation.
         log: the file for the standard error of the client processes. None: the harness's standard error.
         client: the name of the client library.
-        value_size: the size to which values are padded.
-        bounds_of: returns the bounds of the operation that a logical process begins; None: it has none.
+        wrappers: the features that wrap the stores.
         guards_old_reads: whether other programs may collect garbage.
     """
 
@@ -87,17 +88,18 @@ class WorkerPool:
         log: Path | None = None,
         *,
         client: str = DEFAULT,
-        value_size: str = "",
-        bounds_of: Callable[[int], Bounds | None] = lambda _: None,
+        wrappers: Sequence[Feature] = (),
         guards_old_reads: bool = False,
     ) -> None:
         class_ = type(workload)
-        options = {option.name: cast("Any", workload).options[option.name] for option in class_.OPTIONS}
-        self._job = Job(f"{class_.__module__}:{class_.__qualname__}", options, run_id, (), deadline_ns, client)
-        self._job = msgspec.structs.replace(self._job, value_size=value_size, guards_old_reads=guards_old_reads)
-        self.bounds_of = bounds_of
+        options = {option.name: traits_of(workload).options[option.name] for option in class_.OPTIONS}
+        job = Job(f"{class_.__module__}:{class_.__qualname__}", options, run_id, (), deadline_ns, client)
+        spec = dataclasses.replace(wrappers[0].spec, faults=None, operations=None, accepted=()) if wrappers else None
+        names = names_of([type(each) for each in wrappers])
+        self._job = msgspec.structs.replace(job, guards_old_reads=guards_old_reads, wrappers=names, spec=spec)
+        self.wrappers = wrappers
         self._log = log
-        self._host: Host | None = None
+        self._forker: ForkServer | None = None
         self._connections: list[Connection] = []
         self._concurrency = concurrency
         self._patience = round((deadline_ns / SECOND + MARGIN_S) / TICK_S)  # in ticks
@@ -130,7 +132,7 @@ class WorkerPool:
         Raises:
             EnvironmentFailure: they do not start.
         """
-        self._host = Host(
+        self._forker = ForkServer(
             msgspec.structs.replace(self._job, addresses=addresses, routes=routes, session=session, access=access),
             self._log,
         )
@@ -152,8 +154,8 @@ class WorkerPool:
         raise EnvironmentFailure(f"client processes exit right after their start{where}")
 
     def _connect(self, clients: dict[int, RemoteClient], failed_starts: int) -> Connection:
-        assert self._host is not None
-        sock = self._host.start_process()
+        assert self._forker is not None
+        sock = self._forker.start_process()
         connection = Connection(self, sock, clients, failed_starts)
         self._start_task(asyncio.get_running_loop().create_unix_connection(lambda: connection, sock=sock))
         return connection
@@ -198,9 +200,9 @@ class WorkerPool:
             for connection in self._alive():
                 connection.kill(connection.error)
                 connection.lose()
-            if self._host is not None:
-                self._host.close()
-                self._host = None
+            if self._forker is not None:
+                self._forker.close()
+                self._forker = None
                 if self._log is not None and not self._log.stat().st_size:
                     self._log.unlink()
 

@@ -12,7 +12,7 @@ import os
 import socket
 import time
 import traceback
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, NoReturn, cast
 
@@ -22,7 +22,6 @@ import uvloop
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
-from quorumquake.cluster.bounds import Bounds, bounded
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sql.store import SqlStore
 from quorumquake.cluster.tikv.clients.library import OpenStore, store_opener
@@ -34,7 +33,7 @@ from quorumquake.harness.core.interpreter import UNRECORDABLE, GuardedClient, un
 from quorumquake.harness.core.op import Op, TimedOp
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
-from quorumquake.harness.features.deep.padding import padded
+from quorumquake.harness.feature import Feature, Features, wrapped_store
 from quorumquake.harness.system.frames import Frames, frame
 from quorumquake.harness.workers import messages
 
@@ -47,6 +46,11 @@ def load_workload(job: messages.Job) -> Workload:
     """Import and create the workload of a job."""
     module, _, name = job.workload.partition(":")
     return getattr(importlib.import_module(module), name)(job.options, job.run_id)
+
+
+def load_wrappers(job: messages.Job) -> list[Feature]:
+    """Import and create the features that wrap the stores of a job."""
+    return Features.named(job.spec, job.wrappers).each if job.spec else []
 
 
 def _store_opener(job: messages.Job) -> OpenStore:
@@ -73,12 +77,12 @@ async def _serve(job: messages.Job, sock: socket.socket) -> None:
 class _LogicalProcess:
     """Carries out one operation at a time."""
 
-    __slots__ = ("bounds", "client", "guard", "number", "started", "task")
+    __slots__ = ("client", "guard", "handed", "number", "started", "task")
 
     def __init__(self, number: int, client: GuardedClient) -> None:
         self.number = number
         self.client = client
-        self.bounds: Bounds | None = None  # of its operation
+        self.handed: Sequence[Any] = ()  # with its operation
         self.guard: GuardedStore | None = None
         self.task: asyncio.Task[None] | None = None
         self.started = 0  # when the running operation started; 0: none is running
@@ -91,7 +95,7 @@ class ClientProcess(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self.stopped: asyncio.Future[None] = self._loop.create_future()
         self._job = job
-        self._workload = load_workload(job)
+        self._workload, self._wrappers = load_workload(job), load_wrappers(job)
         self._open_store = _store_opener(job)
         self._processes: dict[int, _LogicalProcess] = {}
         self._done: list[messages.Done] = []  # for the next report
@@ -134,7 +138,7 @@ class ClientProcess(asyncio.Protocol):
     def _obey(self, command: messages.Command) -> None:
         if isinstance(command, messages.Do):
             process = self._process(command.process)
-            process.bounds = command.bounds
+            process.handed = command.handed
             process.task = self._loop.create_task(self._carry_out(process, command.op, command.deadline_percent))
         elif isinstance(command, messages.Cancel):
             self._cancel(self._process(command.process))
@@ -159,8 +163,7 @@ class ClientProcess(asyncio.Protocol):
         if self._safe_point is not None:
             owner.guard = GuardedStore(store, self._safe_point)
             store = cast("Store", owner.guard)
-        store = padded(store, self._job.value_size)
-        client = self._workload.client(bounded(store, lambda: owner.bounds or Bounds()) if owner.bounds else store)
+        client = self._workload.client(wrapped_store(self._wrappers, store, lambda position: owner.handed[position]))
         if hasattr(client, "writer_suffix"):  # if this process is killed, its idle logical processes go on in the next
             cast("Any", client).writer_suffix = f"@{os.getpid()}"
         return client
@@ -198,7 +201,7 @@ class ClientProcess(asyncio.Protocol):
             if what == "probe":
                 await probe(store, self._job.addresses)
             else:
-                await self._workload.setup(padded(store, self._job.value_size))
+                await self._workload.setup(wrapped_store(self._wrappers, store))
             await store.close()
         except Exception as error:  # noqa: BLE001 (the harness raises it)
             failure = explain(error, self._workload)

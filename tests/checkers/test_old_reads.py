@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from quorumquake.harness.check.case import judge
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.run.stored import judge
 from quorumquake.workloads.parts.registry import make_workload
 
 UNCONFIRMED = {"unconfirmed_ts": 50}

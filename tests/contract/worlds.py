@@ -127,7 +127,7 @@ class SimWorld(World):
 
 
 class SqlWorld(World):
-    """An SQL database at read committed, where both products behave alike. tests/servers/sql/ tests the other levels."""
+    """An SQL database at read committed, where both products behave alike. Other levels: tests/servers/sql/."""
 
     kind = "sql"
 

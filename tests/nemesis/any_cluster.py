@@ -9,9 +9,8 @@ from quorumquake.harness.core.generators import phases, time_limit
 from quorumquake.harness.core.interpreter import interpret
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import SECOND, Since
 from quorumquake.harness.history.run_folder import Journal
-from quorumquake.harness.run.live import Since
 from quorumquake.nemesis.client import NemesisClient
 from quorumquake.nemesis.registry import select
 from quorumquake.nemesis.schedule import Schedule, draw_schedule

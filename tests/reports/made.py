@@ -16,6 +16,8 @@ from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Edge, Incident, Results, Verdict
+from quorumquake.harness.feature import sections_of
+from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
@@ -135,7 +137,7 @@ def spec(**changes: Any) -> dict[str, Any]:
 
 def page(judged: Results, history: History, **changes: Any) -> str:
     """The report of a run with these options."""
-    return render_report(judged, history, spec(**changes))
+    return render_report(judged, history, spec(**changes), sections=sections_of(FEATURES)(judged, RunFolder(Path())))
 
 
 def verdicts(*anomalies: Anomaly) -> list[Verdict]:

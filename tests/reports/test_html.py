@@ -17,8 +17,9 @@ from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.stored import write_report
 from quorumquake.reports import node_logs as log_windows
-from quorumquake.reports.html import render_report, write_report
+from quorumquake.reports.html import render_report
 from quorumquake.reports.run_facts import run_facts
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text

@@ -21,7 +21,8 @@ from quorumquake.harness.core.verdict import Anomaly, Edge, Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.reports.html import render_report, write_report
+from quorumquake.harness.run.stored import write_report
+from quorumquake.reports.html import render_report
 from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.node_logs import NodeLogs
 from tests.reports import made

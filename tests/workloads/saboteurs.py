@@ -7,9 +7,9 @@ import asyncio
 
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit, WriteConflict
+from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import NEMESIS
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.core.watcher import Watcher
 
 ONE_SECOND = 1000 << LOGICAL_BITS  # in timestamps
 

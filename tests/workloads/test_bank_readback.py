@@ -13,10 +13,10 @@ from quorumquake.harness.core.generators import clients
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
-from quorumquake.harness.run.phases import READBACK_LIMIT_NS, readback
+from quorumquake.harness.run.phases import readback
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.workloads.bank import Bank as BankWorkload
-from quorumquake.workloads.parts.readback import ATTEMPTS, RETRY_NS
+from quorumquake.workloads.parts.readback import ATTEMPTS, READBACK_LIMIT_NS, RETRY_NS
 from quorumquake.workloads.parts.registry import make_workload
 from tests.checkers.conftest import Bank, follow
 

@@ -13,7 +13,7 @@ from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.tikv.placement import Placed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.harness.run.live import LiveRun
+from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import judge
 from quorumquake.workloads import placement, replicas
@@ -72,9 +72,7 @@ def run(workload, saboteur, **options):
         mock.patch.multiple(placement, ORDERS=orders, **rules),
     ):
         plan = plan_run(make_spec(workload, **SHORT | OPTIONS.get(workload, {}) | options))
-        live = LiveRun(plan, None, saboteur)
-        plan.cluster.run(live.phases())
-    live.recorder.close()
+        live = record_run(plan, None, saboteur)
     history = History.recorded(live.recorder)
     return judge(history, plan.spec), history
 

@@ -11,7 +11,7 @@ from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.harness.run.stored import diagnose_run
+from quorumquake.harness.run.stored import check_of
 
 
 def test_a_store_without_reverse_scans_works_and_the_run_says_so(judged, monkeypatch):
@@ -30,7 +30,7 @@ def test_a_store_without_reverse_scans_works_and_the_run_says_so(judged, monkeyp
 )
 def test_the_incident_says_what_happened(bug, kind, words):
     spec = read_scenario(Path(__file__).parents[1] / "scenarios" / f"{bug}.toml", {}).spec
-    results = diagnose_run(*simulate_and_judge(spec), spec)
+    results = check_of(spec).diagnose(*simulate_and_judge(spec))
     assert [incident.kind for incident in results.incidents] == [kind]
     assert words in results.incidents[0].sentence
 

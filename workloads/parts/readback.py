@@ -13,10 +13,11 @@ from typing import Any, Final, NamedTuple
 from quorumquake.harness.core.generators import later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
 from quorumquake.harness.core.op import BELOW_SAFE_POINT, INVOKE, NEMESIS, OK, READBACK, Op
-from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.history import History
 
+READBACK_LIMIT_NS: Final = 60 * SECOND
 ATTEMPTS: Final = 3
 RETRY_NS: Final = 500 * MILLISECOND
 _MILLION: Final = 1_000_000

@@ -17,19 +17,42 @@ import traceback
 from collections.abc import Callable, Iterator, Mapping
 from importlib.metadata import entry_points
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from quorumquake import workloads
+from quorumquake.checkers.kinds import Kind
 from quorumquake.harness.config.given_options import resolve_workload_options
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import Workload
+from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.harness.core.user_errors import explain, method_of
+from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import MISTAKE, TxnWorkload
 from quorumquake.workloads.parts.class_checks import check_checkers, check_class
 
 GROUP: Final = "quorumquake.workloads"
 APPLICATION: Final = "application:"  # begins the value of --bug if it is a mistake of the application
+
+
+class Traits(NamedTuple):
+    """The optional attributes of a workload, with the values that count without them. ``TxnWorkload`` explains them."""
+
+    kind: Kind | None = None
+    has_transactions: bool = False
+    needs: tuple[str, ...] = ()
+    own_modes: tuple[str, ...] = ()
+    usual_locks: str = ""
+    reach_ms: int = 0
+    MISTAKES: Mapping[str, str] = {}
+    options: Mapping[str, Any] = {}
+    may_be_collected: Callable[[History, Op], bool] = lambda _history, _op: False
+    independent: Callable[[str, Any], Any] = lambda _f, value: value
+
+
+def traits_of(workload: Workload | type[Workload]) -> Traits:
+    """Return the optional attributes of a workload or its class, which need not derive from ``TxnWorkload``."""
+    return Traits(**{name: getattr(workload, name) for name in Traits._fields if hasattr(workload, name)})
 
 
 def workload_class(name: str) -> type[Workload]:
@@ -102,7 +125,7 @@ def mistakes(only: str = "") -> dict[str, str]:
     return {
         f"{APPLICATION}{mistake}": f"{text} ({name})"
         for name, workload in ({only: WORKLOADS[only]} if only else WORKLOADS).items()
-        for mistake, text in getattr(workload, "MISTAKES", {}).items()
+        for mistake, text in traits_of(workload).MISTAKES.items()
     }
 
 
@@ -113,7 +136,7 @@ def mistake_option(workload: str, bug: str) -> dict[str, str]:
         UsageError: the workload has no such mistake.
     """
     name = bug.removeprefix(APPLICATION)
-    known = getattr(workload_class(workload), "MISTAKES", {})
+    known = traits_of(workload_class(workload)).MISTAKES
     if not known:
         raise UsageError(f"the workload {workload} has no application mistakes; see `quorumquake list bugs`")
     if name not in known:

@@ -1,19 +1,31 @@
-"""What ``--deep`` and ``--value-size`` change in the plan of a run, and where they do not work."""
+"""``--deep``: tiny buffers, long values, garbage collection and all modes, so that minutes look like weeks."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+import contextlib
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Any, Final, cast
 
-from quorumquake.cluster.api import COLLECT_GARBAGE
-from quorumquake.cluster.tikv.clients.library import CLIENT_GO
+from quorumquake.checkers.coverage import Coverage, modes_missed
+from quorumquake.cluster.api import COLLECT_GARBAGE, Store
+from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import Workload
-from quorumquake.harness.features.deep.safe_point import SafePoint
+from quorumquake.harness.core.generators import observed
+from quorumquake.harness.core.interfaces import Generator, Workload
+from quorumquake.harness.core.op import COLLECT, NEMESIS, Op
+from quorumquake.harness.core.text import either
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import Case, Feature, Phase, Settings
+from quorumquake.harness.features.deep.long_values import refuse_without_store
+from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
+from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.history import History
 from quorumquake.nemesis.schedule_builder import Elections
 from quorumquake.workloads.parts.base import TxnWorkload
-from quorumquake.workloads.parts.registry import workload_class
+from quorumquake.workloads.parts.modes import Modes
+from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 STORES: Final = 4  # one more than a region has replicas, so that replicas can move
 _MODES: Final = ("locks", "commit", "read-from")
@@ -23,54 +35,95 @@ _QUICK: Final = Elections(region_ms=8_000, pd_ms=10_000)
 _USUAL: Final = Elections(region_ms=25_000, pd_ms=10_000)
 
 
-def deep_defaults(workload: str, *, new_servers: bool) -> dict[str, Any]:
-    """Return the options that a deep run has unless the user gives others."""
-    has_transactions = getattr(workload_class(workload), "has_transactions", False)
-    options = dict.fromkeys(("value-size", *_MODES) if has_transactions else (), MIXED)
-    return options | ({"kv": STORES} if new_servers else {})
+class Deep(Feature):
+    """Collects garbage during the run, and keeps the clients above the safe point. The cluster sets its own buffers."""
 
-
-def require_depth(spec: RunSpec) -> None:
-    """Raise a UsageError if the run cannot be deep, or cannot pad its values. This asks no server."""
-    option = "--deep" if spec.deep else "--value-size" if spec.padded_to else ""
-    if option and spec.target:
-        raise UsageError(f"{option} does not work with --target: the service has transactions of its own")
-    if option and spec.uses_sql:
-        raise UsageError(f"{option} is for TiKV, not for an SQL database: omit it")
-    if spec.deep and not spec.cluster_choice.owned:
-        others = " ".join(f"--{name} {MIXED}" for name in ("value-size", *_MODES))
-        raise UsageError(
-            f"--deep changes servers and collects garbage, so it needs --cluster sim or docker; on your own cluster, "
-            f"use {others}"
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        self._keeps_settings = not spec.simulated and spec.docker is None  # its servers were started before the run
+        settings.elections = _USUAL if self._keeps_settings else _QUICK
+        settings.has_quick_elections = not self._keeps_settings
+        settings.collects_garbage = settings.counts_modes = True
+        modes = Modes.of(spec)
+        settings.optional_modes = (  # here, ``mixed`` means those that the cluster has
+            *(modes.commit if spec.commit == MIXED else ()),
+            *(modes.read_from if spec.read_from == MIXED else ()),
         )
-    if spec.deep and spec.uses_library and spec.client != CLIENT_GO:
-        raise UsageError(f"--deep does not work with {spec.client}, which collects no garbage; add --client client-go")
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.deep
+
+    @staticmethod
+    def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
+        if not given.get("deep"):
+            return {}
+        has_transactions = traits_of(workload_class(workload)).has_transactions
+        options = dict.fromkeys(("value-size", *_MODES) if has_transactions else (), MIXED)
+        return options | ({"kv": STORES} if cluster_in(given).new_servers else {})
+
+    def refuse(self, workload: Workload) -> None:
+        spec = self.spec
+        refuse_without_store(spec, "--deep")
+        if not spec.cluster_choice.owned:
+            others = " ".join(f"--{name} {MIXED}" for name in ("value-size", *_MODES))
+            raise UsageError(
+                "--deep changes servers and collects garbage, so it needs --cluster sim or docker; on your own "
+                f"cluster, use {others}"
+            )
+        if spec.uses_library and spec.client != "client-go":
+            raise UsageError(
+                f"--deep does not work with {spec.client}, which collects no garbage; add --client client-go"
+            )
+
+    def join(self) -> bool:
+        spec, workload = self.spec, self.run.workload
+        written = [op.modes.get("staleness_ms", 0) for op in spec.operations or ()]
+        self._safe_point = SafePoint(max(round(spec.staleness_s * 1000), traits_of(workload).reach_ms, *written))
+        if isinstance(workload, TxnWorkload):
+            workload.oldest_ts = lambda: self._safe_point.bounds.oldest_ts
+        self.run.nemesis_ops[COLLECT] = lambda op: collect(self._collector, op)
+        return True
+
+    @contextlib.asynccontextmanager
+    async def beside(self) -> AsyncIterator[None]:
+        self._collector = self.run.workers or self.run.cluster.store("collector")
+        yield
+
+    def hand_over(self, process: int) -> Bounds:
+        return self._safe_point.bounds_of(process)
+
+    def wrap_store(self, store: Store, handed: Callable[[], Any]) -> Store:
+        return cast("Store", BoundedStore(store, lambda: Bounds(*handed() or ())))
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        if phase == "main":
+            collects = COLLECT_GARBAGE not in traits_of(self.run.workload).needs
+            return WithCollection(generator, self._safe_point, collects=collects)
+        return observed(generator, self._follow) if phase == "all" else generator
+
+    def _follow(self, op: Op) -> None:
+        if op.process != NEMESIS:
+            self._safe_point.observe(op)
+
+    def amend(self, results: Results, case: Case) -> Results:
+        """Say what the run has tried without success, or could not try."""
+        if not case.is_whole or self.spec.operations is not None:
+            return results
+        missed = modes_missed(results.details_of(Coverage.name).get("modes", {}), Modes.of(self.spec).unusual())
+        if not _has_collected(case.history):
+            missed.append("garbage collection")
+        if missed:
+            results.warnings.append(f"this deep run had no {either(missed)}")
+        if self._keeps_settings:
+            results.warnings.append("--deep left the settings and the stores of this running cluster as they were")
+        return results
 
 
-def keeps_settings(spec: RunSpec) -> bool:
-    """Return whether the run is deep, but its servers were started before and without the deep settings."""
-    return spec.deep and not spec.simulated and spec.docker is None
-
-
-def elections_of(spec: RunSpec) -> Elections | None:
-    """Return how long faults must last that aim at a leader; None if they need not depose it."""
-    if not spec.deep:
-        return None
-    return _USUAL if keeps_settings(spec) else _QUICK
-
-
-def others_may_collect(spec: RunSpec, workload: Workload) -> bool:
-    """Return whether the cluster was there before the run, and the run leaves garbage collection to others."""
-    choice, collects = spec.cluster_choice, spec.deep or COLLECT_GARBAGE in getattr(workload, "needs", ())
-    return choice.real_tikv and not choice.new_servers and not collects
-
-
-def follow_safe_point(spec: RunSpec, workload: Workload) -> SafePoint | None:
-    """Make the safe point of a deep run, and let the workload know its bounds."""
-    if not spec.deep:
-        return None
-    written = [op.modes.get("staleness_ms", 0) for op in spec.operations or ()]
-    safe_point = SafePoint(max(round(spec.staleness_s * 1000), getattr(workload, "reach_ms", 0), *written))
-    if isinstance(workload, TxnWorkload):
-        workload.oldest_ts = lambda: safe_point.bounds.oldest_ts
-    return safe_point
+def _has_collected(history: History) -> bool:
+    """Return whether the safe point has risen: by a round of the nemesis, or by an operation of the workload."""
+    if any(op.f == COLLECT and "in_force" in op.value for op in history.nemesis_ops()):
+        return True
+    return "collect" in history.f_names and any(
+        op.f == "collect" and isinstance(op.value, dict) and op.value.get("safe_point") for op in history.ops(OK_CODE)
+    )

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import DamagedValue
@@ -63,11 +63,6 @@ class Padding:
     def remove_all(self, pairs: Iterable[tuple[bytes, bytes]]) -> Pairs:
         """Return keys with the values of the workload."""
         return [(key, self.remove(key, stored)) for key, stored in pairs]
-
-
-def padded(store: Store, size: str) -> Store:
-    """Return a store that pads its values; the same store if ``size`` is empty."""
-    return cast("Store", PaddedStore(store, Padding(size))) if size else store
 
 
 class PaddedStore(Layer):

@@ -6,7 +6,7 @@ invoked later:
 
 1. Each timestamp that it gets from PD is above ``known``, because PD's timestamps rise.
 2. It reads at no timestamp below ``oldest_ts``, which is ``known`` less the reach of the run. Stale reads keep this by
-   themselves, and ``cluster.bounds`` refuses every older snapshot in the client's process.
+   themselves, and ``BoundedStore`` refuses every older snapshot in the client's process.
 3. A commit that its client has given up may go on, but its prewrites end within 8 s.
 
 The safe point is the lowest of: ``oldest_ts`` of now, for future operations; ``oldest_ts`` of each open operation; and
@@ -16,13 +16,15 @@ The safe point is the lowest of: ``oldest_ts`` of now, for future operations; ``
 from __future__ import annotations
 
 from collections import deque
-from typing import Any, Final, Protocol
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
 
-from quorumquake.cluster.api import LOGICAL_BITS
-from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.bounds import Bounds
+from quorumquake.cluster.api import LOGICAL_BITS, Snapshot, Store
+from quorumquake.cluster.api.errors import StoreError, TooOld
+from quorumquake.cluster.api.layer import Layer
+from quorumquake.cluster.api.store_abilities import CollectsGarbage
 from quorumquake.harness.core.generators import NextOp, Wrapper, is_taken, later
-from quorumquake.harness.core.interfaces import Client, Context, Generator
+from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.interpreter import words
 from quorumquake.harness.core.op import COLLECT, INFO, INVOKE, NEMESIS, Op
 from quorumquake.harness.core.time import SECOND
@@ -30,6 +32,36 @@ from quorumquake.harness.core.time import SECOND
 EVERY_NS: Final = 3 * SECOND  # from the end of one round to the next
 LINGER_NS: Final = 10 * SECOND
 LEAST_REACH_MS: Final = 10_000  # the safe point is about so old anyway
+
+
+class Bounds(NamedTuple):
+    """What an operation may do with old timestamps.
+
+    Attributes:
+        oldest_ts: it reads at no older timestamp.
+        safe_point: it collects garbage up to this timestamp at most.
+    """
+
+    oldest_ts: int = 0
+    safe_point: int = 0
+
+
+class BoundedStore(Layer):
+    """A ``Store`` that keeps the bounds of its current operation, whatever the workload does."""
+
+    def __init__(self, inner: Store, bounds: Callable[[], Bounds]) -> None:
+        super().__init__(inner)
+        self._bounds = bounds
+
+    async def snapshot(self, ts: int, *how: Any, **named: Any) -> Snapshot:
+        """Return a snapshot. Raises TooOld."""
+        if ts < self._bounds().oldest_ts:
+            raise TooOld(f"garbage collection may pass the timestamp {ts}")
+        return await self.inner.snapshot(ts, *how, **named)
+
+    async def collect_garbage(self, safe_point: int) -> int:
+        """Collect garbage, but none that another operation needs."""
+        return await self.inner.collect_garbage(min(safe_point, self._bounds().safe_point))
 
 
 class SafePoint:
@@ -78,43 +110,16 @@ class SafePoint:
         return self.bounds.safe_point
 
 
-class Collects(Protocol):
-    """The part of a ``Store`` that garbage collection needs."""
-
-    async def current_timestamp(self) -> int:
-        """Get a timestamp from PD."""
-        ...
-
-    async def collect_garbage(self, safe_point: int) -> int:
-        """Raise the safe point."""
-        ...
-
-
-class Collector:
-    """The client of the nemesis in a deep run: it also carries out the rounds of garbage collection.
-
-    A round takes a timestamp, and collects garbage if its value has a ``safe_point``.
-    """
-
-    def __init__(self, store: Collects, nemesis: Client) -> None:
-        self._store = store
-        self._nemesis = nemesis
-
-    async def invoke(self, op: Op) -> Op:
-        """Carry out an operation of the nemesis."""
-        if op.f != COLLECT:
-            return await self._nemesis.invoke(op)
-        value = dict(op.value)
-        try:
-            value["ts"] = await self._store.current_timestamp()
-            if "safe_point" in value:
-                value["in_force"] = await self._store.collect_garbage(value["safe_point"])
-        except StoreError as error:
-            return op.replace(value=value, error=words(error))
-        return op.replace(value=value)
-
-    async def close(self) -> None:
-        """Do nothing: the run closes the nemesis and the clients."""
+async def collect(store: CollectsGarbage, op: Op) -> Op:
+    """Carry out a round: take a timestamp, and collect garbage if the value of the round has a ``safe_point``."""
+    value = dict(op.value)
+    try:
+        value["ts"] = await store.current_timestamp()
+        if "safe_point" in value:
+            value["in_force"] = await store.collect_garbage(value["safe_point"])
+    except StoreError as error:
+        return op.replace(value=value, error=words(error))
+    return op.replace(value=value)
 
 
 class WithCollection(Wrapper):
@@ -122,7 +127,7 @@ class WithCollection(Wrapper):
 
     Args:
         phase: the operations of clients and nemesis.
-        safe_point: must observe all operations of clients, see ``Followed``.
+        safe_point: must observe all operations of clients.
         collects: False if the workload collects garbage itself. The rounds then only move its bounds.
     """
 
@@ -162,21 +167,3 @@ class WithCollection(Wrapper):
         self._in_force = max(self._in_force, op.value.get("in_force", 0))
         if "ts" in op.value:
             self._safe_point.learn(op.value["ts"])
-
-
-class Followed(Wrapper):
-    """Lets the safe point observe the clients of a whole run."""
-
-    def __init__(self, run: Generator, safe_point: SafePoint) -> None:
-        super().__init__(run)
-        self._safe_point = safe_point
-
-    def next(self, ctx: Context) -> NextOp:
-        """Return the next operation."""
-        return self.inner.next(ctx)
-
-    def update(self, op: Op) -> None:
-        """Receive an invocation or a completion."""
-        if op.process != NEMESIS:
-            self._safe_point.observe(op)
-        super().update(op)

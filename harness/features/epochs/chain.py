@@ -4,7 +4,7 @@
 2. New operations go to the next epoch. Those of the old one end by themselves.
 3. Clients read all keys of the old epoch, until that succeeds. Then it is closed, and can be judged.
 
-Only ``Host`` can make the operations wait for a check. On a simulated cluster it does not.
+Only ``Runtime`` can make the operations wait for a check. On a simulated cluster it does not.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from quorumquake.harness.config.epoch_sizes import Sizes
 from quorumquake.harness.core.generators import (
     Modified,
     NextOp,
-    Wrapper,
     clients,
     deferred,
     is_taken,
@@ -30,13 +29,13 @@ from quorumquake.harness.core.interfaces import PENDING, Context, Generator
 from quorumquake.harness.core.op import EPOCH, FINAL, INFO, INVOKE, NEMESIS, OK, PART, READ, SET_UP, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features.epochs.rereads import Rereads
-from quorumquake.harness.features.epochs.upkeep import POLL_NS, Chore, UntilOk, in_epoch, once, sooner, wait_until
+from quorumquake.harness.features.epochs.upkeep import POLL_NS, Task, UntilOk, in_epoch, once, sooner, wait_until
 from quorumquake.workloads.parts.epochs import InEpochs
 
 OVERRUN: Final = 100_000  # operations that an epoch may have beyond its size while the set-up of the next one fails
 CLOSING_NS: Final = 600 * SECOND  # then the closing reads of an epoch are given up
 STUCK_NS: Final = 60 * SECOND  # after the faults, the run ends if operations only fail for so long
-THREADS_PER_CHORE: Final = 4  # during the main phase
+THREADS_PER_TASK: Final = 4  # during the main phase
 
 
 class Epoch:
@@ -51,7 +50,7 @@ class Epoch:
     def __init__(self, number: int, workload: InEpochs) -> None:
         self.number = number
         self.workload = workload
-        self.load = in_epoch(workload.generator(), number) if number else workload.generator()
+        self.load = in_epoch(workload.generator(), number) if number else sequence()  # see ``Chain.load``
         self.operations = self.entries = 0
         self.open: dict[int | str, Op] = {}
         self._undecided: list[Op] = []
@@ -76,7 +75,7 @@ class Epoch:
         self._parts = len(values)
         marks = ({EPOCH: self.number, FINAL: True, PART: [part, len(values)]} for part in range(len(values)))
         makers = (partial(self.workload.attempt, value) for value in values)
-        return UntilOk(Chore(READ, make, ext) for make, ext in zip(makers, marks, strict=True))
+        return UntilOk(Task(READ, make, ext) for make, ext in zip(makers, marks, strict=True))
 
     def last_state(self) -> LastState | None:
         """Return how it was closed; None if it was not."""
@@ -84,7 +83,7 @@ class Epoch:
         return LastState.of(self.workload.kind_name, self._closing, self._undecided) if is_closed else None
 
 
-class Host(Protocol):
+class Runtime(Protocol):
     """What the chain needs of the run."""
 
     def is_recorded(self, epoch: Epoch) -> bool:
@@ -111,23 +110,28 @@ class Chain:
         is_long: whether the first border has begun.
     """
 
-    def __init__(self, workload: InEpochs, sizes: Sizes, threads: int, host: Host, rereads: Rereads) -> None:
-        self._sizes, self._host, self._rereads = sizes, host, rereads
-        self._most_chores = max(threads // THREADS_PER_CHORE, 1)
+    def __init__(self, workload: InEpochs, sizes: Sizes, threads: int, runtime: Runtime, rereads: Rereads) -> None:
+        self._sizes, self._runtime, self._rereads = sizes, runtime, rereads
+        self._most_tasks = max(threads // THREADS_PER_TASK, 1)
         self._current = Epoch(0, workload)
         self._epochs = {0: self._current}
         self._setting_up: Generator | None = None
         self._is_set_up = False  # the next epoch
-        self._chores: list[Generator] = []
-        self._owners: dict[int | str, Generator] = {}  # by process: the generator of its open chore
+        self._tasks: list[Generator] = []
+        self._owners: dict[int | str, Generator] = {}  # by process: the generator of its open task
         self._last_load_ns = self._last_success_ns = self._last_failure_ns = 0
         self.is_long = False
+
+    def load(self, first: Generator) -> Generator:
+        """Return the load of all epochs, given that of the first one."""
+        self._current.load = first
+        return self
 
     def next(self, ctx: Context) -> NextOp:
         """Return the next operation of the load."""
         if not ctx.free:
             return PENDING
-        if self.is_long and ctx.time < (due := self._last_load_ns + self._host.gap_ns(ctx.time)):
+        if self.is_long and ctx.time < (due := self._last_load_ns + self._runtime.gap_ns(ctx.time)):
             return later(ctx, due)
         beyond = self._current.operations - (self._sizes.later if self._current.number else self._sizes.first)
         if beyond >= 0 and not self._is_set_up and self._setting_up is None:
@@ -151,37 +155,37 @@ class Chain:
         value = self._current.workload.set_up()
         self._is_set_up = value is None
         if value is not None:
-            self._setting_up = UntilOk([Chore(SET_UP, lambda: value, {EPOCH: self._current.number + 1})])
+            self._setting_up = UntilOk([Task(SET_UP, lambda: value, {EPOCH: self._current.number + 1})])
 
     def _cross_border(self, ctx: Context) -> None:
         old, self._is_set_up, self.is_long = self._current, False, True
         self._current = self._epochs[old.number + 1] = Epoch(old.number + 1, old.workload.successor())
-        self._chores += [self._closing(old), self._rereads.at_border(ctx)]
+        self._tasks += [self._closing(old), self._rereads.at_border(ctx)]
 
     def _closing(self, epoch: Epoch) -> Generator:
         def is_quiet() -> bool:
-            return not epoch.open and self._host.is_recorded(epoch)
+            return not epoch.open and self._runtime.is_recorded(epoch)
 
         return sequence(
             wait_until(is_quiet),
             time_limit(deferred(epoch.closing_reads), CLOSING_NS),
             wait_until(is_quiet),
-            clients(in_epoch(deferred(partial(self._host.readback, epoch)), epoch.number)),
+            clients(in_epoch(deferred(partial(self._runtime.readback, epoch)), epoch.number)),
             wait_until(is_quiet),
-            once(lambda: self._host.seal(self._epochs.pop(epoch.number))),
+            once(lambda: self._runtime.seal(self._epochs.pop(epoch.number))),
         )
 
-    def _chore(self, ctx: Context, most: float) -> NextOp:
+    def _task(self, ctx: Context, most: float) -> NextOp:
         """Return the next closing read, readback or read of old data; None if all are done. ``most`` may be open."""
         if len(self._owners) >= most:
             return PENDING
         waiting: NextOp = None
-        for chore in list(self._chores):
-            answer = self._ask(chore, ctx)
+        for task in list(self._tasks):
+            answer = self._ask(task, ctx)
             if is_taken(answer, ctx):
                 return answer
             if answer is None:
-                self._chores.remove(chore)
+                self._tasks.remove(task)
             waiting = sooner(waiting, answer)
         return waiting
 
@@ -195,11 +199,11 @@ class Chain:
         """Add set-ups, closing reads and reads of old epochs to the main phase, for as long as it lasts."""
 
         def next_op(ctx: Context) -> NextOp:
-            if not self._chores and self._setting_up is None:
+            if not self._tasks and self._setting_up is None:
                 return main.next(ctx)
             own = self._ask(self._setting_up, ctx) if self._setting_up else None
             if not is_taken(own, ctx):
-                own = chore if is_taken(chore := self._chore(ctx, self._most_chores), ctx) else sooner(own, chore)
+                own = task if is_taken(task := self._task(ctx, self._most_tasks), ctx) else sooner(own, task)
             if is_taken(own, ctx):
                 return own
             answer = main.next(ctx)
@@ -209,7 +213,7 @@ class Chain:
 
     def ending(self) -> Generator:
         """Return the phase after the faults: it closes all epochs, and then reads old ones again."""
-        self._chores.append(self._closing(self._current))
+        self._tasks.append(self._closing(self._current))
         steps: list[Callable[[Context], Generator]] = [self._rereads.at_end]
         since: int | None = None
 
@@ -217,21 +221,18 @@ class Chain:
             nonlocal since
             since = ctx.time if since is None else since
             if self._last_failure_ns > max(since, self._last_success_ns) + STUCK_NS:
-                self._chores.clear()
-            answer = self._chore(ctx, len(ctx.processes))
+                self._tasks.clear()
+            answer = self._task(ctx, len(ctx.processes))
             if answer is None and steps:
                 since = ctx.time
-                self._chores.append(steps.pop()(ctx))
+                self._tasks.append(steps.pop()(ctx))
                 return next_op(ctx)
             return answer
 
         return Modified(sequence(), next_op)
 
-    def watching(self, run: Generator) -> Generator:
-        """Let the chain see all entries of a run."""
-        return _Watched(run, self._observe)
-
-    def _observe(self, op: Op) -> None:
+    def observe(self, op: Op) -> None:
+        """Receive each entry of the run."""
         if op.process == NEMESIS:
             return
         if not op.is_between_epochs:
@@ -245,14 +246,3 @@ class Chain:
         self._last_success_ns = op.time
         if op.f == SET_UP:
             self._setting_up, self._is_set_up = None, True
-
-
-class _Watched(Wrapper):
-    def __init__(self, inner: Generator, observe: Callable[[Op], None]) -> None:
-        super().__init__(inner)
-        self.next = inner.next
-        self._observe = observe
-
-    def update(self, op: Op) -> None:
-        self._observe(op)
-        self.inner.update(op)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gzip
-import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Final
@@ -12,17 +11,16 @@ import msgspec
 
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.old_data import LastState, OldEpoch
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.check.parts import read_state
 from quorumquake.harness.core.generators import sequence
-from quorumquake.harness.core.input_limits import RECORD_SIZE
 from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.op import AGAIN, EPOCH, FINAL, READ, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.features.epochs.upkeep import Chore, UntilOk
+from quorumquake.harness.features.epochs.upkeep import Task, UntilOk
 from quorumquake.harness.history.epoch_folder import EpochFolder
-from quorumquake.harness.history.run_folder import RunFolder, open_regular
+from quorumquake.harness.history.run_folder import RunFolder
 
 ROUNDS: Final = 200  # in a run, if it has as many borders
 EVERY_NS: Final = 300 * SECOND  # at least
@@ -30,14 +28,6 @@ OTHERS: Final = 2  # epochs in a round beside the first one
 AT_END: Final = 100  # epochs beside the first one
 READS: Final = 8  # of the closing reads of an epoch are repeated
 READS_OF_FIRST: Final = 64  # the same for the first epoch at the end
-
-
-def read_state(epoch: EpochFolder) -> LastState | None:
-    """Read how an epoch was closed; None if the file is missing or damaged."""
-    damaged = (OSError, EOFError, zlib.error, msgspec.MsgspecError, RecursionError, UsageError)
-    with suppress(*damaged), open_regular(epoch.state) as file, gzip.GzipFile(fileobj=file) as content:
-        return msgspec.json.decode(content.read(RECORD_SIZE.most), type=LastState)
-    return None
 
 
 class Rereads:
@@ -73,11 +63,11 @@ class Rereads:
         chosen = [(number, READS) for number in others[:: -(-len(others) // AT_END) or 1]]
         return UntilOk(self._reads([(0, READS_OF_FIRST), *chosen], ctx.streams("rereads"), {FINAL: True}))
 
-    def _reads(self, epochs: Iterable[tuple[int, int]], draw: Stream, marks: dict[str, bool]) -> Iterator[Chore]:
+    def _reads(self, epochs: Iterable[tuple[int, int]], draw: Stream, marks: dict[str, bool]) -> Iterator[Task]:
         for number, most in epochs:
             reads = state.reads if (state := self._state(number)) else []
             for part in sorted(draw.sample(range(len(reads)), min(most, len(reads)))):
-                yield Chore(READ, lambda value=reads[part][0]: value, {EPOCH: number, AGAIN: part, **marks})
+                yield Task(READ, lambda value=reads[part][0]: value, {EPOCH: number, AGAIN: part, **marks})
 
     def _state(self, number: int) -> LastState | None:
         if self._cached[0] != number or self._cached[1] is None:

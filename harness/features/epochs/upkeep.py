@@ -16,7 +16,7 @@ RETRY_NS: Final = 500 * MILLISECOND
 POLL_NS: Final = 50 * MILLISECOND
 
 
-class Chore(NamedTuple):
+class Task(NamedTuple):
     """An operation. ``value`` makes the value of each attempt."""
 
     f: str
@@ -27,9 +27,9 @@ class Chore(NamedTuple):
 class UntilOk:
     """Carries out each operation until it succeeds, at most ``attempts`` times, with a pause after each failure."""
 
-    def __init__(self, chores: Iterable[Chore], attempts: float = math.inf) -> None:
-        self._left = deque((chore, attempts) for chore in chores)
-        self._open: dict[int | str, tuple[Chore, float]] = {}  # by process
+    def __init__(self, tasks: Iterable[Task], attempts: float = math.inf) -> None:
+        self._left = deque((task, attempts) for task in tasks)
+        self._open: dict[int | str, tuple[Task, float]] = {}  # by process
         self._not_before = 0
 
     def next(self, ctx: Context) -> NextOp:
@@ -42,16 +42,16 @@ class UntilOk:
         if thread is None:
             return PENDING
         process = ctx.processes[thread]
-        chore, _ = self._open[process] = self._left.popleft()
-        return Op(-1, ctx.time, process, INVOKE, chore.f, chore.value(), ext=dict(chore.ext))
+        task, _ = self._open[process] = self._left.popleft()
+        return Op(-1, ctx.time, process, INVOKE, task.f, task.value(), ext=dict(task.ext))
 
     def update(self, op: Op) -> None:
         """Repeat an operation that did not succeed, after all others."""
         if op.type == INVOKE or op.process not in self._open:
             return
-        chore, attempts = self._open.pop(op.process)
+        task, attempts = self._open.pop(op.process)
         if op.type != OK and attempts > 1:
-            self._left.append((chore, attempts - 1))
+            self._left.append((task, attempts - 1))
             self._not_before = op.time + RETRY_NS
 
 

@@ -1,14 +1,68 @@
-"""Emits the steps of a rolling upgrade between the faults of a schedule."""
+"""The steps of a rolling upgrade: each replaces a node by one of another release, between the faults of a schedule."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
+from quorumquake.cluster.api import Evidence, Faults
+from quorumquake.cluster.api.cluster import Upgrades
 from quorumquake.harness.core.generators import is_taken, later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
-from quorumquake.harness.core.op import INFO, NEMESIS, Op
+from quorumquake.harness.core.op import INFO, NEMESIS, UPGRADE, Op
+from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.schedule import UpgradePlan
 from quorumquake.nemesis.schedule_generator import POLL_NS, RETRY_NS, ScheduleGenerator
-from quorumquake.nemesis.upgrade import BETWEEN_NS, QUIET_NS, UPGRADE, RollingUpgrade, UpgradePlan
+from quorumquake.nemesis.situation import NotApplicable, Topology
+
+STEP_NS: Final = 10 * SECOND  # what a step usually takes; the main phase goes on if it takes longer
+BETWEEN_NS: Final = 10 * SECOND  # from the end of a step to the next one: both releases work, and faults are possible
+QUIET_NS: Final = 5 * SECOND  # no fault begins so shortly before a step, because the step would end it
+
+
+class RollingUpgrade:
+    """Upgrades the nodes of a cluster one by one.
+
+    Attributes:
+        left: the nodes with the old release, in the order of TiKV's documentation: the members of PD first.
+        stopped: whether a node did not serve after its upgrade, so that the others keep the old release.
+    """
+
+    def __init__(self, topology: Topology, upgrades: Upgrades) -> None:
+        self.left = list(topology.servers)
+        self.stopped = False
+        self._pds = frozenset(topology.pds)
+        self._upgrades = upgrades
+
+    @property
+    def is_over(self) -> bool:
+        """Whether no further node will be upgraded."""
+        return self.stopped or not self.left
+
+    def next_node(self, pd_leader: str | None) -> str:
+        """Return the next node: PD's leader is the last of its members."""
+        members = [node for node in self.left if node in self._pds and node != pd_leader]
+        return (members or self.left)[0]
+
+    async def perform(self, node: str, faults: Faults) -> tuple[list[str], Evidence]:
+        """Upgrade a node; return it as the target, and the evidence.
+
+        Raises:
+            NotApplicable: this is not the moment for it.
+        """
+        await faults.look()
+        if self.next_node(faults.pd_leader()) != node:
+            raise NotApplicable(f"{node} leads PD just now, so another member comes first")
+        if reason := await self._upgrades.obstacle():
+            raise NotApplicable(reason)
+        return [node], await self._upgrades.upgrade(node)
+
+    def record(self, done: Op) -> bool:
+        """Take note of the completion of a step; return whether the step is over, so that it is not tried again."""
+        targets = done.value["targets"]
+        self.left = [node for node in self.left if node not in targets]
+        self.stopped = bool(targets) and not done.value["evidence"]["verified"]
+        return bool(targets)
 
 
 class UpgradeGenerator:

@@ -20,7 +20,7 @@ from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.run.live import simulate_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.scenario import read_scenario
-from quorumquake.harness.run.stored import diagnose_run, judge
+from quorumquake.harness.run.stored import check_of, judge
 from quorumquake.reports.wording import headline
 
 TESTS = Path(__file__).parents[2]
@@ -65,7 +65,7 @@ class Run:
         monkeypatch.setattr(RegionMachine, "collect_garbage", lambda *_: None)
         self.history = simulate_run(plan)
         self.spec, self.judged = spec, judge(self.history, spec)
-        self.results = diagnose_run(self.judged, self.history, spec)
+        self.results = check_of(spec).diagnose(self.judged, self.history)
 
     def transfers(self, outcome):
         return [op for op in self.history.ops() if (op.f, op.type) == ("transfer", outcome) and "write" in op.value]
@@ -136,7 +136,7 @@ def test_partial_commits_are_those_that_lack_a_commit_record(monkeypatch):
     assert (incident.kind, sorted(incident.ops)) == ("partial-commit", partial)
 
     monkeypatch.setattr(diagnosis, "MOST_WEIGHT", 3_000)
-    in_part = diagnose_run(run.judged, run.history, run.spec).incidents[0]
+    in_part = check_of(run.spec).diagnose(run.judged, run.history).incidents[0]
     assert in_part.sentence.startswith(f"At least {in_part.count} acknowledged")
     assert set() < set(in_part.ops) < set(partial)
 
@@ -162,7 +162,7 @@ def test_failed_transfers_that_show_are_those_with_a_commit_record(monkeypatch):
 )
 def test_the_shortest_run_of_a_bug_has_its_kind(bug, kind):
     spec = scenario(bug)
-    assert diagnose_run(*simulate_and_judge(spec), spec).incidents[0].kind == kind
+    assert check_of(spec).diagnose(*simulate_and_judge(spec)).incidents[0].kind == kind
 
 
 def test_every_planted_bug_has_one_or_two_classes():

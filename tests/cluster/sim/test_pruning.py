@@ -18,11 +18,11 @@ from quorumquake.cluster.sim.cluster import Pruner
 from quorumquake.cluster.sim.commit import Committer
 from quorumquake.cluster.sim.mvcc import DEFAULT, WRITE, Mvcc, Write
 from quorumquake.cluster.sim.network import Network
+from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.harness.core.watcher import Watcher
 from quorumquake.harness.features import pruning
-from quorumquake.harness.run.live import LiveRun
+from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
 from tests.cluster.sim.clients import later, write
 
@@ -159,7 +159,7 @@ def test_a_pruned_run_has_the_same_history(monkeypatch):
         plan, digest = plan_run(spec), hashlib.sha256()
         watcher = Watcher()
         watcher.observe = lambda op: digest.update(msgspec.json.encode(op))
-        plan.cluster.run(LiveRun(plan, None, watcher).phases())
+        record_run(plan, None, watcher)
         return digest.hexdigest(), versions(plan.cluster)
 
     history, whole = run()

@@ -7,13 +7,13 @@ import pytest
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features.extension import CALM_NS, spread_out
+from quorumquake.harness.features.extension import CALM_NS, main_phase_coverage, spread_out
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.harness.run.stored import judge_main_phase
+from quorumquake.harness.run.stored import check_of
 from quorumquake.nemesis.schedule import Schedule
 
 LIMIT_S = 60
@@ -27,7 +27,7 @@ def carry_out(folder, *, extends, **options):
     run = RunFolder.create(folder, "ledger", f"extends-{extends}")
     write_spec(run, plan.spec, plan.cluster)
     record_run(plan, run)
-    return History.load(run.path), judge_main_phase(run)
+    return History.load(run.path), main_phase_coverage(check_of(plan.spec), run)
 
 
 def test_a_run_with_few_operations_goes_on_until_they_are_enough(tmp_path):

@@ -25,8 +25,7 @@ from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
 from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.harness.run.stored import judge_run
-from quorumquake.reports.html import write_report
+from quorumquake.harness.run.stored import judge_run, write_report
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import results_json, run_text
 

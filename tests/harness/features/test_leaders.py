@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import itertools
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -16,12 +16,13 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.leaders import LeaderChange, changes, watching_leaders
+from quorumquake.harness.history.leaders import LeaderChange, changes
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.run import live as execution
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan, make_spec, plan_run
+from tests.harness.features.alone import alone, beside
 
 SEEDS = (3, 7, 11)
 
@@ -45,7 +46,7 @@ def lines(folder: RunFolder) -> list[LeaderChange]:
 def test_watching_does_not_change_the_history(tmp_path, monkeypatch, seed):
     first, second = (carried_out(tmp_path, planned(seed, nemesis="all")) for _ in range(2))
     assert first.leaders.read_bytes() == second.leaders.read_bytes() != b""
-    monkeypatch.setattr(execution, "watching_leaders", lambda *_: contextlib.nullcontext())
+    monkeypatch.setattr(LeaderWatch, "join", lambda _: False)
     unwatched = carried_out(tmp_path, planned(seed, nemesis="all"))
     assert not unwatched.leaders.exists()
     assert unwatched.history.read_bytes() == first.history.read_bytes()
@@ -86,7 +87,7 @@ def test_a_killed_pd_leader_is_replaced(tmp_path):
     async def main():
         await cluster.start([])
         before = cluster.faults.pd_leader()
-        async with watching_leaders(cluster.faults, cluster.clock, tmp_path / "leaders.jsonl", pytest.fail):
+        async with beside(alone(LeaderWatch, cluster=cluster, folder=RunFolder(tmp_path), clock=cluster.clock)):
             begun = cluster.clock.now()
             await cluster.clock.sleep_until(begun + 3 * SECOND + 1)
             await cluster.faults.kill(before)
@@ -131,7 +132,8 @@ def test_errors_while_watching_do_not_end_the_run(tmp_path, place):
     loop, moody, warnings = VirtualLoop(), Moody(), []
 
     async def main():
-        async with watching_leaders(moody, loop, tmp_path / place, warnings.append):
+        cluster, folder = SimpleNamespace(faults=moody), SimpleNamespace(leaders=tmp_path / place)
+        async with beside(alone(LeaderWatch, cluster=cluster, folder=folder, clock=loop, warnings=warnings)):
             await asyncio.sleep(4.5)
 
     loop.run_until_complete(main())

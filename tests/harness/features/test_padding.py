@@ -12,14 +12,14 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.api.errors import DamagedValue
 from quorumquake.cluster.api.store_abilities import Compacts, ReadsReplicas, scans_reverse
-from quorumquake.cluster.bounds import Bounds, bounded
 from quorumquake.cluster.sim.client import SimStore, SimTxn
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.snapshot import SimSnapshot
 from quorumquake.cluster.tikv.clients.client_go.store import GoStore
 from quorumquake.cluster.tikv.clients.client_go.transactions import GoSnapshot, GoTxn
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.features.deep.padding import PaddedReads, PaddedStore, PaddedTxn, Padding, padded
+from quorumquake.harness.features.deep.padding import PaddedReads, PaddedStore, PaddedTxn, Padding
+from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds
 
 SIZES = st.sampled_from(["mixed", "1", "255", "256", "5000"]).map(Padding)
 
@@ -55,7 +55,7 @@ def test_the_store_has_the_long_value_and_every_read_the_short_one():
     async def main():
         await cluster.start([])
         plain = cluster.store("a")
-        store = padded(plain, "1000")
+        store = PaddedStore(plain, Padding("1000"))
         txn = await store.begin("optimistic")
         await txn.put(b"a", b"1")
         await txn.insert(b"b", b"2")
@@ -90,6 +90,6 @@ def test_no_method_with_values_bypasses_the_padding(layer, kinds):
 
 def test_layers_have_the_abilities_of_their_store_and_no_others():
     for kind, is_able in ((GoStore, True), (SimStore, False)):
-        store = bounded(padded(object.__new__(kind), "mixed"), Bounds)
+        store = PaddedStore(BoundedStore(object.__new__(kind), Bounds), Padding("mixed"))
         assert (isinstance(store, Compacts), isinstance(store, ReadsReplicas)) == (is_able, is_able)
     assert not scans_reverse(PaddedReads(object(), Padding("1")))

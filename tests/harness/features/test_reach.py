@@ -14,10 +14,11 @@ from quorumquake.harness.campaigns.requirements import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.reach import ROWS, Reach
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.features.reach import _Elections, read_reach, watching_reach
+from quorumquake.harness.features.reach import ReachWatch, _Elections, read_reach
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.reach import missed_line, reach_lines
+from tests.harness.features.alone import alone, beside
 from tests.support.forked import quorumquake
 
 NOTHING = Reach(dict.fromkeys(ROWS), "no store answered")
@@ -48,7 +49,8 @@ def watch(folder: RunFolder, read, verified=None) -> list[str]:
 
     async def main():
         meter = SimpleNamespace(every_s=60.0, begin=nothing, close=nothing, read=read)
-        async with watching_reach(SimpleNamespace(meter=meter), folder, warnings.append, verified):
+        cluster, nemesis = SimpleNamespace(meter=meter), SimpleNamespace(verified=verified or {})
+        async with beside(alone(ReachWatch, cluster=cluster, folder=folder, nemesis=nemesis, warnings=warnings)):
             pass
 
     warnings = []

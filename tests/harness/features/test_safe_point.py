@@ -9,12 +9,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.cluster.api import LOGICAL_BITS
-from quorumquake.cluster.bounds import Bounds
 from quorumquake.cluster.sim import percolator, wire
 from quorumquake.harness.campaigns.shrink import simulate_and_judge
 from quorumquake.harness.core.op import COLLECT, FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features.deep.safe_point import Collector, SafePoint
+from quorumquake.harness.feature import Features
+from quorumquake.harness.features.deep.feature import Deep
+from quorumquake.harness.features.deep.safe_point import Bounds, SafePoint, collect
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.workloads.set import Set
@@ -111,7 +112,9 @@ def test_the_bounds_of_each_operation_reach_its_client_process():
 
     async def main():
         workload = BadlyBehaved({}, "run")
-        pool = WorkerPool(workload, "run", 6, 30 * SECOND, bounds_of=lambda process: Bounds(oldest[process]))
+        [deep] = Features(make_spec("set", deep=True), [Deep]).each
+        deep.hand_over = lambda process: Bounds(oldest[process])
+        pool = WorkerPool(workload, "run", 6, 30 * SECOND, wrappers=[deep])
         try:
             await pool.start(("127.0.0.1:1",))
             clients = [await pool.open_client(process) for process in oldest]
@@ -125,7 +128,7 @@ def test_the_bounds_of_each_operation_reach_its_client_process():
             assert await refused() == [True, True]
             for connection in pool._alive():
                 connection.kill("client-killed")
-            failed = await Collector(pool, None).invoke(Op(0, 0, "nemesis", INFO, COLLECT, {"safe_point": 5}))
+            failed = await collect(pool, Op(0, 0, "nemesis", INFO, COLLECT, {"safe_point": 5}))
             assert (failed.error_word, failed.value) == ("unavailable", {"safe_point": 5})
         finally:
             await pool.close()

@@ -9,19 +9,19 @@ import pytest
 from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.server_exits import ServerExits
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.check import whole_run
+from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.features.give_up import GiveUp
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import ServerExit, read_exits
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.harness.run.stored import judge_run
-from quorumquake.reports.html import write_report
+from quorumquake.harness.run.stored import check_of, judge_run, write_report
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import run_text
 from tests.reports import made
@@ -131,13 +131,15 @@ def test_equal_crashes_are_shown_once_and_the_results_keep_each(folder):
 def test_a_run_gives_up_only_for_an_anomaly_that_it_does_not_accept(folder, exits, text, certain):
     folder.write_json(folder.exits, exits)
     known = [KnownAnomaly("server-crash", text, "https://example.com/1", "2099-12-31")]
-    assert GiveUp(make_spec("set"), lambda: judge_run(folder, known=known)[0]).is_certain() == certain
+    assert whole_run.has_certain_anomaly(check_of(read_spec(folder), known=known), folder) == certain
 
 
 @pytest.mark.parametrize(("client", "certain"), [("client-go", True), ("tikv-client", False)])
-def test_a_run_waits_for_readbacks_that_can_blame_tikv_client(client, certain):
+def test_a_run_waits_for_readbacks_that_can_blame_tikv_client(client, certain, monkeypatch):
     spec = make_spec("bank", cluster="docker", client=client)
-    assert GiveUp(spec, lambda: Results(verdicts=[Verdict("balance", valid=False)])).is_certain() == certain
+    results = Results(verdicts=[Verdict("balance", valid=False)])
+    monkeypatch.setattr(whole_run, "check_run", lambda *_, **__: (results, None))
+    assert whole_run.has_certain_anomaly(check_of(spec), None) == certain
 
 
 def test_lists_of_older_versions_are_read(folder):

@@ -14,20 +14,31 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import each as each_time
 from quorumquake.harness.core.generators import sequence
 from quorumquake.harness.core.interfaces import Context
-from quorumquake.harness.core.op import NEMESIS, Op
+from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features.extension import until_upgraded
-from quorumquake.harness.features.upgrade.steps import UpgradeGenerator
+from quorumquake.harness.feature import Features
+from quorumquake.harness.features.upgrade.feature import Upgrade
+from quorumquake.harness.features.upgrade.steps import BETWEEN_NS, RollingUpgrade, UpgradeGenerator
+from quorumquake.harness.run.plan import make_spec
 from quorumquake.nemesis.schedule import Schedule, draw_schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import Topology
-from quorumquake.nemesis.upgrade import BETWEEN_NS, UPGRADE, RollingUpgrade, UpgradePlan
+from tests.harness.features.alone import alone
 from tests.nemesis.conftest import KEYS, PDS, SPLIT_KEYS, STORES, IdleCluster, Nemesis
 from tests.support.properties import examples
 
 TOPOLOGY = Topology(PDS, STORES[:3], keys=8, boundaries=(2, 4, 6))
 LIMIT_S = 300
+
+
+def spec_of(limit_s):
+    return make_spec("bank", cluster="docker", version="v1", upgrade_to="v2", nemesis="none", time_limit=limit_s)
+
+
+def planned(limit_s):
+    [feature] = Features(spec_of(limit_s), [Upgrade]).each
+    return feature.wrap_schedule(Schedule(()), TOPOLOGY)
 
 
 def done(op: Op, time: int, *, targets=None, verified=True) -> Op:
@@ -46,7 +57,7 @@ class Play:
     def __init__(self, faults=(), pd_leader="pd1", *, fails=lambda _node, _time: None, took_s=7, until_s=2 * LIMIT_S):
         self.pd_leader = pd_leader
         self.state = RollingUpgrade(TOPOLOGY, Upgrades())
-        plan = UpgradePlan.of("v1", "v2", TOPOLOGY, LIMIT_S * SECOND)
+        plan = planned(LIMIT_S).upgrade
         inner = ScheduleGenerator(Schedule(tuple(faults), LIMIT_S * SECOND), real=True)
         generator = UpgradeGenerator(inner, plan, self.state, lambda: self.pd_leader)
         self.spans: list[tuple[Op, int, int]] = []
@@ -140,8 +151,10 @@ def test_a_node_that_does_not_serve_stops_the_upgrade_but_not_the_faults():
 @pytest.mark.parametrize(("targets", "goes_on"), [(["kv1"], True), ([], False)])
 def test_the_main_phase_waits_for_a_long_step_but_not_for_attempts_that_fail(targets, goes_on):
     work = each_time(lambda ctx: Op(-1, ctx.time, 0, "invoke", "read"))
-    nemesis = SimpleNamespace(upgrade=RollingUpgrade(TOPOLOGY, Upgrades()), generator=sequence)
-    main = until_upgraded(work, nemesis, 100 * SECOND)
+    nemesis = SimpleNamespace(generator=lambda: ScheduleGenerator(Schedule((), 100 * SECOND), real=True))
+    feature = alone(Upgrade, spec_of(100), cluster=upgradable(Upgrades()), schedule=planned(LIMIT_S), work=work)
+    feature.run.nemesis = nemesis
+    main = feature.wrap_generator("main", sequence())
 
     def works_at(second: int) -> bool:
         return main.next(Context(second * SECOND, (0,), {0: 0}, Streams(1))) is not None
@@ -155,8 +168,8 @@ def test_the_main_phase_waits_for_a_long_step_but_not_for_attempts_that_fail(tar
 
 def test_a_run_that_is_too_short_is_refused():
     with pytest.raises(UsageError, match=r"--time-limit 100s is too short to upgrade 6 nodes: use at least 140s"):
-        UpgradePlan.of("v1", "v2", TOPOLOGY, 100 * SECOND)
-    starts = UpgradePlan.of("v1", "v2", TOPOLOGY, 140 * SECOND).starts
+        planned(100)
+    starts = planned(140).upgrade.starts
     assert starts == tuple(20 * step * SECOND for step in range(1, 7))
 
 
@@ -175,12 +188,17 @@ class Upgrades:
         return Evidence(not self._why, {"why": self._why} if self._why else {})
 
 
-def upgrade(upgrades: Upgrades, node: str, pd_leader="pd1") -> Op:
+def upgradable(upgrades: Upgrades) -> IdleCluster:
     cluster = IdleCluster()
     cluster.upgrades = upgrades
-    cluster.faults.pd_leader = lambda: pd_leader
-    plan = UpgradePlan.of("v1", "v2", TOPOLOGY, LIMIT_S * SECOND)
-    nemesis = Nemesis(cluster, Schedule((), upgrade=plan), KEYS, SPLIT_KEYS)
+    cluster.faults.pd_leader = lambda: "pd1"
+    return cluster
+
+
+def upgrade(upgrades: Upgrades, node: str) -> Op:
+    cluster, schedule = upgradable(upgrades), planned(LIMIT_S)
+    feature = alone(Upgrade, spec_of(LIMIT_S), cluster=cluster, schedule=schedule)
+    nemesis = Nemesis(cluster, schedule, KEYS, SPLIT_KEYS, others=feature.run.nemesis_ops)
     return cluster.run(asyncio.wait_for(nemesis.do(UPGRADE, {"id": 1, "node": node, "from": "v1", "to": "v2"}), 9))
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 
-from quorumquake.harness.core.lost_errors import warn_of_lost_errors
+from quorumquake.harness.run.tasks import warn_of_lost_errors
 
 
 async def fail():

@@ -20,12 +20,13 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.features import memory_watch
-from quorumquake.harness.features.memory_watch import MemoryWatch, forecast
+from quorumquake.harness.features import resources
+from quorumquake.harness.features.resources import MemoryWatch
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.extent import extent_of
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.run.plan import make_spec
+from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.memory import CGROUP, GB, MACHINE, MB, Memory, Room, amount
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.support.needs import missing
@@ -187,6 +188,10 @@ def test_the_advised_time_limit_fits_and_twice_as_much_does_not(available, workl
     assert forecast(run_of(workload, 60)) == ""
 
 
+def forecast(spec):
+    return memory_estimate.forecast(features_of(spec))
+
+
 def run_of(workload, seconds, rate=100):
     return make_spec(workload, {}, time_limit=seconds, rate=rate)
 
@@ -203,7 +208,7 @@ def test_a_dry_run_has_the_forecast(capsys):
 def watched(tmp_path, ops, spec):
     """Return what the watch says, and why it ends the run. It stops at the first of them."""
     said, ended = [], []
-    watch = MemoryWatch(spec, tmp_path / "history.jsonl", said.append, ended.append)
+    watch = MemoryWatch(spec, tmp_path / "history.jsonl", False, said.append, ended.append)
     with (tmp_path / "history.jsonl").open("wb", buffering=0) as file:
         for op in ops:
             file.write(json_lines([op]))
@@ -226,9 +231,9 @@ def test_the_projection_notices_that_the_reads_of_an_unknown_workload_grow(tmp_p
 @pytest.mark.parametrize("case", ["main phase", "final phase", "turned off"])
 def test_the_watch_ends_only_the_main_phase(tmp_path, available, monkeypatch, case):
     available(REPORT)
-    monkeypatch.setattr(memory_watch, "_LEAST", 0)
+    monkeypatch.setattr(resources, "LEAST", 0)
     if case == "turned off":
-        monkeypatch.setenv(memory_watch.OFF, "1")
+        monkeypatch.setenv(memory_estimate.OFF, "1")
     ops = entries(3_500, read_every=20)
     if case == "final phase":
         ops = (op | {"ext": {"final": op["time"] > 10 * SECOND}} for op in ops)
@@ -238,8 +243,8 @@ def test_the_watch_ends_only_the_main_phase(tmp_path, available, monkeypatch, ca
 @pytest.mark.long
 def test_a_run_that_ends_early_is_judged_and_does_not_pass(tmp_path, available, monkeypatch, capsys):
     available(REPORT)
-    monkeypatch.setattr(memory_watch, "_LEAST", 0)
-    monkeypatch.setattr(memory_watch, "SMALL", 20_000)
+    monkeypatch.setattr(resources, "LEAST", 0)
+    monkeypatch.setattr(resources, "SMALL", 20_000)
     code = invoke(["run", "set", "--seed", "1", "--nemesis", "none", "--format", "json", "--out", str(tmp_path)])
     results = json.loads(capsys.readouterr().out)
     assert code not in (ExitCode.VALID, ExitCode.ANOMALY)

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from quorumquake.harness.core.lost_errors import warn_of_lost_errors
 from quorumquake.harness.core.virtual_time import VirtualLoop
+from quorumquake.harness.run.tasks import warn_of_lost_errors
 from quorumquake.harness.system.aio import shield
 
 

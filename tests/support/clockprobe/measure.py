@@ -1,6 +1,7 @@
 """Measures how long waits take in a process with a skewed monotonic clock; prints the table of README.md.
 
-Run it as root from the top of the repository: ``.venv/bin/python -m tests.support.clockprobe.measure``. It takes half a minute.
+Run it as root from the top of the repository: ``.venv/bin/python -m tests.support.clockprobe.measure``.
+It takes half a minute.
 With ``-v`` it prints the true time and the processor time of each wait (ms) to standard error.
 """
 

@@ -1,11 +1,12 @@
 """Simulated runs with short epochs, whose store may lie."""
 
 from quorumquake.harness.check.stored_run import write_spec
+from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.history.epoch_folder import all_entries
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.harness.run.stored import judge_recorded
+from quorumquake.harness.run.stored import check_of
 from tests.workloads.saboteurs import SabotagedStore, Saboteur
 
 CALM = {"nemesis": "none", "time_limit": 5, "epoch_size": 60, "seed": 1}
@@ -38,7 +39,8 @@ class Run:
         self.folder = RunFolder.create(out, workload, "run")
         write_spec(self.folder, plan.spec, plan.cluster)
         self.recorded = record_run(plan, self.folder, saboteur)
-        self.results, self.history = judge_recorded(self.folder, interrupted=self.recorded.interrupted)
+        check, interrupted = check_of(plan.spec), self.recorded.interrupted
+        self.results, self.history = check_run(check, self.folder, interrupted=interrupted, reuse=True)
 
     def entries(self):
         return list(all_entries(self.folder))

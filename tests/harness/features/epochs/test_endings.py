@@ -9,7 +9,7 @@ import time
 import pytest
 
 from quorumquake.harness.check import background as judges
-from quorumquake.harness.features import disk_watch
+from quorumquake.harness.features import resources
 from quorumquake.harness.features.epochs import feature as live
 from quorumquake.harness.history.epoch_folder import all_entries
 from quorumquake.harness.history.run_folder import RunFolder
@@ -42,7 +42,7 @@ def test_after_a_kill_all_that_was_recorded_is_judged(tmp_path):
 def test_a_run_ends_in_order_when_the_disk_runs_low(tmp_path, monkeypatch):
     listener, usage = Listener(), shutil.disk_usage(tmp_path)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage._replace(free=10**6 if listener.epoch > 2 else 10**8))
-    monkeypatch.setattr(disk_watch, "LOOK_EVERY_S", 0)
+    monkeypatch.setattr(resources, "LOOK_EVERY_S", 0)
     run = Run(tmp_path, "register", listener, time_limit="24h")
     assert listener.said[0].endswith("of disk; 100 MB are free, so it will end early")
     assert str(run.recorded.failure).startswith("the run ended before its time limit: only 1 MB are free on the disk")

@@ -8,18 +8,18 @@ import pytest
 
 from quorumquake.checkers.stats import outages
 from quorumquake.harness.check.files import judge_file
-from quorumquake.harness.check.parts import long_history
+from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.config import epoch_sizes
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import each as from_function
-from quorumquake.harness.features.epochs.feature import LiveEpochs
+from quorumquake.harness.features.epochs.feature import Epochs
 from quorumquake.harness.history.epoch_folder import epochs_of
 from quorumquake.harness.history.faults import faults_of, in_force
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.plan import make_spec, plan_run
-from quorumquake.harness.run.stored import judge_run
+from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.reports.statistics import measure, overview
 from tests.harness.features.epochs.runs import Run
 from tests.support.forked import quorumquake
@@ -69,7 +69,7 @@ def test_the_load_and_the_faults_go_on_across_borders(run):
 
 def test_the_outline_measures_what_the_whole_history_does(run):
     entries = [op for op in run.entries() if "again" not in (op.ext or {})]
-    whole, long = History.from_ops(entries), long_history(run.folder, read_spec(run.folder))
+    whole, long = History.from_ops(entries), history_of(check_of(read_spec(run.folder)), run.folder)
     exact, outlined = overview(whole, 10), overview(long, 10)
     assert exact.outages
     assert outlined == msgspec.structs.replace(exact, duration_ns=outlined.duration_ns)
@@ -134,6 +134,6 @@ def test_epochs_are_refused_where_there_are_none():
 def test_only_clients_read_commits_back(tmp_path, monkeypatch):
     """A nemesis with several threads must get none of these operations."""
     threads = set()
-    monkeypatch.setattr(LiveEpochs, "readback", lambda *_: from_function(lambda ctx: threads.update(ctx.processes)))
+    monkeypatch.setattr(Epochs, "readback", lambda *_: from_function(lambda ctx: threads.update(ctx.processes)))
     Run(tmp_path, nemesis="clock,pd", time_limit=10, rate=10)
     assert threads == set(range(10))

@@ -1,92 +1,96 @@
-"""Judges a run with epochs: each epoch, the old data, and what only the whole run can show."""
+"""Checks a stored run: each of its parts, and what only the whole can show."""
 
 from __future__ import annotations
 
 import contextlib
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, cast
 
 from quorumquake.checkers.evidence import FoundAnomalies, run_checks
-from quorumquake.checkers.known import accept
 from quorumquake.checkers.old_data import NAME, LastState, OldEpoch
 from quorumquake.checkers.outline import Outline
-from quorumquake.checkers.server_exits import ServerExits
+from quorumquake.checkers.server_exits import SERVERS
 from quorumquake.checkers.stats import Stats
 from quorumquake.cluster.sql.claims import READ_UNCOMMITTED, level_claim
-from quorumquake.harness.check.case import coverage_of
-from quorumquake.harness.check.claims import claim_of
-from quorumquake.harness.check.files import Report, ignore, names_of
 from quorumquake.harness.check.merge import Merger
-from quorumquake.harness.check.parts import EpochCheck, Judged, load_common, long_history
+from quorumquake.harness.check.one_history import Check
+from quorumquake.harness.check.parts import Checked, check_epoch, history_of, load_common, read_state
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import AGAIN, FAIL, INFO, OK, READ
+from quorumquake.harness.core.interfaces import Checker
+from quorumquake.harness.core.op import AGAIN, FAIL, INFO, INVOKE, OK, READ, Op
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.features.epochs.rereads import read_state
-from quorumquake.harness.features.reach import read_reach
+from quorumquake.harness.feature import Case
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of, joint_sha256
 from quorumquake.harness.history.faults import faults_of, with_faults
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, read_regular
-from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.judge_depth import depth_warnings, value_checkers
 from quorumquake.reports.epoch_words import EPOCHS
 from quorumquake.workloads.parts.epochs import InEpochs
-from quorumquake.workloads.parts.registry import make_workload
 
 SLOWED: Final = "slowed.json"  # beside the epochs: for how many ns the load was slowed down
 _NAMED: Final = 5  # epochs in a sentence
 
-OnEpoch = Callable[[EpochFolder, Judged], None]
+OnEpoch = Callable[[EpochFolder, Checked], None]
 
 
-def judge_epochs(
+def check_run(
+    check: Check,
     folder: RunFolder,
-    check: EpochCheck,
     *,
     interrupted: bool = False,
-    report: Report = ignore,
-    on_epoch: OnEpoch = lambda *_: None,
     reuse: bool = False,
+    on_epoch: OnEpoch = lambda *_: None,
 ) -> tuple[Results, History]:
-    """Judge the run, with one epoch in memory at a time. Nothing is written.
+    """Check the run in a folder, with one part in memory at a time. Nothing is written.
 
     Args:
+        check: how to check it.
         folder: that of the run.
-        check: how to judge.
         interrupted: whether the user stopped the run.
-        report: receives the results as soon as they have an anomaly.
-        on_epoch: receives each epoch that was judged here.
-        reuse: take what the run has saved of its epochs, instead of judging them again.
+        reuse: take what the run has saved of its epochs, instead of checking them again.
+        on_epoch: receives each epoch that was checked here.
 
     Raises:
-        UsageError: the common history is damaged.
+        UsageError: the history of a short run is damaged, or the common history of a long one.
     """
-    spec = check.spec
-    workload = make_workload(spec.workload, spec.workload_options, "check")
-    claim = claim_of(spec, workload)
-    about = Results(cluster=spec.cluster, workload=spec.workload, claim=claim, interrupted=interrupted)
-    about.asked = list(check.models or spec.model or [claim])
-    if spec.left_out:
-        about.left_out = list(spec.left_out)
-    report(about)
-    run = _Run(folder, check, Merger(about), report)
+    if not folder.is_long:  # its one part is the whole, so there is nothing to add up
+        history = history_of(check, folder)
+        results = check.history(history, folder, interrupted=interrupted)
+        if results.valid is False:
+            check.report(results)  # the verdict stands if the check is stopped now
+        return check.diagnose(results, history, folder), history
+    total = _Total(check, folder, check.about(interrupted=interrupted))
     for epoch in epochs_of(folder):
         try:
-            run.add(epoch, Judged.saved(epoch) if reuse else None, on_epoch)
+            total.add(epoch, Checked.saved(epoch) if reuse else None, on_epoch)
         except UsageError as error:  # an anomaly in another epoch counts more
-            run.problems.append(f"epoch {epoch.number} cannot be judged: {error}")
-    return run.finish(about), long_history(folder, spec, run.outline)
+            total.problems.append(f"epoch {epoch.number} cannot be judged: {error}")
+    return total.finish(), history_of(check, folder, total.outline)
 
 
-class _Run:
-    def __init__(self, folder: RunFolder, check: EpochCheck, merger: Merger, report: Report) -> None:
-        self._folder, self._check, self._merger, self._report = folder, check, merger, report
-        self._workload = cast("InEpochs", make_workload(check.spec.workload, check.spec.workload_options, "check"))
+def has_certain_anomaly(check: Check, folder: RunFolder) -> bool:
+    """Return whether a run in progress has an anomaly that it does not accept, and that no further read can excuse.
+
+    Readbacks can still show that tikv-client has caused those of the clients.
+    """
+    try:
+        verdicts = check_run(check, folder, reuse=True)[0].verdicts
+    except Exception:  # noqa: BLE001 (the check after the run decides)
+        return False
+    may_be_excused = check.spec.client == "tikv-client"
+    return any(each.valid is False and (each.checker == SERVERS or not may_be_excused) for each in verdicts)
+
+
+class _Total:
+    """Adds up the epochs of a run, and checks the whole."""
+
+    def __init__(self, check: Check, folder: RunFolder, about: Results) -> None:
+        check.report(about)
+        self._check, self._folder, self._merger = check, folder, Merger(about)
         self._common = load_common(folder)
         self._old_data = _OldData(self._common)
         self._digests: list[str] = []
@@ -94,54 +98,51 @@ class _Run:
         self.outline = Outline(self._common)
         self.problems: list[str] = []
 
-    def add(self, epoch: EpochFolder, judged: Judged | None, on_epoch: OnEpoch) -> None:
+    def add(self, epoch: EpochFolder, checked: Checked | None, on_epoch: OnEpoch) -> None:
         is_reread = epoch.number in self._old_data.reads
-        state = read_state(epoch) if judged and is_reread else None
-        if judged is None or (is_reread and state is None):
-            history = self._check.load(epoch.open())
+        state = read_state(epoch) if checked and is_reread else None
+        if checked is None or (is_reread and state is None):
+            history = self._check.load(epoch)
             if history is None:
                 return
-            state = LastState.in_history(self._workload.kind_name, history) if is_reread else None
-            judged = self._check.judge(history, self._folder)
-            on_epoch(epoch, judged)
+            kind = cast("InEpochs", self._check.workload).kind_name
+            state = LastState.in_history(kind, history) if is_reread else None
+            checked = check_epoch(self._check, history, self._folder)
+            on_epoch(epoch, checked)
         if state is not None:
             self._old_data.compare(epoch.number, state)
-        self.outline.add(epoch.number, judged.summary)
-        self._digests.append(judged.summary.sha256)
-        self._merger.add(judged.results, epoch.number)
-        verdicts = [each.valid for each in judged.results.verdicts if each.checker != "replicas"]
+        self.outline.add(epoch.number, checked.summary)
+        self._digests.append(checked.summary.sha256)
+        self._merger.add(checked.results, epoch.number)
+        verdicts = [each.valid for each in checked.results.verdicts if each.checker != "replicas"]
         if False in verdicts or "unknown" in verdicts:
             self._not_valid["invalid" if False in verdicts else "unknown"].append(epoch.number)
         if self._not_valid["invalid"] == [epoch.number]:
-            self._report(self._merger.results(is_final=False))
+            self._check.report(self._merger.results(is_final=False))
 
-    def finish(self, about: Results) -> Results:
-        spec, outline, whole = self._check.spec, self.outline, self.outline.skeleton
-        context = CheckContext(known=names_of(self._check.known))
-        coverage = coverage_of(spec, self._workload, self._workload.MINIMUMS)
-        old_data = self._old_data.verdict(
-            _why_reads_may_lag(spec, about.asked if self._check.models or spec.model else [])
-        )
-        verdicts = [
-            Verdict(Stats.name, valid=True, details=outline.stats(spec.concurrency)),
-            coverage.judge(outline.shown, faults_of(whole)),
+    def finish(self) -> Results:
+        check, outline, context = self._check, self.outline, self._check.context()
+        old_data = self._old_data.verdict(_why_reads_may_lag(check.spec, check.models))
+        added_up = [
+            Verdict(Stats.name, valid=True, details=outline.stats(check.spec.concurrency)),
+            check.coverage(check.workload.MINIMUMS).judge(outline.shown, faults_of(outline.skeleton)),
             self._judge_chain(),
             old_data,
         ]
-        if self._common:
-            verdicts += run_checks(value_checkers(spec, self._workload, self._common), self._common, context)
-        if (exits := read_exits(self._folder.exits)) is not None:
-            verdicts += run_checks([ServerExits(exits)], whole, context)
-        warnings = [*depth_warnings(spec, self._common or whole, outline.shown.modes), *_slowed(self._folder)]
-        self._merger.add(
-            accept(Results(verdicts=verdicts, asked=about.asked, warnings=warnings), self._check.known), None
-        )
+
+        def run_one(checker: Checker) -> Verdict:
+            return run_checks([checker], outline.skeleton, context)[0]
+
+        common = self._common or History.from_ops(Op(0, 0, 0, each, READ, None) for each in (INVOKE, FAIL))  # not empty
+        case = Case(common, check.workload, context, self._folder, run_one, has_load=False)
+        case.of_epochs = self._merger.results(is_final=False).verdicts
+        whole = check.decide(case, [], lambda them: [*added_up, *run_checks(them, common, context)], check.about())
+        whole.warnings += _slowed(self._folder)
+        self._merger.add(whole, None)
         results = self._merger.results(is_final=True)
-        if old_data.counts or self.problems:  # what holds in each epoch that was judged need not hold in the run
+        if old_data.counts or self.problems:  # what holds in each epoch that was checked need not hold in the run
             results.models = {name: valid if valid is False else "unknown" for name, valid in results.models.items()}
         results.history_sha256 = joint_sha256(Source.open(common_history(self._folder)).sha256(), self._digests)
-        if reach := read_reach(self._folder.reach):
-            results.reach = reach
         return results
 
     def _judge_chain(self) -> Verdict:
@@ -208,7 +209,7 @@ class _OldData:
         return verdict
 
 
-def _why_reads_may_lag(spec: RunSpec, models: list[str]) -> str:
+def _why_reads_may_lag(spec: RunSpec, models: Sequence[str]) -> str:
     """Return why a read need not return the newest committed value; empty if it must."""
     if models and not any(
         model.startswith(("strict-", "linearizable", "strong-")) and "session" not in model for model in models

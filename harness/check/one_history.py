@@ -1,0 +1,155 @@
+"""Checks one history of a run. This is the only place that assembles the checkers of the workload and the features."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Mapping, Sequence
+
+import msgspec
+
+from quorumquake.checkers.client_blame import CLIENT_CHECKERS
+from quorumquake.checkers.coverage import Coverage
+from quorumquake.checkers.incidents.diagnosis import with_incidents
+from quorumquake.checkers.older_histories import missing_checks
+from quorumquake.harness.check.claims import claim_of
+from quorumquake.harness.check.files import Report, ignore, merged, require_whole, run_checkers
+from quorumquake.harness.check.stored_run import read_description
+from quorumquake.harness.core.errors import unknown_name
+from quorumquake.harness.core.interfaces import CheckContext, Checker
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.feature import Case, Features
+from quorumquake.harness.history.epoch_folder import EpochFolder
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.server_exits import ServerExit
+from quorumquake.nemesis.registry import NEMESES, beyond_assumptions
+from quorumquake.workloads.parts.modes import Modes
+from quorumquake.workloads.parts.registry import make_workload, traits_of
+
+
+class Check:
+    """How the histories of one run are checked.
+
+    Args:
+        features: those of the run, with its spec.
+        models: the consistency models that decide whether the run is valid. Empty: those of the spec, or its claim.
+        deadline: when searches give up, in seconds of ``time.process_time()``. Each epoch gets as much time.
+        report: receives intermediate results, which count if the check does not finish.
+
+    Raises:
+        UsageError: the spec has unknown names.
+    """
+
+    def __init__(
+        self, features: Features, models: Sequence[str] = (), deadline: float = math.inf, report: Report = ignore
+    ) -> None:
+        self.features, self.spec, self.report = features, features.spec, report
+        self.workload = make_workload(self.spec.workload, self.spec.workload_options, "check")
+        self.models = tuple(models or self.spec.model or ())
+        self._deadline, self._seconds = deadline, deadline - time.process_time()
+
+    def load(self, part: EpochFolder) -> History | None:
+        """Load a part of a run; None if the harness was killed before its first entry. Raises UsageError."""
+        source = part.open()
+        return History.load(source, self.workload.encoder()) if source.size else None
+
+    def context(self, *, is_whole: bool = True) -> CheckContext:
+        """Return the arguments of the checkers."""
+        return CheckContext(
+            self.spec.workload_options,
+            claim_of(self.spec, self.workload),
+            self.models,
+            self._deadline if is_whole else time.process_time() + self._seconds,
+            client=self.spec.client,
+            client_anomalies=self.spec.client_anomalies,
+            known=self.features.settings.explained,
+        )
+
+    def about(self, *, interrupted: bool = False) -> Results:
+        """Return what is known of the run without a check."""
+        spec, context = self.spec, self.context()
+        about = Results(cluster=spec.cluster, workload=spec.workload, claim=context.claim, asked=list(context.asked))
+        about.interrupted, about.left_out = interrupted, list(spec.left_out) or msgspec.UNSET
+        return about
+
+    def coverage(self, minimums: Mapping[str, int]) -> Coverage:
+        """Return the checker that decides whether the run has shown enough."""
+        spec, settings = self.spec, self.features.settings
+        for name in spec.nemesis:
+            if name not in NEMESES:
+                raise unknown_name("nemesis", name, NEMESES)
+        faults = {name: NEMESES[name].kinds for name in spec.nemesis}
+        if spec.operations is not None:  # the author of the scenario decides how many operations are enough
+            return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes)
+        required = (mode for mode in Modes.of(spec).unusual() if mode not in settings.optional_modes)
+        return Coverage(
+            **minimums,
+            faults=faults,
+            modes=(*traits_of(self.workload).own_modes, *required),
+            limit_ns=spec.time_limit_ns,
+            overlap="" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations",
+            counts_modes=settings.counts_modes,
+        )
+
+    def history(
+        self,
+        history: History,
+        folder: RunFolder | None = None,
+        *,
+        is_whole: bool = True,
+        interrupted: bool = False,
+        exits: Sequence[ServerExit] | None = None,
+    ) -> Results:
+        """Check a history with the operations of the workload; ``Case`` explains the arguments.
+
+        Raises:
+            UsageError: the history is malformed.
+        """
+        require_whole(history)
+        about, context = self.about(interrupted=interrupted), self.context(is_whole=is_whole)
+        about.exceeds_assumptions = any(beyond_assumptions(f.removeprefix("start-")) for f in history.f_names)
+
+        def run_all(checkers: Sequence[Checker]) -> list[Verdict]:
+            about.warnings = [*history.warnings, *missing_checks(history, checkers)]
+            return run_checkers(checkers, history, context, about, report)
+
+        def report(results: Results) -> None:
+            for feature in self.features.each:
+                results = feature.amend(results, case) if feature.amends_early else results
+            if is_whole:  # what is known of an epoch so far is not what is known of its run
+                self.report(results)
+
+        def run_one(checker: Checker) -> Verdict:
+            return run_checkers([checker], history, context, about, ignore)[0]
+
+        case = Case(history, self.workload, context, folder, run_one, is_whole=is_whole, exits=exits)
+        own = [*self.workload.checkers(), *([self.coverage(self.workload.MINIMUMS)] if is_whole else [])]
+        results = self.decide(case, own, run_all, about)
+        if undecided := set(self.models).difference(*(verdict.models for verdict in results.verdicts)):
+            note = f"no checker of the workload {self.spec.workload} decides {listed(sorted(undecided))}"
+            results.verdicts.append(Verdict("models", "unknown", note=note))
+        return merged(results, results.verdicts, history)
+
+    def decide(
+        self, case: Case, checkers: list[Checker], run_all: Callable[[list[Checker]], list[Verdict]], about: Results
+    ) -> Results:
+        """Let the features add to the checkers of a case, run all of them, and let the features amend the results."""
+        for feature in self.features.each:
+            checkers = feature.checkers(checkers, case)
+        verdicts = run_all(checkers)
+        results = msgspec.structs.replace(about, verdicts=verdicts)
+        for feature in self.features.each:
+            results = feature.amend(results, case)
+        for verdict in results.verdicts:
+            if verdict.valid is True and verdict.checker not in CLIENT_CHECKERS:
+                verdict.anomalies, verdict.counts = [], {}  # the claim allows them, for example write skew
+        return results
+
+    def diagnose(self, results: Results, history: History, folder: RunFolder | None = None) -> Results:
+        """Add the incidents, which ``history`` leaves out because searches call it often."""
+        if results.valid is not False:
+            return results
+        kind = traits_of(self.workload).kind
+        return with_incidents(results, history, kind.name if kind else "", folder and read_description(folder))

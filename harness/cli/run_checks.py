@@ -1,0 +1,60 @@
+"""What ``check`` and ``report`` do with the folder of a run, or with one of its epochs."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.harness.check.files import Report, ignore, search_deadline
+from quorumquake.harness.check.parts import Checked
+from quorumquake.harness.check.stored_run import read_spec
+from quorumquake.harness.check.whole_run import check_run
+from quorumquake.harness.config.options import HistoryOptions
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.text import count
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.run.stored import check_of
+from quorumquake.reports.console import say
+
+_PROGRESS_S: Final = 10.0
+
+
+def check_again(
+    folder: RunFolder,
+    options: HistoryOptions | None,
+    interrupted: bool,
+    report: Report = ignore,
+    known: Sequence[KnownAnomaly] | None = None,
+) -> tuple[Results, History]:
+    """Check a run; without options, without a time limit. Save the outcome of each epoch, and show the progress."""
+    next_line = time.monotonic() + _PROGRESS_S
+
+    def on_epoch(epoch: EpochFolder, checked: Checked) -> None:
+        nonlocal next_line
+        with contextlib.suppress(EnvironmentFailure):  # the folder may be read-only
+            checked.save(epoch)
+        if time.monotonic() >= next_line:
+            next_line = time.monotonic() + _PROGRESS_S
+            say(f"{epoch.number + 1:,} of {count(len(epochs_of(folder)), 'epoch')} judged")
+
+    models, deadline = (options.model, search_deadline(options)) if options else ((), math.inf)
+    check = check_of(read_spec(folder), models, deadline, report, known)
+    return check_run(check, folder, interrupted=interrupted, on_epoch=on_epoch)
+
+
+def check_one_epoch(
+    epoch: EpochFolder, options: HistoryOptions, known: Sequence[KnownAnomaly] | None = None
+) -> tuple[Results, History]:
+    """Check one epoch of a long run by itself. Raises UsageError."""
+    check = check_of(read_spec(epoch.run), options.model, search_deadline(options), known=known)
+    history = check.load(epoch)
+    if history is None:
+        raise UsageError(f"{epoch.path} has no operations")
+    return check.diagnose(check.history(history, epoch.run, is_whole=False), history, epoch.run), history

@@ -1,0 +1,40 @@
+"""The list of features. No other module imports one."""
+
+from __future__ import annotations
+
+from quorumquake.harness.feature import Feature
+from quorumquake.harness.features.client_library import ClientLibrary
+from quorumquake.harness.features.database import Database
+from quorumquake.harness.features.deep.feature import Deep
+from quorumquake.harness.features.deep.long_values import LongValues, LostValues
+from quorumquake.harness.features.epochs.feature import Epochs
+from quorumquake.harness.features.exits import ExitWatch
+from quorumquake.harness.features.extension import Extension
+from quorumquake.harness.features.fail_fast import FailFast
+from quorumquake.harness.features.give_up import GiveUp
+from quorumquake.harness.features.known import Known
+from quorumquake.harness.features.leaders import LeaderWatch
+from quorumquake.harness.features.pruning import Pruning
+from quorumquake.harness.features.reach import ReachWatch
+from quorumquake.harness.features.resources import ResourceWatch
+from quorumquake.harness.features.upgrade.feature import Upgrade
+
+# The order decides the bytes of a seed, and the order of the verdicts: a later feature wraps the earlier ones.
+FEATURES: list[type[Feature]] = [
+    Upgrade,  # first, because it replaces the main phase
+    Extension,
+    ResourceWatch,  # it can also end an extension
+    Epochs,
+    Deep,
+    FailFast,
+    GiveUp,  # it must see the end of all that belongs to the main phase
+    Pruning,
+    Database,
+    ClientLibrary,
+    LongValues,
+    LostValues,
+    ReachWatch,  # it ends after LeaderWatch, whose file it reads
+    LeaderWatch,
+    ExitWatch,
+    Known,  # last, because it may accept the anomalies of all others
+]

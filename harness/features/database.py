@@ -1,0 +1,93 @@
+"""What the check of a run on an SQL database adds, leaves out, and doubts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorumquake.checkers.client_blame import CLIENT_ANOMALY
+from quorumquake.checkers.models import is_below
+from quorumquake.checkers.snapshots import Snapshots
+from quorumquake.cluster.sql.claims import level_claim
+from quorumquake.harness.check.claims import has_tikv_transactions, tests_the_level
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
+from quorumquake.harness.core.verdict import Results, Verdict
+from quorumquake.harness.feature import Case, Feature
+from quorumquake.harness.history.columns import OK_CODE
+from quorumquake.harness.history.history import History
+from quorumquake.workloads.parts.registry import is_built_in, traits_of
+
+
+class Database(Feature):
+    """Adapts the checkers to the level of the database, and says what a verdict rests on."""
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.uses_sql
+
+    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+        if case.has_load and self._needs_freshness(case.context):
+            from quorumquake.checkers.txn.freshness import with_freshness  # noqa: PLC0415 (slow to import)
+
+            checkers = with_freshness(checkers)
+        # A checker without the data that it needs must not be listed as passed.
+        idle = {CLIENT_ANOMALY} if has_tikv_transactions(self.spec) else {CLIENT_ANOMALY, Snapshots.name}
+        return [each for each in checkers if each.name not in idle]
+
+    def amend(self, results: Results, case: Case) -> Results:
+        from quorumquake.cluster.sql.parameters import ignored_parameters  # noqa: PLC0415 (only needed here)
+
+        if not case.has_load:
+            return results
+        spec, verdicts = self.spec, results.verdicts
+        results.warnings += self._missing_locks(case.workload)
+        verdicts[0].assumed = [*verdicts[0].assumed, *self._unasked_locks(case.workload)]
+        verdicts += [judge_replicas(case.history)] if spec.reader else []
+        if level_claim(spec.server, spec.isolation).assumed:
+            results.warnings.append(f"this is {spec.server}; no source says what it promises, so its claim is assumed")
+            self._doubt("" if case.context.models else case.context.claim, verdicts)
+        results.warnings += ignored_parameters(spec.cluster, spec.reader)
+        return results
+
+    def _needs_freshness(self, context: CheckContext) -> bool:
+        """Return whether stale reads break the promise of the run, although its claim permits them.
+
+        They do if a source says that each statement sees all that was acknowledged before it. Stronger claims forbid
+        them themselves. Read uncommitted does not promise fresh reads, nor do weaker models that the user asks for.
+        """
+        sees_all = not self.spec.reader and not level_claim(self.spec.server, self.spec.isolation).assumed
+        return context.claim == "strong-read-committed" and sees_all and is_below(context.claim, context.asked)
+
+    def _doubt(self, claim: str, verdicts: Sequence[Verdict]) -> None:
+        """Make the breach of a claim unknown, because no source has that claim. What held and what broke stays."""
+        server = self.spec.server
+        for verdict in verdicts:
+            if verdict.valid is False and verdict.models.get(claim) is False:
+                verdict.valid = "unknown"
+                verdict.note = f"no source says that {server} promises {claim}; to require it, add --model {claim}"
+
+    def _missing_locks(self, workload: Workload) -> list[str]:
+        """Return a warning if the workload is an application that does not lock although its level requires it."""
+        spec = self.spec
+        if tests_the_level(workload) or spec.locks == "pessimistic":
+            return []
+        if not level_claim(spec.server, spec.isolation).needs_locks:
+            return []
+        permits = f"{spec.isolation} of {spec.server} permits lost updates unless all transactions lock what they read"
+        return [f"{permits}: an anomaly here shows a mistake of the application, not a defect of the database"]
+
+    def _unasked_locks(self, workload: Workload) -> list[str]:
+        """Return a phrase for the headline if a user's workload got locks that may hide the race that it tests."""
+        if not self.spec.added_locks or is_built_in(workload) or traits_of(workload).usual_locks == "pessimistic":
+            return []
+        return ["FOR UPDATE was added to the workload's reads, which hides races (--locks optimistic turns it off)"]
+
+
+def judge_replicas(history: History) -> Verdict:
+    """Return whether the reads from ``--reader`` have shown anything. Lag alone must not make a run valid."""
+    for op in history.ops(OK_CODE):
+        if op.ext and op.ext.get("read_from") == "follower" and any(value for _, _, value in op.value):
+            return Verdict("replicas", valid=True)
+    return Verdict(
+        "replicas", "unknown", note="no read from --reader saw a write: it is too far behind for this --time-limit"
+    )

@@ -1,0 +1,44 @@
+"""Records during a run which nodes lead, in ``leaders.jsonl`` next to the history."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from quorumquake.harness.core.errors import describe
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.feature import Feature
+from quorumquake.harness.history.leaders import EVERY_NS, changes
+
+
+class LeaderWatch(Feature):
+    """Asks once per second and changes nothing, so a simulated run has the same history with and without it.
+
+    If the records have a gap, the results have a warning.
+    """
+
+    def join(self) -> bool:
+        if self.run.folder is not None:
+            self.run.tasks.append(partial(self._watch, self.run.folder.leaders))
+        return True
+
+    async def _watch(self, path: Path) -> None:
+        faults, clock = self.run.cluster.faults, self.run.clock
+        known: dict[str, str] = {}
+        failed = False
+        while True:
+            try:
+                await faults.look()
+                now = dict(faults.leaders())
+                if found := changes(known, now, clock.now()):
+                    with path.open("ab") as file:
+                        file.write(b"".join(msgspec.json.encode(change) + b"\n" for change in found))
+                known = now
+            except Exception as error:  # noqa: BLE001 (the run goes on, and the next second may be better)
+                if not failed:
+                    gap = f"{path.name} has a gap at {clock.now() / SECOND:.1f} s"
+                    self.run.warnings.append(f"{gap}: {describe(error)[0]}")
+                failed = True
+            await clock.sleep_until(clock.now() + EVERY_NS)

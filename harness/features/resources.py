@@ -1,0 +1,216 @@
+"""Says early how much memory and disk a run will need, and ends its main phase while both still suffice."""
+
+from __future__ import annotations
+
+import math
+import os
+import shutil
+import time
+import zlib
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from quorumquake.harness.check.memory_estimate import (
+    LEAST,
+    OFF,
+    SIMULATED,
+    SMALL,
+    budget,
+    needs,
+    outlook,
+    overhead,
+    profile_of,
+)
+from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import ENDED_EARLY, UsageError
+from quorumquake.harness.core.generators import unless
+from quorumquake.harness.core.interfaces import Generator
+from quorumquake.harness.core.op import HEAL_ALL, INVOKE, NEMESIS, READBACK, Op
+from quorumquake.harness.core.text import size
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.feature import Feature, Phase
+from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
+from quorumquake.harness.history.extent import Extent, extent_of
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.harness.history.source import Source
+from quorumquake.harness.system.memory import Memory, Room, resident
+from quorumquake.workloads.parts.epochs import InEpochs
+
+_EVERY: Final = 64  # operations between two looks at the size of the file
+_STEP: Final = 1.02  # the file grows by this factor between two estimates
+_EARLY_NS: Final = 60 * SECOND  # the projection is made then at the latest, or after a tenth of the run
+_QUADRATIC: Final = 1.6  # reads grow with the history if its numbers grow at least by this power of the operations
+SAMPLE_OPS: Final = 5_000  # after so many operations the need is projected, or after ``SAMPLE_NS``
+SAMPLE_NS: Final = 60 * SECOND
+RESERVE: Final = 64 << 20  # bytes for the last reads, the logs, the results and the report
+RESERVE_SHARE: Final = 4  # and a quarter of the first history, for its compressed copy or its last reads
+LOOK_EVERY_S: Final = 0.2
+NOTABLE: Final = 100 << 20  # bytes
+_TAIL: Final = 1 << 20  # bytes that are compressed on trial
+
+
+class ResourceWatch(Feature):
+    """After an early end, healing, the final reads and the verdict follow as usual, but the run fails."""
+
+    def join(self) -> bool:
+        run, spec, folder = self.run, self.spec, self.run.folder
+        if folder is None:
+            return False
+        has_epochs, plain_ops = not self.settings.one_history, math.inf
+        if has_epochs and isinstance(run.workload, InEpochs):
+            plain_ops = sizes_of(spec, run.workload.weight()).first
+        self._memory = MemoryWatch(spec, folder.history, has_epochs, run.watcher.say, self._end_early)
+        self._disk = DiskWatch(folder, spec.time_limit_ns, plain_ops, run.watcher.say, self._end_early)
+        self._watches_disk = is_planned_long(spec)
+        return True
+
+    def _end_early(self, reason: str) -> None:
+        if not self.run.failure:
+            self.run.failure = f"{ENDED_EARLY}: {reason}"
+            self.run.watcher.say(f"ending the run early: {reason}")
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        return unless(generator, lambda: bool(self.run.failure)) if phase == "main" else generator
+
+    def observe(self, op: Op) -> None:
+        self._memory.observe(op)
+        self._disk.observe(op)
+
+    def tick(self) -> None:
+        if self._watches_disk:
+            self._disk.tick()
+
+
+class MemoryWatch:
+    """Estimates the check of a history while it is recorded. It changes nothing of a run that fits."""
+
+    def __init__(
+        self,
+        spec: RunSpec,
+        history: Path,
+        has_epochs: bool,
+        say: Callable[[str], object],
+        end_early: Callable[[str], object],
+    ) -> None:
+        self._spec, self._history, self._say, self._end_early = spec, history, say, end_early
+        self._profile = profile_of(spec.workload)
+        self._memory = Memory()
+        self._at_start = self._memory.room(), resident(os.getpid())
+        self._operations = 0
+        self._next_size = math.inf if os.environ.get(OFF) else float(SMALL)
+        self._first: Extent | None = None
+        self._has_epochs = has_epochs  # then only the first one is watched, whose file moves at its end
+        self._has_projected = self._has_epochs
+
+    def observe(self, op: Op) -> None:
+        """Receive each entry after it was written."""
+        if op.is_final or op.f in (HEAL_ALL, READBACK):  # the main phase is over
+            self._next_size = math.inf
+        if op.type != INVOKE or op.process == NEMESIS:
+            return
+        self._operations += 1
+        if self._operations % _EVERY:
+            return
+        try:
+            if (size := self._history.stat().st_size) < self._next_size:
+                return
+            extent = Extent(self._operations, extent_of(Source.open(self._history)).numbers)
+        except (OSError, UsageError):  # the recorder reports what is wrong with the file
+            return
+        self._next_size = size * _STEP
+        self._first = self._first or extent
+        need, room = self._profile.cost.of(extent), self._room()
+        if room is not None and need > max(budget(room), LEAST):
+            self._next_size = math.inf
+            advice = "--epoch-size" if self._has_epochs else "--rate"
+            self._end_early(
+                f"the main phase lasted only {op.time / SECOND:,.0f} of {self._spec.time_limit_s:,.0f} s, because its"
+                f" check already {needs(need + overhead(room), room)}. Use a shorter --time-limit or a lower {advice}"
+            )
+        elif not self._has_projected and (op.time >= min(_EARLY_NS, self._spec.time_limit_ns / 10) or need > LEAST):
+            self._project(self._first, extent, op.time / SECOND, room)
+
+    def _room(self) -> Room | None:
+        """Return the memory that the check would get. A cluster that ends before the check returns what it took."""
+        now, (before, own) = self._memory.room(), self._at_start
+        if now is None or before is None or not self._spec.docker or self._spec.cluster_choice.kept:
+            return now
+        return max(now, before._replace(free=before.free - resident(os.getpid()) + own), key=lambda room: room.usable)
+
+    def _project(self, first: Extent, now: Extent, passed_s: float, room: Room | None) -> None:
+        """Say what the whole run will need, as soon as the history shows whether its reads grow."""
+        ratio = now.operations / first.operations
+        if ratio < 2:
+            return
+        self._has_projected = True
+        power = 2 if self._profile.growth or now.numbers > first.numbers * ratio**_QUADRATIC else 1
+
+        def need_at(seconds: float) -> float:
+            factor = seconds / passed_s
+            then = Extent(now.operations * factor, now.numbers * factor**power)
+            return self._profile.cost.of(then) + self._spec.simulated * SIMULATED * (then.operations - now.operations)
+
+        if sentence := outlook(f"judging by its first {passed_s:,.0f} s", need_at, self._spec.time_limit_s, room):
+            self._say(sentence)
+
+
+class DiskWatch:
+    """Watches the disk of a run.
+
+    Args:
+        folder: that of the run.
+        limit_ns: the length of its main phase.
+        plain_ops: how many operations are not compressed at most; infinite if it has no epochs.
+        say: receives the projection.
+        end: is called with the reason if the run must end.
+    """
+
+    def __init__(
+        self, folder: RunFolder, limit_ns: int, plain_ops: float, say: Callable[[str], None], end: Callable[[str], None]
+    ) -> None:
+        self._folder, self._limit_ns, self._plain_ops = folder, limit_ns, plain_ops
+        self._say, self._end = say, end
+        self._operations = self._time_ns = 0
+        self._is_projected = False
+        self._next_look = 0.0
+
+    def observe(self, op: Op) -> None:
+        """Receive a recorded entry."""
+        self._operations += op.type == INVOKE
+        self._time_ns = op.time
+
+    def tick(self) -> None:
+        """Look at the disk if it is time to."""
+        enough = self._operations >= min(SAMPLE_OPS, self._plain_ops / 2) or self._time_ns >= SAMPLE_NS
+        with suppress(OSError):
+            if enough and not self._is_projected and self._operations and self._time_ns:
+                self._is_projected = True
+                self._project()
+            if (now := time.monotonic()) >= self._next_look:
+                self._next_look = now + LOOK_EVERY_S
+                self._look()
+
+    def _project(self) -> None:
+        history, columns = self._folder.history, self._folder.columns
+        written = history.stat().st_size
+        with history.open("rb") as file:
+            file.seek(max(written - _TAIL, 0))
+            tail = file.read(_TAIL)
+        operations = self._operations * self._limit_ns / self._time_ns
+        need = min(operations, self._plain_ops) * (written + columns.stat().st_size) / self._operations
+        if operations > self._plain_ops:
+            packed = written * len(zlib.compress(tail, LEVEL)) / max(len(tail), 1) / self._operations
+            need = max(need + self._plain_ops * packed, operations * packed)
+        free = shutil.disk_usage(self._folder.path).free
+        if need >= min(NOTABLE, free - RESERVE):
+            fits = "" if need < free - RESERVE else ", so it will end early"
+            self._say(f"at this rate the run needs about {size(need)} of disk; {size(free)} are free{fits}")
+
+    def _look(self) -> None:
+        free = shutil.disk_usage(self._folder.path).free
+        first = (self._folder.history, EpochFolder(self._folder, 0).history)
+        if free < RESERVE + sum(file.stat().st_size for file in first if file.exists()) // RESERVE_SHARE:
+            self._end(f"only {size(free)} are free on the disk of {self._folder.path}")

@@ -1,0 +1,139 @@
+"""``--upgrade-to``: plans the steps, lets the nemesis carry them out during the main phase, and judges them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Final, cast
+
+import msgspec
+
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api.cluster import Upgrades
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, sequence, time_limit, until
+from quorumquake.harness.core.interfaces import Checker, Context, Generator, Section
+from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Results
+from quorumquake.harness.feature import Case, Feature, Phase, Settings
+from quorumquake.harness.features.upgrade.checker import Upgraded
+from quorumquake.harness.features.upgrade.steps import BETWEEN_NS, STEP_NS, RollingUpgrade, UpgradeGenerator
+from quorumquake.harness.history.run_folder import RunFolder
+from quorumquake.nemesis.client import carry_out
+from quorumquake.nemesis.schedule import Schedule, UpgradePlan
+from quorumquake.nemesis.situation import Topology
+from quorumquake.reports.upgrade import upgrade_section
+
+_CHECK_NS: Final = 5 * SECOND  # between two looks whether the last step is over
+
+
+class Upgrade(Feature):
+    """The main phase goes on until all nodes are upgraded, at most for as long again.
+
+    The steps themselves do not count for that, because a store may wait for minutes until its leaders have moved.
+    """
+
+    def __init__(self, spec: RunSpec, settings: Settings) -> None:
+        super().__init__(spec, settings)
+        settings.one_history = settings.one_history or "the steps of an upgrade are measured on one history"
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return bool(spec.upgrade_to and spec.docker)
+
+    def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
+        """Spread the steps evenly over the main phase. Raises UsageError if it is too short for them."""
+        count, limit_ns = len(topology.servers), self.spec.time_limit_ns
+        least_s = (count + 1) * (STEP_NS + BETWEEN_NS) // SECOND
+        if limit_ns < least_s * SECOND:
+            raise UsageError(
+                f"--time-limit {limit_ns / SECOND:g}s is too short to upgrade {count} nodes: use at least {least_s}s"
+            )
+        old, new = self.spec.releases
+        starts = tuple(limit_ns * step // (count + 1) for step in range(1, count + 1))
+        return msgspec.structs.replace(schedule, upgrade=UpgradePlan(old, new, starts))
+
+    def join(self) -> bool:
+        cluster = self.run.cluster
+        upgrades = cast("Upgrades", getattr(cluster, "upgrades", None))
+        self._upgrade = RollingUpgrade(Topology.of(cluster.nodes, (), ()), upgrades)
+        self.run.nemesis_ops[UPGRADE] = lambda op: carry_out(
+            op, self._upgrade.perform(op.value["node"], cluster.faults), _why_not
+        )
+        return self.run.schedule.upgrade is not None
+
+    @contextlib.asynccontextmanager
+    async def beside(self) -> AsyncIterator[None]:
+        if warning := self.run.cluster.describe()["upgrade"]["warning"]:
+            self.run.watcher.say(warning)
+            self.run.warnings.append(warning)
+        yield
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        run, upgrade, limit_ns = self.run, self._upgrade, self.spec.time_limit_ns
+        if phase != "main" or run.nemesis is None or run.schedule.upgrade is None:
+            return generator
+
+        def go_on() -> Generator:
+            return sequence() if upgrade.is_over else until(run.work, lambda: upgrade.is_over, _CHECK_NS)
+
+        faults = UpgradeGenerator(run.nemesis.generator(), run.schedule.upgrade, upgrade, run.cluster.faults.pd_leader)
+        return _BetweenSteps(any_of(sequence(time_limit(run.work, limit_ns), deferred(go_on)), faults), 2 * limit_ns)
+
+    def observe(self, op: Op) -> None:
+        if op.f == UPGRADE and "evidence" in op.value and op.value["targets"]:  # without any, it is tried again
+            self.run.watcher.say(_describe_step(op))
+
+    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+        servers, (old, new) = self.spec.docker, self.spec.releases
+        assert servers is not None
+        return [*checkers, Upgraded(old, new, servers.pd + servers.kv, self.spec.concurrency)]
+
+    @staticmethod
+    def sections(results: Results, folder: RunFolder) -> list[Section]:
+        if not (upgrade := upgrade_section(results)):
+            return []
+        template = Path(__file__).with_name("section.html.j2").read_text(encoding="utf-8")
+        gist = f"{upgrade['words']}."
+        return [Section("upgrade", "Rolling upgrade", gist, template, {"upgrade": upgrade}, "before faults")]
+
+
+def _why_not(evidence: Evidence) -> str:
+    return f"the new server does not serve: {evidence.measured['why']}"
+
+
+def _describe_step(done: Op) -> str:
+    """Say how a step ended."""
+    node, new = done.value["node"], done.value["to"]
+    if done.error:
+        return f"the upgrade stops, and the run goes on with both releases: {node} with {new}: {done.error}"
+    measured = done.value["evidence"]["measured"]
+    forced = "; it was stopped before all its leaders had moved" if measured.get("leaders_left") else ""
+    return f"{node} runs {new}, after {sum(measured['seconds'].values()):.1f} s{forced}"
+
+
+class _BetweenSteps(Wrapper):
+    """Stops after a time that passes only between the steps of an upgrade."""
+
+    def __init__(self, inner: Generator, limit_ns: int) -> None:
+        super().__init__(inner)
+        self._limit_ns = limit_ns
+        self._origin: int | None = None
+        self._step_began: int | None = None
+
+    def next(self, ctx: Context) -> NextOp:
+        """Return the next operation."""
+        self._origin = ctx.time if self._origin is None else self._origin
+        is_over = self._step_began is None and ctx.time >= self._origin + self._limit_ns
+        return None if is_over else self.inner.next(ctx)
+
+    def update(self, op: Op) -> None:
+        """Take note of the steps. One that could not begin has no targets, and its time counts."""
+        super().update(op)
+        if op.process == NEMESIS and op.f == UPGRADE:
+            if self._step_began is not None and op.value.get("targets"):
+                self._limit_ns += op.time - self._step_began
+            self._step_began = None if "evidence" in op.value else op.time

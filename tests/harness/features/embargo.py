@@ -1,0 +1,61 @@
+"""A whole feature in one file: the store of process 0 begins no transaction, and the run proves that."""
+
+import json
+
+from quorumquake.cluster.api.errors import Unavailable
+from quorumquake.cluster.api.layer import Layer
+from quorumquake.harness.core.interfaces import Section
+from quorumquake.harness.core.op import FAIL, OK
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.feature import Feature
+
+FILE = "embargo.json"
+
+
+class Banned(Unavailable):
+    word = "banned"
+
+
+class EmbargoStore(Layer):
+    def __init__(self, inner, is_banned):
+        super().__init__(inner)
+        self._is_banned = is_banned
+
+    async def begin(self, *modes, **named):
+        if self._is_banned():
+            raise Banned("under embargo")
+        return await self.inner.begin(*modes, **named)
+
+
+class Embargo(Feature):
+    def join(self):
+        self._refused = 0
+        self.run.closing.callback(lambda: self.run.folder.write_json(self.run.folder.path / FILE, self._refused))
+        return self.run.folder is not None
+
+    def hand_over(self, process):
+        return process == 0
+
+    def wrap_store(self, store, handed):
+        return EmbargoStore(store, handed)
+
+    def observe(self, op):
+        self._refused += op.type == FAIL and op.error_word == Banned.word
+
+    def checkers(self, checkers, case):
+        return [*checkers, NoTransfers()] if case.has_load else checkers
+
+    @staticmethod
+    def sections(results, folder):
+        if not (folder.path / FILE).exists():
+            return []
+        values = {"refused": json.loads((folder.path / FILE).read_text()), "who": "<process 0>"}
+        return [Section("embargo", "Embargo", "who was banned", "<p>{{ who }}: {{ refused }} refusals</p>", values)]
+
+
+class NoTransfers:
+    name = "embargo"
+
+    def check(self, history, context):
+        outcomes = {op.type for op in history.ops() if op.process == 0 and op.f == "transfer"}
+        return Verdict(self.name, OK not in outcomes)
