@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import secrets
 import ssl
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar, cast
 
 import httpx
 import msgspec
@@ -19,13 +19,19 @@ from quorumquake.cluster.api import (
     Capability,
     Cluster,
     Evidence,
+    Node,
     OnStep,
+    Store,
     ignore_step,
 )
+from quorumquake.cluster.facilities import ClientProcesses, Facilities, facilities_of
 from quorumquake.cluster.proxy import Address, Proxy
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.traces import TRACEPARENT, traceparent
+from quorumquake.harness.history.server_exits import ServerExit
+
+T = TypeVar("T")
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -102,6 +108,7 @@ class Service(Protocol):
     """The service that a run tests."""
 
     can_be_killed: bool
+    proxy: Proxy | None
 
     async def start(self) -> None:
         """Start the service, or check that it answers.
@@ -135,13 +142,29 @@ class ServiceCluster:
     pd_addresses: tuple[str, ...] = ()  # the clients send HTTP requests, which needs no processes of their own
 
     def __init__(self, target: str, service: Service, cluster: Cluster) -> None:
+        self.name, self.deterministic = cluster.name, cluster.deterministic
+        self.clock, self.faults = cluster.clock, cluster.faults
         self.service = service
-        self.proxy: Proxy | None = getattr(service, "proxy", None)
         self._target = target
         self._cluster = cluster
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._cluster, name)
+    @property
+    def nodes(self) -> tuple[Node, ...]:
+        """The servers of the cluster."""
+        return self._cluster.nodes
+
+    def run(self, main: Coroutine[Any, Any, T]) -> T:
+        """Run the coroutine as the cluster does."""
+        return self._cluster.run(main)
+
+    async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:
+        """Return the servers of the cluster that have ended by themselves."""
+        return await self._cluster.find_exits(origin_ns)
+
+    def facilities(self) -> Facilities:
+        """Add the service. The proxy is the one before it."""
+        service = cast("ClientProcesses", self.service)  # only a service behind a proxy has ``next_commit``
+        return msgspec.structs.replace(facilities_of(self._cluster), service=service, proxy=self.service.proxy)
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Return those of the cluster, and whether the service can be killed."""
@@ -149,7 +172,7 @@ class ServiceCluster:
         return {
             **{name: each for name, each in self._cluster.capabilities().items() if name != HURRY_COMMITS},
             KILL_CLIENT: Capability(self.service.can_be_killed, reason),
-            CUT_CONNECTIONS: Capability(self.proxy is not None, "it needs --target URL and --nemesis connection-cut"),
+            CUT_CONNECTIONS: Capability(bool(self.service.proxy), "it needs --target URL and --nemesis connection-cut"),
             SERVICE: Capability(available=True),
         }
 
@@ -165,9 +188,9 @@ class ServiceCluster:
         finally:
             await self._cluster.stop()
 
-    def store(self, client: str) -> Connection:
-        """Return a new connection to the service."""
-        return self.service.connect(client)
+    def store(self, client: str) -> Store:
+        """Return a new ``Connection``. Only a workload that needs ``SERVICE`` runs here, and it expects one."""
+        return cast("Store", self.service.connect(client))
 
     async def save_logs(self, folder: Path) -> None:
         """Write the logs of the servers, and that of the service."""

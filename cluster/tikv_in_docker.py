@@ -17,6 +17,7 @@ import msgspec
 
 from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, Evidence, Node, OnStep, ignore_step
 from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
 from quorumquake.cluster.hosts.disks import ServerDisks, disk_capabilities
 from quorumquake.cluster.hosts.docker import locality, remote
@@ -130,18 +131,20 @@ class DockerCluster(TikvCluster):
 
     @staticmethod
     def new(
-        options: DockerOptions, name: str = "", client: str = library.DEFAULT, upgrade_to: str = ""
+        options: DockerOptions, name: str = "", client: str = library.DEFAULT, later_releases: Sequence[str] = ()
     ) -> DockerCluster:
         """A cluster that ``start`` creates: with a name it stays, without one it exists for one run.
+
+        ``later_releases`` has the tag of the images to which its nodes can be upgraded, if there is one.
 
         Raises:
             EnvironmentFailure: no engine answers.
             UsageError: the name is not allowed, or the upgrade would be a downgrade.
         """
-        if upgrade_to:
-            check_tags(options.version, upgrade_to)
+        for tag in later_releases:
+            check_tags(options.version, tag)
         layout = Layout.of(name or new_name(), options)
-        return DockerCluster.on(Engine(), layout, "to stay" if name else "for a run", client, upgrade_to)
+        return DockerCluster.on(Engine(), layout, "to stay" if name else "for a run", client, *later_releases)
 
     @staticmethod
     def existing(name: str, client: str = library.DEFAULT) -> DockerCluster:
@@ -193,6 +196,10 @@ class DockerCluster(TikvCluster):
         if self.zoned and len(self.zoned.zones.names) != ZONES:
             found[PLACE_REPLICAS] = Capability(available=False, reason=f"placement needs {ZONES} zones")
         return remote.possible_faults(self._engine, found) if self._remote else found
+
+    def facilities(self) -> Facilities:
+        """Add the upgrades."""
+        return msgspec.structs.replace(super().facilities(), upgrades=self.upgrades)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Create the cluster unless it exists, and wait until it serves.
@@ -358,7 +365,7 @@ class DockerCluster(TikvCluster):
     def describe(self) -> dict[str, Any]:
         """Images, versions and addresses, for the report."""
         options, common = self.layout.options, super().describe()
-        kv_config = (options.kv_config or "small") + (", deep" if options.deep else "")
+        kv_config = ", ".join((options.kv_config or "small", *options.kv_layers))
         return {
             "kind": self.name,
             "cluster": self.layout.name,

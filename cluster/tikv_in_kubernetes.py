@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Final
 from msgspec.structs import replace
 
 from quorumquake.cluster.api import OnStep, ignore_step
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod
@@ -49,9 +50,7 @@ class _Pods(HostsFile, frozen=True):
 class KubernetesCluster(ClusterWithHosts):
     """The cluster at ``k8s://NAMESPACE/NAME``. It can plan a run anywhere, but starts only in the Job.
 
-    Attributes:
-        secret: the name of the client's secret and its path in the Job; None without TLS.
-        alarm: why the run must end now; else empty.
+    Implements ``InKubernetes``; without TLS it has no ``secret``.
 
     Raises:
         UsageError: there is no such cluster.
@@ -67,7 +66,6 @@ class KubernetesCluster(ClusterWithHosts):
         self.cluster_name = _name_in_v1(self.pods[0]) or name
         has_tls = any(pod.volume_at("/var/lib/pd-tls") for pod in self.pods)
         self.secret = (f"{self.cluster_name}-cluster-client-secret", str(MOUNTED)) if has_tls else None
-        self.alarm = ""
         self._down_times = DownTimes([pod.name for pod in self.pods if pod.role == "pd"])
         self._guard: asyncio.Task[None] | None = None
         file = _Pods(nodes={pod.name: _entry_of(pod) for pod in self.pods})
@@ -79,6 +77,10 @@ class KubernetesCluster(ClusterWithHosts):
         hosts = {pod.name: PodHost(pod, file.nodes[pod.name], helpers) for pod in self.pods}
         self._pod_nodes = PodInventory(file, hosts, profile or ServerProfile())
         return self._pod_nodes
+
+    def facilities(self) -> Facilities:
+        """Add where the Job must run."""
+        return replace(super().facilities(), kubernetes=self)
 
     def whereabouts(self) -> str:
         """Return the line that says what the run will touch."""

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Coroutine, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
-from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, ignore_step
+from msgspec.structs import replace
+
+from quorumquake.cluster.api import ASPECTS, Capability, CombinedFaults, Node, OnStep, Store, ignore_step
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.nodes import OF_NETWORKS, OF_SERVERS, Inventory
@@ -19,6 +22,8 @@ from quorumquake.cluster.tikv.readiness import TikvProfile
 from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.server_exits import ServerExit
+
+T = TypeVar("T")
 
 OWN_FAULT: Final = "own_fault"
 _OF_REGIONS: Final = ("transfer_region_leader", "split_region", "merge_region")
@@ -34,7 +39,7 @@ class _RestartedByOthers(TikvProfile):
 
 
 class ClusterWithHosts:
-    """Adds faults to ``cluster``, which does all the rest. Implements ``cluster.api.Cluster``.
+    """Adds faults to ``cluster``, which does all the rest. Implements ``Cluster`` and ``UserHosts``.
 
     Raises:
         UsageError: ``file``, which is at ``path``, does not fit the cluster.
@@ -46,6 +51,9 @@ class ClusterWithHosts:
                 f"{path} has the id of a TiKV cluster: add --cluster pd://HOST:PORT, so that it is checked"
             )
         self._cluster, self.hosts_file, self._path = cluster, file, path
+        self.name, self.deterministic = cluster.name, cluster.deterministic
+        self.clock, self.pd_addresses = cluster.clock, cluster.pd_addresses
+        self.alarm = ""
         self.nodes = tuple(Node(name, node.role) for name, node in file.nodes.items())
         self._api = ScopedPdApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
         profile, self._pd, self.meter = None, None, None
@@ -60,8 +68,17 @@ class ClusterWithHosts:
     def _inventory_of(self, file: HostsFile, profile: ServerProfile | None) -> Inventory:
         return Inventory(file, self._path, profile)
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._cluster, name)
+    def run(self, main: Coroutine[Any, Any, T]) -> T:
+        """Run the coroutine as the cluster does."""
+        return self._cluster.run(main)
+
+    def store(self, client: str) -> Store:
+        """Return a new client of the cluster."""
+        return self._cluster.store(client)
+
+    def facilities(self) -> Facilities:
+        """Add the hosts, and a meter that names the stores as the file does."""
+        return replace(self._cluster.facilities(), meter=self.meter, hosts=self)
 
     def expect(self, needs: Collection[str], keys: tuple[bytes, bytes]) -> None:
         """Before ``start``, say which methods of ``Faults`` the run uses, and where its keys begin and end."""

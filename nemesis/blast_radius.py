@@ -6,10 +6,11 @@ The schedule is drawn as for any cluster, and then narrowed. Leaders move, so ea
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, Protocol
+from typing import Final
 
 from msgspec.structs import replace
 
+from quorumquake.cluster.facilities import UserHosts
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, require_names
 from quorumquake.harness.core.planned import PlannedFault
@@ -112,23 +113,13 @@ def _aim(fault: PlannedFault, file: HostsFile) -> PlannedFault:
     return replace(fault, plan={**plan, "on": "one", "nodes": [drawn[fault.id % len(drawn)]]})
 
 
-class Restrained(Protocol):
-    """A cluster with a hosts file."""
-
-    hosts_file: HostsFile
-
-    async def require_calm(self, targets: Sequence[str]) -> None:
-        """Raise an EnvironmentFailure unless all its servers run, and these can bear another fault."""
-        ...
-
-
-async def admit(kind: str, injection: Injection, cluster: Restrained) -> None:
+async def admit(kind: str, injection: Injection, hosts: UserHosts) -> None:
     """Let a lasting fault begin, and complete its targets.
 
     Raises:
         NotApplicable: the file does not allow these targets, or the cluster is degraded.
     """
-    file = cluster.hosts_file
+    file = hosts.hosts_file
     if is_own(kind):
         own = file.faults[kind.removeprefix(OWN)]
         injection.targets = list(own.stops or filter(None, [own.on]))
@@ -139,6 +130,6 @@ async def admit(kind: str, injection: Injection, cluster: Restrained) -> None:
     else:
         return
     try:
-        await cluster.require_calm(injection.targets)
+        await hosts.require_calm(injection.targets)
     except EnvironmentFailure as failure:
         raise NotApplicable(str(failure)) from None

@@ -11,11 +11,12 @@ import functools
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence
+from quorumquake.cluster.facilities import ClientProcesses, facilities_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
@@ -23,7 +24,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
-from quorumquake.nemesis.blast_radius import Restrained, admit
+from quorumquake.nemesis.blast_radius import admit
 from quorumquake.nemesis.effects import Dead, Effect, merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
 from quorumquake.nemesis.late_splits import LateSplits
@@ -31,7 +32,7 @@ from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.requests import answer
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
-from quorumquake.nemesis.situation import PD, TIKV, ClientProcesses, NotApplicable, Situation, Topology
+from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
 
 HEAL_ATTEMPTS: Final = 3
 PD_ELECTION_S: Final = 10.0
@@ -90,8 +91,8 @@ class NemesisClient:
         self._boundaries = set(self._topology.boundaries)
         self._journal = journal
         self._clients = clients
-        self._proxy = getattr(cluster, "proxy", None)
-        self._hosts = cast("Restrained", cluster) if hasattr(cluster, "hosts_file") else None
+        facilities = facilities_of(cluster)
+        self._proxy, self._hosts = facilities.proxy, facilities.hosts
         self.verified: Counter[str] = Counter()
         self._real = not cluster.deterministic
         self._timeout_factor = REAL_TIMEOUT_FACTOR if self._real else 1.0

@@ -15,13 +15,7 @@ import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.harness.history.run_folder import JournalEntry
-from quorumquake.nemesis.effects import (
-    DISKS,
-    Effect,
-    Resource,
-    reconcile,
-    timeout_s,
-)
+from quorumquake.nemesis.effects import DISKS, Effect, Resource, reconcile, timeout_s
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
 # Servers need network and disk to start. Clocks can be set only in running processes. Stores leave only if PD serves.

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults, Node
+from quorumquake.cluster.facilities import ClientProcesses
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.harness.core.replaced import Replaced
 
@@ -74,18 +75,6 @@ class Topology(msgspec.Struct, frozen=True):
             others=tuple(node for node in nodes if node.role not in {PD, TIKV}),
             zones={zone: tuple(node.name for node in nodes if node.zone == zone) for zone in zones},
         )
-
-
-class ClientProcesses(Protocol):
-    """The operating-system processes in which the workload's clients run."""
-
-    async def kill(self) -> Evidence:
-        """Kill one of them (SIGKILL) while it is busy, and start a replacement."""
-        ...
-
-    async def next_commit(self) -> object:
-        """Wait until a client sends a commit. Only needed if the clients connect through a proxy."""
-        ...
 
 
 class Restart(Protocol):

@@ -11,7 +11,6 @@ import msgspec
 from quorumquake.cluster.api.faults import (
     Clocks,
     Disks,
-    Evidence,
     Faults,
     Leaders,
     Membership,
@@ -21,7 +20,6 @@ from quorumquake.cluster.api.faults import (
 )
 from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.reach import Reach
 from quorumquake.harness.core.time import Clock
 from quorumquake.harness.history.server_exits import ServerExit
 
@@ -108,7 +106,7 @@ def ignore_step(what: str) -> None:
 
 
 class Cluster(Protocol):
-    """A cluster, together with the clock by which it runs."""
+    """A cluster, together with the clock by which it runs. ``cluster.facilities`` has what is optional."""
 
     @property
     def name(self) -> str:
@@ -275,37 +273,3 @@ class CombinedFaults:
     def region_leader(self, key: bytes) -> str | None:
         """Return the store that leads the region of ``key``."""
         return ask(key) if (ask := self.find("region_leader")) else None
-
-
-class Upgrades(Protocol):
-    """What a cluster can do whose nodes can be upgraded."""
-
-    async def obstacle(self) -> str:
-        """Return why no server may be stopped now; empty if the cluster is whole."""
-        ...
-
-    async def upgrade(self, name: str) -> Evidence:
-        """Upgrade a node, and wait until it serves. If it does not, ``why`` in the evidence says so."""
-        ...
-
-
-class Meter(Protocol):
-    """Counts what the servers do. A cluster that can do that has one as its attribute ``meter``.
-
-    Attributes:
-        every_s: the seconds between two readings; 0 if one at the end is enough.
-    """
-
-    every_s: float
-
-    async def begin(self) -> None:
-        """Count from now on."""
-        ...
-
-    async def read(self) -> Reach:
-        """Return the counts so far. It waits a few seconds at most."""
-        ...
-
-    async def close(self) -> None:
-        """Stop counting."""
-        ...

@@ -78,10 +78,7 @@ def share_sockets(nodes: Iterable[Machine]) -> bool:
 
 
 async def probe_links(
-    nodes: Mapping[str, Machine],
-    links: Collection[Link],
-    cut: Collection[Link],
-    cut_s: float = CUT_S,
+    nodes: Mapping[str, Machine], links: Collection[Link], cut: Collection[Link], cut_s: float = CUT_S
 ) -> dict[Link, LinkResult]:
     """Test all links at once.
 

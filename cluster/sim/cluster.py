@@ -21,6 +21,7 @@ from quorumquake.cluster.api import (
     ignore_step,
 )
 from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
@@ -109,6 +110,10 @@ class SimCluster:
         supported = dict.fromkeys(("loss", "delay", *ABILITIES), Capability(available=True))
         no_rules = Capability(available=False, reason="the simulated cluster has no placement rules")
         return self.faults.capabilities() | unsupported | supported | {PLACE_REPLICAS: no_rules}
+
+    def facilities(self) -> Facilities:
+        """Return what counts the events of the simulation, and what frees its memory."""
+        return Facilities(meter=self.meter, pruner=self.pruner, reached=self.reached)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Start all servers, with regions split at these keys; wait until PD and every region have a leader."""

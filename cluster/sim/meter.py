@@ -19,7 +19,7 @@ def count_long_values(batch: Batch) -> int:
 
 
 class SimMeter:
-    """Implements ``cluster.api.cluster.Meter``. It never waits."""
+    """Implements ``cluster.facilities.Meter``. It never waits."""
 
     every_s = 0.0
 

@@ -23,6 +23,7 @@ from urllib.parse import unquote
 import httpx
 
 from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import BROKEN, REFUSED, NoAnswer, Request, Response
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.cluster import SimCluster
@@ -54,6 +55,7 @@ class SimService:
     """
 
     can_be_killed = True
+    proxy: Proxy | None = None
 
     def __init__(self, path: str, cluster: SimCluster, streams: Streams) -> None:
         self._path = path

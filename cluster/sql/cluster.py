@@ -15,12 +15,13 @@ import msgspec
 from quorumquake.cluster import api
 from quorumquake.cluster.api import Capability, OnStep, ignore_step
 from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.facilities import Facilities, Session
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sql.claims import claims_of, name_server
 from quorumquake.cluster.sql.connection import DRIVERS, Connection, SqlError
 from quorumquake.cluster.sql.dialects import TABLE
 from quorumquake.cluster.sql.parameters import parameters_of
-from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session, SqlStore, connect, dialect_of, tcp_addresses
+from quorumquake.cluster.sql.store import NO_TIMESTAMPS, SqlStore, connect, dialect_of, tcp_addresses
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
@@ -99,6 +100,10 @@ class SqlCluster(ExternalCluster):
         lacking = {name: Capability(False, reason) for name, reason in _LACKING.items()}
         cuts = Capability(bool(tcp_addresses(self.session.url)), "the proxy needs a URL with a host")
         return {**super().capabilities(), **lacking, api.CUT_CONNECTIONS: cuts}
+
+    def facilities(self) -> Facilities:
+        """Return how the clients connect."""
+        return Facilities(proxy=self.proxy, session=self.session)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Create the table if it is missing, start the proxy, and try a write.

@@ -9,10 +9,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeVar
 
-import msgspec
-
 from quorumquake.cluster.api import LOGICAL_BITS, CommitMode, Locks, ReadFrom, Txn
 from quorumquake.cluster.api.errors import RefusedByServer, UnavailableBeforeCommit
+from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql import claims, mysql, postgresql
 from quorumquake.cluster.sql.connection import Connection, SqlError
@@ -33,27 +32,6 @@ _DIALECTS: Final[Mapping[str, type[Dialect]]] = {claims.POSTGRESQL: Postgresql, 
 def dialect_of(server: str) -> type[Dialect]:
     """Return the dialect of a server such as ``MariaDB 10.11.6``."""
     return _DIALECTS.get(claims.product_of(server), Mysql)
-
-
-class Session(msgspec.Struct, frozen=True):
-    """How the clients of a run use a database.
-
-    Attributes:
-        url: without the password.
-        server: product and version.
-        level: the isolation level.
-        compensates: the level permits lost updates, and the run makes up for it, as an application should. Writers
-            lock; a transaction that no row lock can protect gets a level that does.
-        reader: the URL for transactions that only read and may be behind; empty: there is none.
-        proxies: by URL, where to connect instead of each of its servers.
-    """
-
-    url: str
-    server: str
-    level: str
-    compensates: bool = False
-    reader: str = ""
-    proxies: dict[str, list[Address]] = {}
 
 
 class SqlStore:

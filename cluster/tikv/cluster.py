@@ -8,19 +8,12 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from quorumquake.cluster.api import (
-    ABILITIES,
-    KILL_CLIENT,
-    Capability,
-    CombinedFaults,
-    OnStep,
-    ignore_step,
-)
+from quorumquake.cluster.api import ABILITIES, KILL_CLIENT, Capability, CombinedFaults, OnStep, ignore_step
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.cluster import HostCluster
 from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.network import TryCommands
-from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
@@ -64,15 +57,10 @@ class TikvCluster(HostCluster):
         self.facts: dict[str, Any] = {}
         self._client = client
 
-    @property
-    def proxy(self) -> Proxy | None:
-        """Stands between the clients and the servers; None if no fault needs it."""
-        return self.client_links.proxy
-
-    @property
-    def routes(self) -> Sequence[str]:
-        """``SERVER=PROXY`` for each server that the clients reach through the proxy."""
-        return self.client_links.routes
+    def facilities(self) -> Facilities:
+        """Return the meter, and how the clients connect."""
+        links = self.client_links
+        return Facilities(meter=self.meter, proxy=links.proxy, routes=links.routes, names=self.access.names)
 
     def capabilities(self) -> Mapping[str, Capability]:
         """Add what PD and the client library can do."""

@@ -25,6 +25,7 @@ from quorumquake.cluster.api import (
     Store,
     ignore_step,
 )
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.access_check import check_access
@@ -89,6 +90,10 @@ class ExternalCluster:
             unsupported[CUT_OFF_CLIENTS] = Capability(available=False, reason="it needs --cluster docker")
         cuts = cut_capability(self._client, self.proxy)
         return unsupported | possible | {READ_REPLICAS: readable, CUT_CONNECTIONS: cuts}
+
+    def facilities(self) -> Facilities:
+        """Return the meter, and how the clients connect."""
+        return Facilities(meter=self.meter, proxy=self.proxy, routes=self.routes, names=self.access.names)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Ask PD for what ``describe`` returns. Whether the cluster serves, ``probe`` finds out.

@@ -119,19 +119,21 @@ class Layout(msgspec.Struct, frozen=True):
 
 
 def config_of(options: DockerOptions, role: str) -> bytes:
-    """The configuration file of a server: the user's, or else ours for small machines, and the deep settings.
+    """The configuration file of a server: the user's, or else ours for small machines, with the layers of the options.
 
     Raises:
         EnvironmentFailure: the user's file cannot be read.
-        UsageError: it is too large, or the deep settings cannot be laid over it.
+        UsageError: it is too large, or a layer cannot be laid over it.
     """
     content = _plain_config(options, role)
-    if role != "tikv" or not options.deep:
+    if role != "tikv" or not options.kv_layers:
         return content
     import tomlkit  # noqa: PLC0415 (slow, and only needed here)
 
-    below = parse_toml(content.decode("utf-8-sig", "replace"), options.kv_config)
-    return tomlkit.dumps(_laid_over(below, parse_toml(_own_config("tikv-deep").decode(), "tikv-deep"))).encode()
+    settings = parse_toml(content.decode("utf-8-sig", "replace"), options.kv_config)
+    for name in (f"tikv-{layer}" for layer in options.kv_layers):
+        settings = _laid_over(settings, parse_toml(_own_config(name).decode(), name))
+    return tomlkit.dumps(settings).encode()
 
 
 def _laid_over(below: Any, above: Any) -> Any:

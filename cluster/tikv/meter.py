@@ -92,7 +92,7 @@ class _Store:
 
 
 class StoreMeter:
-    """Implements ``cluster.api.cluster.Meter`` for the stores that PD lists.
+    """Implements ``cluster.facilities.Meter`` for the stores that PD lists.
 
     Args:
         open_api: returns a client of PD, which the meter closes.

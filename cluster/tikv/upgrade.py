@@ -72,7 +72,7 @@ class NodeUpgrades:
             "warning": refuse_downgrade(layout, self.tag, pairs),
         }
 
-    async def obstacle(self) -> str:
+    async def why_not_now(self) -> str:
         """Return why no server may be stopped now; empty if the cluster is whole."""
         try:
             if await self._api.leader() is None:
@@ -129,7 +129,7 @@ class NodeUpgrades:
         is_pd = node.host.role == "pd"
         if is_pd and not await until(lambda: self._api.has_loaded_regions(node.host_port), bool, LOADED_S):
             return f"{node.name} has not loaded the regions"
-        return await until(self.obstacle, lambda found: not found, WHOLE_S) or ""
+        return await until(self.why_not_now, lambda found: not found, WHOLE_S) or ""
 
     async def _await_leaders(self, node: Server, before: int) -> int:
         """Wait until a store leads two thirds as many regions as before, or no more return; return their number.

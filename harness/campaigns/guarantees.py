@@ -20,7 +20,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError, require_names,
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count, either, upper_first
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
-from quorumquake.harness.run.clusters import make_cluster, obstacle
+from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.plan import defaults_of, plan_run, spec_of, used_client
 from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.fault import Wording
@@ -58,7 +58,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     specs: dict[str, list[RunSpec]] = {}
     for each in chosen.values():
         specs[each.name] = list(_specs(each, common, typed.get("max-recovery")))
-        if reason := _obstacle(specs[each.name]):
+        if reason := _why_unsupported(specs[each.name]):
             specs[each.name], rows[each.name].verdict, rows[each.name].reason = [], NOT_APPLICABLE, reason
         for spec in specs[each.name] if common.keys() & {"upgrade-to", *ACCESS} else ():
             plan_run(spec)  # refuses a time limit that is too short, and a wrong certificate
@@ -132,9 +132,9 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
         yield dataclasses.replace(spec, nemesis=names, unnamed=(), extends=extends)  # the promise names its faults
 
 
-def _obstacle(specs: Sequence[RunSpec]) -> str:
+def _why_unsupported(specs: Sequence[RunSpec]) -> str:
     """Return a sentence on why the workloads of a promise cannot run on this cluster; empty if they can."""
-    reasons = (obstacle(workload_class(spec.workload), make_cluster(spec)) for spec in specs)
+    reasons = (why_unsupported(workload_class(spec.workload), make_cluster(spec)) for spec in specs)
     return next((f"{upper_first(reason)}." for reason in reasons if reason), "")
 
 

@@ -12,12 +12,12 @@ import msgspec
 
 from quorumquake.checkers.models import STRICT_SERIALIZABLE, together
 from quorumquake.checkers.stats import outcomes
+from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.sql.claims import claims_of, with_lag
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.cluster.sql.predicate_table import try_predicates
 from quorumquake.cluster.sql.predicates import Trial
-from quorumquake.cluster.sql.store import Session
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import ISOLATION, RUN, IsolationOptions
 from quorumquake.harness.core.errors import (

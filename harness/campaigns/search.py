@@ -15,6 +15,7 @@ import msgspec
 
 from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.evidence import merge
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, describe
@@ -100,7 +101,7 @@ def try_run(spec: RunSpec) -> Trial:
         first_finding(results) if found else "",
         operations=int((of_clients == INVOKE_CODE).sum()),
         unknown=int((of_clients == INFO_CODE).sum()),
-        reached=dict(plan.cluster.reached),
+        reached=dict(facilities_of(plan.cluster).reached),
     )
 
 

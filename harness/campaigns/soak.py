@@ -19,7 +19,7 @@ from quorumquake.harness.core.errors import ExitCode, UsageError, describe, wors
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import read_regular, write_whole
-from quorumquake.harness.run.clusters import make_cluster, obstacle
+from quorumquake.harness.run.clusters import make_cluster, why_unsupported
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis.registry import ALL
@@ -109,7 +109,7 @@ def _commit() -> str:
 def _searches() -> list[Search]:
     """Return for each workload that runs in the simulation what draws its runs."""
     cluster = make_cluster(make_spec("bank"))
-    possible = [name for name, workload in WORKLOADS.items() if not obstacle(workload, cluster)]
+    possible = [name for name, workload in WORKLOADS.items() if not why_unsupported(workload, cluster)]
     return [Search(make_spec(name, nemesis=ALL, seed=0), frozenset()) for name in possible]
 
 

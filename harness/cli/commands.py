@@ -10,6 +10,7 @@ from typing import Any
 
 from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.campaigns.seeds import run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
@@ -148,8 +149,8 @@ def _compare_with_recorded(recorded: Recorded, finished: Finished, spec: RunSpec
 def _carry_out(plan: Plan, form: str | None) -> Finished:
     spec = plan.spec
     faults = f"faults: {', '.join(spec.nemesis)}" if spec.nemesis else "no faults"
-    if spec.cluster_choice.in_kubernetes:
-        say(plan.cluster.whereabouts())
+    if kubernetes := facilities_of(plan.cluster).kubernetes:
+        say(kubernetes.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
     _name_skipped(plan)
     _forecast_memory(spec)

@@ -173,6 +173,11 @@ class DockerOptions:
     deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
     disks: bool = docker_option(False, FLAG, "A disk for each node, as the faults of disks need it.", off=False)
 
+    @property
+    def kv_layers(self) -> tuple[str, ...]:
+        """The names of the settings that lie over TiKV's configuration, the lowest first."""
+        return ("deep",) if self.deep else ()
+
 
 @dataclass(frozen=True, kw_only=True)
 class RunSpec:
@@ -371,7 +376,7 @@ class RunSpec:
     @property
     def releases(self) -> tuple[str, ...]:
         """The tags of the images that its servers run, in order; empty unless the run starts the servers."""
-        return tuple(filter(None, (self.docker.version, self.upgrade_to))) if self.docker else ()
+        return (self.docker.version, *filter(None, [self.upgrade_to])) if self.docker else ()
 
     @property
     def simulated(self) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.planned import LONG_RUN
@@ -29,7 +30,7 @@ class Pruning(Feature):
         return spec.simulated and spec.workload in WORKLOADS and spec.operations is None
 
     def join(self) -> bool:
-        self._pruner = getattr(self.run.cluster, "pruner", None)
+        self._pruner = facilities_of(self.run.cluster).pruner
         self._round_ops = max(ROUND_OPS, ROUND_OPS_PER_THREAD * self.spec.concurrency)
         self._invoked = 0
         self._ok = 0  # since the last round

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.cluster.api.cluster import Meter
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import UsageError, describe
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
@@ -32,7 +32,7 @@ class ReachWatch(Feature):
     @contextlib.asynccontextmanager
     async def beside(self) -> AsyncIterator[None]:
         run, folder = self.run, self.run.folder
-        meter: Meter | None = getattr(run.cluster, "meter", None)
+        meter = facilities_of(run.cluster).meter
         if meter is None or folder is None:
             yield
             return

@@ -5,10 +5,11 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from quorumquake.cluster.api import Capability, Cluster
 from quorumquake.cluster.api.zones import Zones
+from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.hosts.inventory.file import read_hosts
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import RemoteService, ServiceCluster
@@ -16,7 +17,7 @@ from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sql.claims import REPEATABLE_READ, level_claim
 from quorumquake.cluster.sql.cluster import SqlCluster, identify
-from quorumquake.cluster.sql.store import NO_TIMESTAMPS, Session
+from quorumquake.cluster.sql.store import NO_TIMESTAMPS
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import require_access
 from quorumquake.cluster.tikv.external import ExternalCluster
@@ -44,15 +45,10 @@ def make_cluster(spec: RunSpec) -> Cluster:
     if spec.bug is not None and spec.bug not in BUGS:
         raise unknown_name("bug", spec.bug, BUGS)
     proxy = Proxy() if {CONNECTION_CUT, CLIENT_PARTITION} & set(spec.nemesis) else None  # it costs time
-    if spec.target:
-        return _with_service(spec, proxy)
-    cluster = _cluster_of(spec, proxy)
-    if links := getattr(cluster, "client_links", None):  # TiKV on any hosts
-        links.proxy = proxy
-    return cluster
+    return _with_service(spec, proxy) if spec.target else _cluster_of(spec, proxy)
 
 
-def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Any:
+def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
     if spec.hosts and spec.cluster_choice.in_kubernetes:
         raise UsageError("on Kubernetes the nodes are found by their labels: omit --hosts")
     cluster = _without_hosts(spec, proxy)
@@ -77,7 +73,7 @@ def _without_hosts(spec: RunSpec, proxy: Proxy | None) -> Cluster:
             streams = Streams(spec.seed).below("cluster", *(["timing", spec.timing] if spec.timing else []))
             return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency, deep=spec.deep, zones=zones)
         case "docker":
-            return _in_docker(spec).in_zones(zones)
+            return _in_docker(spec, proxy, zones)
         case "k8s":
             return _in_kubernetes(spec, proxy)
         case "sql":
@@ -96,26 +92,27 @@ def _access_of(spec: RunSpec) -> Access:
     return access
 
 
-def _in_docker(spec: RunSpec) -> Any:
+def _in_docker(spec: RunSpec, proxy: Proxy | None, zones: Zones | None) -> Cluster:
     from quorumquake.cluster.tikv_in_docker import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
 
     if spec.docker is not None:
         disks = spec.docker.disks or any(name in OF_DISKS for name in spec.nemesis)
-        return DockerCluster.new(
-            dataclasses.replace(spec.docker, disks=disks), client=spec.client, upgrade_to=spec.upgrade_to
-        )
-    return DockerCluster.existing(spec.cluster_choice.place, spec.client)
+        cluster = DockerCluster.new(dataclasses.replace(spec.docker, disks=disks), "", spec.client, spec.releases[1:])
+    else:
+        cluster = DockerCluster.existing(spec.cluster_choice.place, spec.client)
+    cluster.client_links.proxy = proxy
+    return cluster.in_zones(zones)
 
 
-def _in_kubernetes(spec: RunSpec, proxy: Proxy | None) -> Any:
+def _in_kubernetes(spec: RunSpec, proxy: Proxy | None) -> Cluster:
     from quorumquake.cluster.tikv_in_kubernetes import KubernetesCluster  # noqa: PLC0415 (only needed here)
 
     if not spec.image:
-        raise UsageError(f"only a file names {spec.cluster}: give --image to allow a run there")
+        raise UsageError(f"{spec.cluster} comes from a file, not from --cluster: give --image to confirm a run there")
     return KubernetesCluster(spec, proxy)
 
 
-def _with_service(spec: RunSpec, proxy: Proxy | None) -> Any:
+def _with_service(spec: RunSpec, proxy: Proxy | None) -> Cluster:
     """Make the cluster together with the service above it. The proxy stands before the service."""
     if spec.uses_sql:
         raise UsageError("a service uses its SQL database by itself: omit --cluster if you give --target")
@@ -148,7 +145,7 @@ def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
     return tuple(OWN + name if name in own else name for name in names)
 
 
-def obstacle(workload: Workload | type[Workload], cluster: Cluster) -> str:
+def why_unsupported(workload: Workload | type[Workload], cluster: Cluster) -> str:
     """Return why a workload, or its class, cannot run on this cluster; empty if it can."""
     capabilities = cluster.capabilities()
     found = [capabilities.get(need, _NO_SERVICE) for need in traits_of(workload).needs]

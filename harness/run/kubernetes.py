@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.hosts.pods.job import RunJob
 from quorumquake.cluster.hosts.pods.rights import TO_START, require_rights
 from quorumquake.harness.config.options import RunSpec
@@ -57,7 +58,8 @@ def run_in_job(plan: Plan, folder: RunFolder, say: Callable[[str], None]) -> Non
 
 
 async def _carry_out(plan: Plan, order: Order, say: Callable[[str], None], stop: StopRequest) -> bytes:
-    cluster = plan.cluster
+    cluster = facilities_of(plan.cluster).kubernetes
+    assert cluster is not None
     job = RunJob(cluster.space, cluster.cluster_name)
     try:
         await require_rights(job.space, dict.fromkeys(TO_START, "a run"), "your user")

@@ -15,8 +15,9 @@ from functools import partial
 from typing import Any, Final
 
 from quorumquake.cluster.api import COLLECT_GARBAGE
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv import pipelining
-from quorumquake.cluster.tikv.access import PLAIN, Access
+from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
@@ -64,6 +65,7 @@ class LiveRun:
             folder,
             watcher,
         )
+        self._hosts = facilities_of(cluster).hosts
         self.interrupted = False
         self.failure: Exception | None = None
         self._stop = StopRequest(patient=not cluster.deterministic)
@@ -86,7 +88,7 @@ class LiveRun:
                 workload.keys(),
                 workload.split_keys(),
                 None if cluster.deterministic else self._journal,  # real faults outlive this process
-                clients=self._pool or getattr(cluster, "service", None),
+                clients=self._pool or facilities_of(cluster).service,
                 others=run.nemesis_ops,
             )
 
@@ -194,16 +196,16 @@ class LiveRun:
         await self._cluster.start(splits, step)
         pipelining.check_stores(self._spec, self._cluster.describe())
         step("starting the client processes")
-        if self._spec.uses_sql:
-            await pool.start((), session=self._cluster.session)
+        facilities = facilities_of(self._cluster)
+        if facilities.session:
+            await pool.start((), session=facilities.session)
         else:
-            routes = getattr(self._cluster, "routes", ())
-            access = replace(Access.of(self._spec), names=getattr(self._cluster, "access", PLAIN).names)
-            await pool.start(self._cluster.pd_addresses, routes=routes, access=access)
+            access = replace(Access.of(self._spec), names=facilities.names)
+            await pool.start(self._cluster.pd_addresses, routes=facilities.routes, access=access)
             step("connecting the clients")
             await pool.call("probe")
-            if occupy := getattr(self._cluster, "occupy", None):  # the first change of a cluster that is not ours
-                await occupy(splits, step)
+            if self._hosts is not None:  # the first change of a cluster that is not ours
+                await self._hosts.occupy(splits, step)
         step("writing the initial values")
         await pool.call("setup")
 
@@ -236,7 +238,7 @@ class LiveRun:
     @property
     def _alarm(self) -> str:
         """Why the run must end now, such as a danger for the cluster; empty if it need not."""
-        return getattr(self._cluster, "alarm", "") or self.run.alarm
+        return (self._hosts.alarm if self._hosts else "") or self.run.alarm
 
     def _should_stop(self) -> bool:
         if self._pool is None:  # without a sequencer, each entry is recorded at once

@@ -11,6 +11,8 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.models import require_known
+from quorumquake.cluster.api import Cluster
+from quorumquake.cluster.facilities import UserHosts, facilities_of
 from quorumquake.cluster.service import SERVICE
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.tikv import pipelining
@@ -34,7 +36,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import TRACEPARENT
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.catalogue import FEATURES
-from quorumquake.harness.run.clusters import faults_on_hosts, for_database, make_cluster, obstacle
+from quorumquake.harness.run.clusters import faults_on_hosts, for_database, make_cluster, why_unsupported
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.version import own_version
 from quorumquake.nemesis import short_runs
@@ -61,7 +63,7 @@ class Plan(msgspec.Struct):
 
     spec: RunSpec
     run_id: str
-    cluster: Any
+    cluster: Cluster
     workload: Workload
     selection: Selection
     schedule: Schedule
@@ -85,7 +87,7 @@ def plan_run(spec: RunSpec) -> Plan:
     if spec.uses_library:
         require_access(spec.client, Access.of(spec))
     cluster = make_cluster(spec)
-    if reason := obstacle(workload, cluster):
+    if reason := why_unsupported(workload, cluster):
         raise UsageError(f"the workload {spec.workload} cannot run here: {reason}")
     _require_models(spec, workload)
     if spec.uses_sql:
@@ -103,8 +105,8 @@ def plan_run(spec: RunSpec) -> Plan:
     selection = msgspec.structs.replace(selection, kinds=kinds) if spec.left_out else selection
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
     schedule = _schedule_of(spec, selection, topology, features.settings)
-    if spec.is_guest:
-        schedule = _on_hosts(spec, schedule, cluster, Keyspace(workload.name, run_id))
+    if hosts := facilities_of(cluster).hosts:
+        schedule = _on_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id))
     for feature in features.each:
         schedule = feature.wrap_schedule(schedule, topology)
     return Plan(spec, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id))
@@ -166,14 +168,14 @@ def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology, settin
     return complete_schedule(spec.faults, topology, spec.time_limit_ns)
 
 
-def _on_hosts(spec: RunSpec, schedule: Schedule, cluster: Any, keys: Keyspace) -> Schedule:
+def _on_hosts(spec: RunSpec, schedule: Schedule, hosts: UserHosts, keys: Keyspace) -> Schedule:
     """Keep the faults within what the hosts file allows, and tell the cluster what they will need."""
     if spec.faults is None:
-        schedule = narrow(schedule, cluster.hosts_file, spec.interval_ns)
+        schedule = narrow(schedule, hosts.hosts_file, spec.interval_ns)
     else:
-        require_allowed(schedule, cluster.hosts_file)
+        require_allowed(schedule, hosts.hosts_file)
     needs = {need for fault in schedule.faults for need in FAULTS[fault.kind].needs}
-    cluster.expect(needs, (keys.start, keys.end) if spec.uses_library else (b"", b""))
+    hosts.expect(needs, (keys.start, keys.end) if spec.uses_library else (b"", b""))
     return schedule
 
 

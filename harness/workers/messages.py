@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.cluster.sql.store import Session
+from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.config.options import RunSpec

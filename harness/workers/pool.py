@@ -20,7 +20,7 @@ import msgspec
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.errors import Unavailable
-from quorumquake.cluster.sql.store import Session
+from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
 from quorumquake.harness.core.errors import EnvironmentFailure

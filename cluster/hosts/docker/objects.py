@@ -118,13 +118,7 @@ def create_network(engine: Engine, name: str, subnet: str, options: bytes, owner
             f"the cluster {name!r} exists already: remove it with `quorumquake cluster down {name}`"
         )
     pool = docker.types.IPAMPool(subnet=subnet)
-    labels = {
-        CLUSTER: name,
-        PART: NETWORK_PART,
-        OPTIONS: options.decode(),
-        OWNER: owner,
-        STAYS: "yes" if stays else "",
-    }
+    labels = {CLUSTER: name, PART: NETWORK_PART, OPTIONS: options.decode(), OWNER: owner, STAYS: "yes" if stays else ""}
     try:
         engine.call_blocking(
             engine.api.create_network,

@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Final, cast
+from typing import Final
 
 import msgspec
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.api.cluster import Upgrades
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import NextOp, Wrapper, any_of, deferred, sequence, time_limit, until
@@ -58,7 +58,9 @@ class Upgrade(Feature):
 
     def join(self) -> bool:
         cluster = self.run.cluster
-        upgrades = cast("Upgrades", getattr(cluster, "upgrades", None))
+        upgrades = facilities_of(cluster).upgrades
+        if upgrades is None:
+            raise UsageError("--upgrade-to needs --cluster docker")
         self._upgrade = RollingUpgrade(Topology.of(cluster.nodes, (), ()), upgrades)
         self.run.nemesis_ops[UPGRADE] = lambda op: carry_out(
             op, self._upgrade.perform(op.value["node"], cluster.faults), _why_not

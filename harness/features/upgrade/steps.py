@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorumquake.cluster.api import Evidence, Faults
-from quorumquake.cluster.api.cluster import Upgrades
+from quorumquake.cluster.facilities import Upgrades
 from quorumquake.harness.core.generators import is_taken, later
 from quorumquake.harness.core.interfaces import PENDING, Context, Pending
 from quorumquake.harness.core.op import INFO, NEMESIS, UPGRADE, Op
@@ -53,7 +53,7 @@ class RollingUpgrade:
         await faults.look()
         if self.next_node(faults.pd_leader()) != node:
             raise NotApplicable(f"{node} leads PD just now, so another member comes first")
-        if reason := await self._upgrades.obstacle():
+        if reason := await self._upgrades.why_not_now():
             raise NotApplicable(reason)
         return [node], await self._upgrades.upgrade(node)
 

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import each as each_time
 from quorumquake.harness.core.generators import sequence
@@ -176,12 +177,12 @@ def test_a_run_that_is_too_short_is_refused():
 class Upgrades:
     """Replaces nodes at once."""
 
-    def __init__(self, obstacle="", why=""):
+    def __init__(self, busy="", why=""):
         self.upgraded: list[str] = []
-        self._obstacle, self._why = obstacle, why
+        self._busy, self._why = busy, why
 
-    async def obstacle(self) -> str:
-        return self._obstacle
+    async def why_not_now(self) -> str:
+        return self._busy
 
     async def upgrade(self, name: str) -> Evidence:
         self.upgraded.append(name)
@@ -190,7 +191,7 @@ class Upgrades:
 
 def upgradable(upgrades: Upgrades) -> IdleCluster:
     cluster = IdleCluster()
-    cluster.upgrades = upgrades
+    cluster.facilities = lambda: Facilities(upgrades=upgrades)
     cluster.faults.pd_leader = lambda: "pd1"
     return cluster
 
@@ -210,14 +211,14 @@ def test_the_history_says_which_node_was_replaced():
 
 
 @pytest.mark.parametrize(
-    ("obstacle", "node", "error"),
+    ("busy", "node", "error"),
     [
         ("kv2 must serve first", "pd2", "kv2 must serve first"),
         ("", "pd1", "pd1 leads PD just now, so another member comes first"),
     ],
 )
-def test_a_step_that_cannot_begin_changes_nothing(obstacle, node, error):
-    completion = upgrade(upgrades := Upgrades(obstacle), node)
+def test_a_step_that_cannot_begin_changes_nothing(busy, node, error):
+    completion = upgrade(upgrades := Upgrades(busy), node)
     assert upgrades.upgraded == completion.value["targets"] == []
     assert completion.error == error
 

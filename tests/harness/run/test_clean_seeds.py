@@ -11,11 +11,11 @@ import pytest
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.run.clusters import obstacle
+from quorumquake.harness.run.clusters import why_unsupported
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.support import properties
 
-NAMES = [name for name, each in WORKLOADS.items() if not obstacle(each, SimCluster(Streams(1)))]
+NAMES = [name for name, each in WORKLOADS.items() if not why_unsupported(each, SimCluster(Streams(1)))]
 TRANSACTIONAL = [name for name in NAMES if WORKLOADS[name].has_transactions]
 PROMISED = {
     name for each in GUARANTEES for name, _ in each.workloads

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.sql import claims, dialects, predicate_table
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.predicate_table import TABLE, try_predicates
 from quorumquake.cluster.sql.predicates import ANOMALIES, permits
-from quorumquake.cluster.sql.store import Session
 from quorumquake.harness.campaigns import isolation
 from quorumquake.harness.config.option_types import ISOLATION_LEVELS
 from quorumquake.reports.isolation import predicate_rows

@@ -9,7 +9,7 @@ import pytest
 
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.harness.history.faults import faults_of
-from quorumquake.harness.run.clusters import obstacle
+from quorumquake.harness.run.clusters import why_unsupported
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.conftest import checkers_pass
 from tests.support.forked import quorumquake
@@ -17,7 +17,7 @@ from tests.support.forked import quorumquake
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("workloads")]
 
 
-POSSIBLE = [name for name, each in WORKLOADS.items() if not obstacle(each, ExternalCluster("pd://127.0.0.1:1"))]
+POSSIBLE = [name for name, each in WORKLOADS.items() if not why_unsupported(each, ExternalCluster("pd://127.0.0.1:1"))]
 
 
 @pytest.mark.parametrize(

@@ -86,7 +86,7 @@ def test_the_certificate_of_a_store_must_have_its_name_and_not_its_address(autho
     async def main():
         async with serving(authority.issue("server", "127.0.0.1")) as port:
             cluster = cluster_at(f"pd://127.0.0.1:{port}", port, tmp_path, **tls(authority))
-            await access_check.check_access(cluster.pd_addresses, cluster.access)
+            await cluster.start(())
 
     with pytest.raises(EnvironmentFailure, match=r"the certificate of the store at tikv1:\d+ is not for tikv1"):
         asyncio.run(main())

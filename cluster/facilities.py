@@ -1,0 +1,170 @@
+"""What a cluster may offer a run in addition to the protocol ``Cluster``.
+
+Such a cluster has a method ``facilities()``. A run reads the result only through ``facilities_of``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Protocol
+
+import msgspec
+
+from quorumquake.cluster.api import Cluster, Evidence, OnStep
+
+if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
+    from quorumquake.cluster.hosts.inventory.file import HostsFile
+    from quorumquake.cluster.hosts.pods.api import Namespace
+    from quorumquake.cluster.proxy import Proxy
+    from quorumquake.harness.core.reach import Reach
+
+
+class Facilities(msgspec.Struct, frozen=True, kw_only=True):
+    """The optional parts of a cluster; by default it has none. ``routes`` and ``session`` are final after ``start``.
+
+    Attributes:
+        meter: counts what the servers do.
+        proxy: stands between the clients and the servers, or the service, if a fault needs it.
+        routes: ``SERVER=PROXY`` for each server that the clients reach through the proxy.
+        names: name and address of each server whose name this machine does not know.
+        session: how the clients use an SQL database.
+        service: the service above the cluster, whose process faults treat as a client.
+        upgrades: upgrades the nodes.
+        hosts: limits the faults, if the nodes belong to the user.
+        kubernetes: where a Job must carry out the run.
+        pruner: frees the memory of a long simulated run.
+        reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
+    """
+
+    meter: Meter | None = None
+    proxy: Proxy | None = None
+    routes: Sequence[str] = ()
+    names: tuple[tuple[str, str], ...] = ()
+    session: Session | None = None
+    service: ClientProcesses | None = None
+    upgrades: Upgrades | None = None
+    hosts: UserHosts | None = None
+    kubernetes: InKubernetes | None = None
+    pruner: Prunes | None = None
+    reached: Mapping[str, int] = {}
+
+
+def facilities_of(cluster: Cluster) -> Facilities:
+    """Return what a cluster offers now. Unlike ``isinstance``, this also sees through a user's ``__getattr__``."""
+    facilities: Callable[[], Facilities] = getattr(cluster, "facilities", Facilities)
+    return facilities()
+
+
+class Meter(Protocol):
+    """Counts what the servers do.
+
+    Attributes:
+        every_s: the seconds between two readings; 0 if one at the end is enough.
+    """
+
+    every_s: float
+
+    async def begin(self) -> None:
+        """Count from now on."""
+        ...
+
+    async def read(self) -> Reach:
+        """Return the counts so far. It waits a few seconds at most."""
+        ...
+
+    async def close(self) -> None:
+        """Stop counting."""
+        ...
+
+
+class Session(msgspec.Struct, frozen=True):
+    """How the clients of a run use an SQL database.
+
+    Attributes:
+        url: without the password.
+        server: product and version.
+        level: the isolation level.
+        compensates: the level permits lost updates, and the run makes up for it, as an application should. Writers
+            lock; a transaction that no row lock can protect gets a level that does.
+        reader: the URL for transactions that only read and may be behind; empty: there is none.
+        proxies: by URL, where to connect instead of each of its servers.
+    """
+
+    url: str
+    server: str
+    level: str
+    compensates: bool = False
+    reader: str = ""
+    proxies: dict[str, list[tuple[str, int]]] = {}
+
+
+class ClientProcesses(Protocol):
+    """The operating-system processes in which the workload's clients run."""
+
+    async def kill(self) -> Evidence:
+        """Kill one of them (SIGKILL) while it is busy, and start a replacement."""
+        ...
+
+    async def next_commit(self) -> object:
+        """Wait until a client sends a commit. Only needed if the clients connect through a proxy."""
+        ...
+
+
+class Upgrades(Protocol):
+    """Replaces the servers of nodes by those of another release."""
+
+    async def why_not_now(self) -> str:
+        """Return why no server may be stopped now; empty if the cluster is whole."""
+        ...
+
+    async def upgrade(self, name: str) -> Evidence:
+        """Upgrade a node, and wait until it serves. If it does not, ``why`` in the evidence says so."""
+        ...
+
+
+class Prunes(Protocol):
+    """See ``cluster.sim.cluster.Pruner``."""
+
+    def prune_versions(self, reach_ms: int) -> bool:
+        """Remove old versions; return False if that is not possible now."""
+        ...
+
+    def prune_clients(self) -> None:
+        """Remove closed clients."""
+        ...
+
+
+class UserHosts(Protocol):
+    """The nodes of a cluster that belongs to the user.
+
+    Attributes:
+        hosts_file: says which faults are allowed.
+        alarm: why the run must end now; else empty.
+    """
+
+    hosts_file: HostsFile
+    alarm: str
+
+    def expect(self, needs: Collection[str], keys: tuple[bytes, bytes]) -> None:
+        """Before ``start``, say which methods of ``Faults`` the run uses, and where its keys begin and end."""
+        ...
+
+    async def occupy(self, split_keys: Sequence[bytes], on_step: OnStep) -> None:
+        """Reserve the nodes, and give the run regions of its own. Call it when a client has read from the cluster."""
+        ...
+
+    async def require_calm(self, targets: Collection[str]) -> None:
+        """Raise an EnvironmentFailure unless all servers run, and these can bear another fault."""
+        ...
+
+
+class InKubernetes(Protocol):
+    """A cluster in the namespace ``space``. ``secret`` is the name of the client's secret and its path in the Job."""
+
+    space: Namespace
+    cluster_name: str
+    secret: tuple[str, str] | None
+
+    def whereabouts(self) -> str:
+        """Return the line that says what the run will touch."""
+        ...
