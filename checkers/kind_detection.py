@@ -11,7 +11,7 @@ from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.system.garbage import no_garbage_collection
+from quorumquake.harness.system.tuning import no_garbage_collection
 
 SAMPLE: Final = 500  # the kind is detected from so many operations, unless they fit several
 _SHAPES: Final = 50  # later operations that are looked at

@@ -12,10 +12,10 @@ import numpy as np
 
 from quorumquake.checkers.stats import clients_work
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
+from quorumquake.harness.core.op import find_lock
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE
-from quorumquake.harness.history.locks import find_lock
 
 STUCK_NS: Final = 45 * SECOND  # an operation ends after 20 s, and its locks expire 20 s later
 _NAMED: Final = 3

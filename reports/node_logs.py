@@ -18,7 +18,7 @@ import msgspec
 from quorumquake.harness.core.text import instant, period, printable
 from quorumquake.harness.core.time import SECOND, merge_spans
 from quorumquake.harness.history.faults import InjectedFault
-from quorumquake.harness.history.run_folder import RunFolder, open_regular, read_regular
+from quorumquake.harness.history.run_folder import RunFolder, open_regular, read_if_sound
 from quorumquake.reports.operations import OpView
 
 AROUND_NS: Final = SECOND  # before and after a moment
@@ -64,11 +64,9 @@ class NodeLogs:
     @staticmethod
     def open(folder: RunFolder) -> NodeLogs | None:
         """Find the logs; None if there are none, or if the start of the run is not known."""
-        try:
-            origin = msgspec.json.decode(read_regular(folder.origin), type=_Origin)
-            paths = sorted(folder.logs.glob("*.log"))
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        if (origin := read_if_sound(folder.origin, _Origin)) is None:
             return None
+        paths = sorted(folder.logs.glob("*.log"))
         # The folder may come from someone else: a link must not pull other files of this machine into the report.
         files = {path.stem: path for path in paths if path.is_file() and not path.is_symlink()}
         return NodeLogs(dict(list(files.items())[:_NODES]), origin.epoch_ns) if files else None

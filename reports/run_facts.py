@@ -6,14 +6,11 @@ import datetime as dt
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 from typing import Any, Final
-
-import msgspec
 
 from quorumquake.harness.core.text import count, listed
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.run_folder import RunFolder, read_regular
+from quorumquake.harness.history.run_folder import RunFolder, read_if_sound
 
 DATE: Final = "date"
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z")  # begins the name of a run folder
@@ -21,7 +18,7 @@ _STAMP: Final = re.compile(r"\d{8}T\d{6}Z")  # begins the name of a run folder
 
 def run_facts(folder: RunFolder) -> dict[str, str]:
     """Return the facts by name. What the folder does not have is left out."""
-    spec = _read(folder.spec)
+    spec = read_if_sound(folder.spec, dict[str, Any]) or {}
     about, versions = _table(spec.get("description")), _table(spec.get("versions"))
     simulated = about.get("kind") == "simulated"
     stores = _store_versions(about.get("stores"))
@@ -58,7 +55,8 @@ def _date(folder: RunFolder) -> str:
         if match := _STAMP.match(folder.path.resolve().name):
             began = dt.datetime.strptime(match[0], "%Y%m%dT%H%M%S%z")
         else:
-            began = dt.datetime.fromtimestamp(_read(folder.origin)["epoch_ns"] // SECOND, dt.UTC)
+            origin = read_if_sound(folder.origin, dict[str, Any]) or {}
+            began = dt.datetime.fromtimestamp(origin["epoch_ns"] // SECOND, dt.UTC)
     except (LookupError, TypeError, ValueError, OverflowError, OSError):
         return ""
     return f"{began:%Y-%m-%d %H:%M} UTC"
@@ -87,13 +85,6 @@ def _store_versions(stores: Any) -> list[str]:
         return [str(version) for version in stores.values()]
     each = stores if isinstance(stores, list) else []
     return [str(store.get("version", "")) if isinstance(store, Mapping) else "" for store in each]
-
-
-def _read(path: Path) -> dict[str, Any]:
-    try:
-        return msgspec.json.decode(read_regular(path), type=dict[str, Any])
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
-        return {}
 
 
 def _table(value: Any) -> Mapping[str, Any]:

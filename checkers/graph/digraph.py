@@ -16,7 +16,7 @@ import numpy as np
 from quorumquake.checkers.arrays import first_of_each
 from quorumquake.checkers.graph.dsg import NOTHING, Edges, joined
 from quorumquake.harness.core.arrays import Integers, Ints, Mask
-from quorumquake.harness.system.garbage import no_garbage_collection
+from quorumquake.harness.system.tuning import no_garbage_collection
 
 if TYPE_CHECKING:
     import networkx as nx

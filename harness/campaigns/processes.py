@@ -24,8 +24,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any, Final, TypeVar
 
-from quorumquake.harness.system.children import Child
-from quorumquake.harness.system.frames import Frames, frame
+from quorumquake.harness.system.children import Child, Frames, frame
 from quorumquake.harness.system.signals import STOPPING, handle_signals
 from quorumquake.reports.console import say
 

@@ -22,8 +22,7 @@ from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.feature import Features, names_of, sections_of
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.run_folder import REPORT, RunFolder
-from quorumquake.harness.system.children import Child, die_with_parent
-from quorumquake.harness.system.frames import Frames, frame
+from quorumquake.harness.system.children import Child, Frames, die_with_parent, frame
 from quorumquake.reports.epoch_words import REPORTED
 from quorumquake.reports.wording import first_finding
 

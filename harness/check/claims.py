@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
-from quorumquake.cluster.sql.claims import REPEATABLE_READ, WITH_LOCKS, level_claim, with_lag
-from quorumquake.cluster.sql.store import dialect_of
+from quorumquake.cluster.sql.claims import REPEATABLE_READ, TIDB, WITH_LOCKS, level_claim, product_of, with_lag
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.workloads.parts.registry import traits_of
@@ -12,7 +11,7 @@ from quorumquake.workloads.parts.registry import traits_of
 
 def has_tikv_transactions(spec: RunSpec) -> bool:
     """Return whether the transactions of an SQL run have the modes of TiKV, and keep what its timestamps promise."""
-    return dialect_of(spec.server).has_timestamps and spec.isolation == REPEATABLE_READ and not spec.reader
+    return product_of(spec.server) == TIDB and spec.isolation == REPEATABLE_READ and not spec.reader
 
 
 def claim_of(spec: RunSpec, workload: Workload) -> str:

@@ -14,7 +14,7 @@ from quorumquake.harness.config.options import UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.traces import TRACE_SEED
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.history.run_folder import RunFolder, read_regular
+from quorumquake.harness.history.run_folder import RunFolder, read_if_sound, read_regular
 from quorumquake.harness.system.version import own_version
 from quorumquake.workloads.parts.registry import source_folder, use_source_folder
 
@@ -50,18 +50,12 @@ def _refuse_newer(content: Mapping[str, Any], path: Path) -> None:
 
 def read_description(folder: RunFolder) -> Any:
     """Read what the cluster of a run has said of itself; None if the spec is missing or damaged."""
-    try:
-        return msgspec.json.decode(read_regular(folder.spec), type=dict[str, Any]).get("description")
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
-        return None
+    return (read_if_sound(folder.spec, dict[str, Any]) or {}).get("description")
 
 
 def read_results(folder: RunFolder) -> Results:
     """Read the results of a run. If they are missing, damaged or in a newer format, the run counts as not judged."""
-    try:
-        results = msgspec.json.decode(read_regular(folder.results), type=Results)
-    except (OSError, msgspec.MsgspecError):
-        return Results()
+    results = read_if_sound(folder.results, Results) or Results()
     return results if results.schema_version <= Results().schema_version else Results()
 
 

@@ -34,9 +34,9 @@ from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, lon
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.system.allocator import keep_freed_memory
 from quorumquake.harness.system.memory import Memory
 from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
+from quorumquake.harness.system.tuning import keep_freed_memory
 from quorumquake.reports.console import say, show
 from quorumquake.reports.leaders import read_leaders
 from quorumquake.reports.statistics import overview

@@ -99,16 +99,6 @@ class _Deferred:
             self._made.update(op)
 
 
-def until(generator: Generator, holds: Callable[[], bool], every_ns: int) -> Generator:
-    """Stop as soon as a condition holds that is too slow for ``unless``, so that it is checked only now and then."""
-    return _Until(generator, holds, every_ns)
-
-
-def observed(generator: Generator, observe: Callable[[Op], None]) -> Generator:
-    """Pass each invocation and completion to ``observe`` before the generator gets it."""
-    return _Observed(generator, observe)
-
-
 def deferred(make: Callable[[], Generator]) -> Generator:
     """Call ``make`` for the first operation, when the phases before are over, and go on with what it returns."""
     return _Deferred(make)
@@ -210,6 +200,35 @@ def time_limit(generator: Generator, duration: int) -> Generator:
 def unless(generator: Generator, is_over: Callable[[], bool]) -> Generator:
     """Stop as soon as a condition holds. Open operations can finish."""
     return Modified(generator, lambda ctx: None if is_over() else generator.next(ctx))
+
+
+def until(generator: Generator, holds: Callable[[], bool], every_ns: int) -> Generator:
+    """Do the same for a condition that takes long, so that it is checked only now and then."""
+    due: int | None = None
+    is_over = False
+
+    def next_op(ctx: Context) -> NextOp:
+        nonlocal due, is_over
+        if not is_over and (due is None or ctx.time >= due):
+            is_over, due = due is not None and holds(), ctx.time + every_ns
+        return None if is_over else generator.next(ctx)
+
+    return Modified(generator, next_op)
+
+
+class _Observed(Modified):
+    def __init__(self, inner: Generator, observe: Callable[[Op], None]) -> None:
+        super().__init__(inner, inner.next)
+        self._observe = observe
+
+    def update(self, op: Op) -> None:
+        self._observe(op)
+        self.inner.update(op)
+
+
+def observed(generator: Generator, observe: Callable[[Op], None]) -> Generator:
+    """Pass each invocation and completion to ``observe`` before the generator gets it."""
+    return _Observed(generator, observe)
 
 
 def stagger(generator: Generator, interval: int, name: str = "stagger") -> Generator:
@@ -461,30 +480,3 @@ def mix(*generators: Generator, name: str = "mix") -> Generator:
     Each process has random numbers of its own, so they do not depend on the timing of other processes.
     """
     return _Mix(generators, name)
-
-
-class _Observed(Wrapper):
-    def __init__(self, inner: Generator, observe: Callable[[Op], None]) -> None:
-        super().__init__(inner)
-        self.next = inner.next
-        self._observe = observe
-
-    def update(self, op: Op) -> None:
-        self._observe(op)
-        self.inner.update(op)
-
-
-class _Until(Wrapper):
-    def __init__(self, inner: Generator, holds: Callable[[], bool], every_ns: int) -> None:
-        super().__init__(inner)
-        self._holds, self._every_ns = holds, every_ns
-        self._next_check: int | None = None
-        self._over = False
-
-    def next(self, ctx: Context) -> NextOp:
-        if self._next_check is None:
-            self._next_check = ctx.time + self._every_ns
-        if not self._over and ctx.time >= self._next_check:
-            self._over = self._holds()
-            self._next_check = ctx.time + self._every_ns
-        return None if self._over else self.inner.next(ctx)

@@ -17,7 +17,9 @@ from quorumquake.harness.check.memory_estimate import (
     OFF,
     SIMULATED,
     SMALL,
+    Extent,
     budget,
+    extent_of,
     needs,
     outlook,
     overhead,
@@ -33,7 +35,6 @@ from quorumquake.harness.core.text import size
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Feature, Phase
 from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
-from quorumquake.harness.history.extent import Extent, extent_of
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.memory import Memory, Room, resident

@@ -29,7 +29,7 @@ from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet
 from quorumquake.harness.history.importers.text_log import TextLog
 from quorumquake.harness.history.run_folder import HISTORY
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.system.garbage import no_garbage_collection
+from quorumquake.harness.system.tuning import no_garbage_collection
 
 _SAMPLE: Final = 1 << 16  # bytes from which the format is detected
 

@@ -15,7 +15,7 @@ import shutil
 import stat
 import time
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, TypeVar
 
 import msgspec
 
@@ -41,6 +41,9 @@ REPORT = "report.html"
 LATEST = "latest"
 EPOCHS = "epochs"
 
+T = TypeVar("T")
+
+_DAMAGED = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
 _DEPTH = 3  # folders below a run folder in which ``RunFolder.open`` finds it
 
 
@@ -188,6 +191,27 @@ def read_regular(path: Path) -> bytes:
     if is_too_deep(content, RECORD_NESTING.most):
         raise UsageError(f"{path} is nested more deeply than {RECORD_NESTING}")
     return content
+
+
+def read_json(path: Path, type_: type[T], what: str) -> T | None:
+    """Return the content of a file that quorumquake has written; None if there is no such file.
+
+    Raises:
+        UsageError: it is not ``what``, such as ``a list of server exits``.
+    """
+    try:
+        return msgspec.json.decode(read_regular(path), type=type_)
+    except FileNotFoundError:
+        return None
+    except _DAMAGED as error:
+        raise UsageError(f"{path} is not {what}: {error}") from None
+
+
+def read_if_sound(path: Path, type_: type[T]) -> T | None:
+    """Do the same for a file that the caller can do without: None also if it is damaged. See ``read_regular``."""
+    with contextlib.suppress(*_DAMAGED):
+        return msgspec.json.decode(read_regular(path), type=type_)
+    return None
 
 
 def is_in_run(file: Path) -> bool:

@@ -9,10 +9,9 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.known import without_numbers
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.run_folder import read_regular
+from quorumquake.harness.history.run_folder import read_json
 
 # A crash is a failure of the server itself: a panic, or a signal such as SIGSEGV. Anything else may have other reasons.
 # "unwatched" is no exit: the harness could not watch the servers from this time on, so a crash may be missing.
@@ -198,9 +197,4 @@ def read_exits(path: Path) -> list[ServerExit] | None:
     Raises:
         UsageError: the file is damaged. Ignoring it could hide a crash.
     """
-    try:
-        return msgspec.json.decode(read_regular(path), type=list[ServerExit])
-    except FileNotFoundError:
-        return None
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise UsageError(f"{path} is not a list of server exits: {error}") from None
+    return read_json(path, list[ServerExit], "a list of server exits")

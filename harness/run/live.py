@@ -35,8 +35,8 @@ from quorumquake.harness.run.phases import all_phases
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.run.tasks import beside, warn_of_lost_errors
-from quorumquake.harness.system.batch_scheduling import batch_scheduling
 from quorumquake.harness.system.signals import StopRequest
+from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
 from quorumquake.nemesis.client import NemesisClient

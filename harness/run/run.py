@@ -24,7 +24,7 @@ from quorumquake.harness.run.live import LiveRun
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.harness.run.stored import check_of, write_report
-from quorumquake.harness.system.garbage import no_garbage_collection
+from quorumquake.harness.system.tuning import no_garbage_collection
 
 
 class Finished(msgspec.Struct):

@@ -11,13 +11,12 @@ import json
 import os
 import signal
 import socket
+import struct
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
-
-from quorumquake.harness.system.frames import Frames
 
 _PROGRAM: Final = """\
 import json, sys
@@ -124,3 +123,31 @@ def die_with_parent(parent: int) -> None:
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != parent:  # the parent ended before the call
         os._exit(1)
+
+
+# Messages in a stream of bytes: each frame is a length of four bytes (big-endian) and the message.
+
+_LENGTH: Final = struct.Struct(">I")
+
+
+def frame(message: bytes) -> bytes:
+    """Return the message with its length in front."""
+    return _LENGTH.pack(len(message)) + message
+
+
+class Frames:
+    """Splits a stream of bytes into messages."""
+
+    def __init__(self) -> None:
+        self._buffer = bytearray()
+
+    def feed(self, data: bytes) -> Iterator[bytearray]:
+        """Yield the messages that are complete now."""
+        buffer = self._buffer
+        buffer += data
+        while len(buffer) >= _LENGTH.size:
+            end = _LENGTH.size + _LENGTH.unpack_from(buffer)[0]
+            if end > len(buffer):
+                return
+            yield buffer[_LENGTH.size : end]
+            del buffer[:end]

@@ -20,8 +20,7 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
-from quorumquake.harness.system.children import Child
-from quorumquake.harness.system.frames import frame
+from quorumquake.harness.system.children import Child, frame
 from quorumquake.harness.system.memory import Memory, resident
 
 PATIENCE: Final = 5  # a child may take this many times its CPU time, because the machine may be busy

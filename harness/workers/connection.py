@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, cast
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INFO, Op, TimedOp
 from quorumquake.harness.system.aio import shield
-from quorumquake.harness.system.frames import Frames, frame
+from quorumquake.harness.system.children import Frames, frame
 from quorumquake.harness.workers import messages
 
 if TYPE_CHECKING:

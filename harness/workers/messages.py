@@ -1,6 +1,6 @@
 """The messages between the harness and its client processes: msgpack over a socket pair.
 
-A frame (``harness.system.frames``) holds a list of messages. Both sides send everything that is ready in one frame,
+A frame (``harness.system.children``) holds a list of messages. Both sides send everything that is ready in one frame,
 because each wake-up of a process takes CPU time from the cluster under test. Times are in nanoseconds of
 CLOCK_MONOTONIC, which all processes of a machine share.
 """

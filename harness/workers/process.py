@@ -34,7 +34,7 @@ from quorumquake.harness.core.op import Op, TimedOp
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.feature import Feature, Features, wrapped_store
-from quorumquake.harness.system.frames import Frames, frame
+from quorumquake.harness.system.children import Frames, frame
 from quorumquake.harness.workers import messages
 
 HEARTBEAT_S: Final = 0.04  # between two reports while operations are running

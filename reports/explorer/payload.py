@@ -19,7 +19,7 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
-from quorumquake.harness.system.garbage import no_garbage_collection
+from quorumquake.harness.system.tuning import no_garbage_collection
 from quorumquake.reports.explorer.accesses import Accesses, Call, stores_of
 from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, OperationBlocks, pack, pack_logs, pack_versions
 from quorumquake.reports.explorer.scene import Scene, Selection, find_invocations, select_operations

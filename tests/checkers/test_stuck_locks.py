@@ -6,10 +6,9 @@ import pytest
 
 from quorumquake.checkers.stuck_locks import StuckLocks
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import FAIL, INVOKE, Op
+from quorumquake.harness.core.op import FAIL, INVOKE, Op, lock_held
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.locks import lock_held
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.stored import judge
 from quorumquake.workloads.parts.registry import make_workload

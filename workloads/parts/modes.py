@@ -7,8 +7,6 @@ from typing import Any, Final, get_args
 import msgspec
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
-from quorumquake.cluster.tikv.clients.library import reads_replicas
-from quorumquake.cluster.tikv.pipelining import PIPELINED
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.rng import Stream
@@ -42,11 +40,11 @@ class Modes(msgspec.Struct, frozen=True):
     def of(spec: RunSpec, usual_locks: str = PLAIN["locks"]) -> Modes:
         """Return the modes that a run asks for; ``usual_locks`` is how the workload locks otherwise."""
         return Modes(
-            _chosen(spec.locks or ("optimistic" if spec.commit == PIPELINED else usual_locks), get_args(Locks)),
+            _chosen(spec.locks or ("optimistic" if spec.commit == "pipelined" else usual_locks), get_args(Locks)),
             _chosen(spec.commit, MIXED_COMMITS),
             _chosen("follower" if spec.reader else spec.read_from, get_args(ReadFrom)),
             round(spec.staleness_s * 1000),
-            not spec.simulated and reads_replicas(spec.client),
+            not spec.simulated and spec.client == "client-go",
             bool(spec.reader),
             varies=spec.uses_sql and not spec.steady,
         )

@@ -116,11 +116,6 @@ def abilities(library: str) -> dict[str, Capability]:
     }
 
 
-def reads_replicas(library: str) -> bool:
-    """Return whether the clients implement ``ReadsReplicas``."""
-    return library == CLIENT_GO
-
-
 def describe_library(library: str) -> str:
     """Return name and version."""
     version = build.client_version() if library == CLIENT_GO else tikv_client.client_version()

@@ -40,8 +40,8 @@ from quorumquake.cluster.api.errors import (
     WriteConflict,
 )
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.op import lock_held
 from quorumquake.harness.core.replaced import replaces
-from quorumquake.harness.history.locks import lock_held
 from quorumquake.harness.system.aio import shield
 from quorumquake.harness.system.install_hint import install_hint
 

@@ -22,8 +22,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.feature import Feature, Observer, Phase
 from quorumquake.harness.features.epochs.chain import Chain, Epoch
-from quorumquake.harness.features.epochs.rereads import Rereads
-from quorumquake.harness.features.epochs.upkeep import wait_until
+from quorumquake.harness.features.epochs.upkeep import Rereads, wait_until
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.epoch_recorder import EpochRecorder
 from quorumquake.workloads.parts.epochs import InEpochs

@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
+import gzip
 import math
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from quorumquake.harness.core.generators import Modified, NextOp, each, is_taken, later
+import msgspec
+
+from quorumquake.checkers.evidence import FoundAnomalies
+from quorumquake.checkers.old_data import LastState, OldEpoch
+from quorumquake.harness.check.parts import read_state
+from quorumquake.harness.core.generators import Modified, NextOp, each, is_taken, later, sequence
 from quorumquake.harness.core.interfaces import PENDING, Context, Generator
-from quorumquake.harness.core.op import EPOCH, INVOKE, OK, Op
-from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.harness.core.op import AGAIN, EPOCH, FINAL, INVOKE, OK, READ, Op
+from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.time import MILLISECOND, SECOND
+from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.history.epoch_folder import EpochFolder
+from quorumquake.harness.history.run_folder import RunFolder
 
 RETRY_NS: Final = 500 * MILLISECOND
 POLL_NS: Final = 50 * MILLISECOND
@@ -85,3 +96,65 @@ def sooner(one: NextOp, other: NextOp) -> NextOp:
     """Join two answers without an operation for now: the earlier hint, or else ``PENDING`` if either is."""
     hints = [answer for answer in (one, other) if isinstance(answer, Op)]
     return min(hints, key=lambda hint: hint.time) if hints else one or other
+
+
+# A sample of the closed epochs is read again, during a long run and at its end. The first epoch is always in it.
+
+ROUNDS: Final = 200  # in a run, if it has as many borders
+EVERY_NS: Final = 300 * SECOND  # at least
+OTHERS: Final = 2  # epochs in a round beside the first one
+AT_END: Final = 100  # epochs beside the first one
+READS: Final = 8  # of the closing reads of an epoch are repeated
+READS_OF_FIRST: Final = 64  # the same for the first epoch at the end
+
+
+class Rereads:
+    """Keeps the last states on disk, draws the samples, and notices a change at once. The verdict comes later."""
+
+    def __init__(self, folder: RunFolder, limit_ns: int) -> None:
+        self._folder = folder
+        self._every_ns = min(limit_ns // ROUNDS, EVERY_NS)
+        self._due_ns = 0
+        self._closed: list[int] = []
+        self._cached: tuple[int, LastState | None] = (-1, None)
+
+    def keep(self, number: int, state: LastState) -> None:
+        """Take a closed epoch. If the disk is full, it is not read again."""
+        with suppress(OSError):
+            content = gzip.compress(msgspec.json.encode(state), compresslevel=1, mtime=0)
+            EpochFolder(self._folder, number).state.write_bytes(content)  # no sync, for which the load would wait
+            self._closed.append(number)
+
+    def at_border(self, ctx: Context) -> Generator:
+        """Return a round if it is time for one. Each read has one attempt."""
+        if ctx.time < self._due_ns or not self._closed:
+            return sequence()
+        self._due_ns = ctx.time + self._every_ns
+        draw = ctx.streams("rereads", ctx.time)
+        others = [number for number in self._closed if number]
+        chosen = [0, *draw.sample(others, min(OTHERS, len(others)))]
+        return UntilOk(self._reads(((number, READS) for number in chosen), draw, {FINAL: False}), attempts=1)
+
+    def at_end(self, ctx: Context) -> Generator:
+        """Return the last round, with epochs from all times of the run. Each read is repeated until it succeeds."""
+        others = sorted(number for number in self._closed if number)
+        chosen = [(number, READS) for number in others[:: -(-len(others) // AT_END) or 1]]
+        return UntilOk(self._reads([(0, READS_OF_FIRST), *chosen], ctx.streams("rereads"), {FINAL: True}))
+
+    def _reads(self, epochs: Iterable[tuple[int, int]], draw: Stream, marks: dict[str, bool]) -> Iterator[Task]:
+        for number, most in epochs:
+            reads = state.reads if (state := self._state(number)) else []
+            for part in sorted(draw.sample(range(len(reads)), min(most, len(reads)))):
+                yield Task(READ, lambda value=reads[part][0]: value, {EPOCH: number, AGAIN: part, **marks})
+
+    def _state(self, number: int) -> LastState | None:
+        if self._cached[0] != number or self._cached[1] is None:
+            self._cached = number, read_state(EpochFolder(self._folder, number))
+        return self._cached[1]
+
+    def compare(self, read: Op) -> Anomaly | None:
+        """Return the anomaly that the completion of a successful read shows by itself, if any."""
+        found = FoundAnomalies()
+        if state := self._state(read.epoch):
+            OldEpoch(read.epoch, state).compare(read, read.index, found)
+        return next(iter(found.anomalies), None)

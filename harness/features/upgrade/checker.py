@@ -6,8 +6,9 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.upgrade_steps import UPGRADE, upgrade_steps
+from quorumquake.checkers.upgrade_steps import upgrade_steps
 from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.verdict import Anomaly, Verdict
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History

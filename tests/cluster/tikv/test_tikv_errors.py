@@ -22,7 +22,7 @@ from quorumquake.cluster.tikv.clients.tikv_client import (
     error_of_commit,
     shorten,
 )
-from quorumquake.harness.history.locks import find_lock
+from quorumquake.harness.core.op import find_lock
 
 _REST = (
     "deadlock: None, commit_ts_expired: None, txn_not_found: None, commit_ts_too_large: None, assertion_failed: None"

@@ -20,7 +20,7 @@ def imported_by(*arguments, code=0):
     command = [sys.executable, "-X", "importtime", "-m", "quorumquake", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == code
-    return set(re.findall(r"^import time:.*\| +(\w+)", done.stderr, re.MULTILINE))
+    return set(re.findall(r"^import time:.*\| +([\w.]+)", done.stderr, re.MULTILINE))
 
 
 @pytest.mark.parametrize("option", ["--version", "--help"])
@@ -40,6 +40,7 @@ def test_a_small_check_imports_nothing_heavy(tmp_path, kind):
     file.write_text("\n".join(lines) + "\n")
     found = imported_by("check", str(file), "--kind", kind)
     assert "numpy" in found
+    assert "quorumquake.cluster" not in found
     assert found & HEAVY == (set() if kind == "register" else {"networkx"})
 
 
@@ -54,3 +55,12 @@ def test_a_small_check_explains_its_anomalies_without_scipy(tmp_path):
     file = tmp_path / "history.jsonl"
     file.write_text("".join(json.dumps({"index": at, "time": at, **each}) + "\n" for at, each in enumerate(entries)))
     assert imported_by("check", str(file), "--model", "transactional-causal", code=1) & HEAVY == {"networkx"}
+
+
+@pytest.mark.long
+def test_the_check_of_a_run_imports_no_cluster_and_no_client(tmp_path):
+    imported_by("run", "bank", "--seed", "1", "--nemesis", "none", "--time-limit", "3", "--out", str(tmp_path))
+    found = imported_by("check", str(tmp_path / "latest"))
+    assert "quorumquake.harness.features.catalogue" in found
+    rooms = ("sim", "tikv", "linux", "sql.cluster", "sql.store", "hosts.cluster", "hosts.docker", "service")
+    assert not found & {"docker", "tikv_client", *(f"quorumquake.cluster.{room}" for room in rooms)}

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 
-from quorumquake.harness.system.batch_scheduling import batch_scheduling
+from quorumquake.harness.system.tuning import batch_scheduling
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="a policy of Linux")
 

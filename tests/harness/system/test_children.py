@@ -5,8 +5,7 @@ import signal
 
 import pytest
 
-from quorumquake.harness.system.children import Child
-from quorumquake.harness.system.frames import frame
+from quorumquake.harness.system.children import Child, frame
 
 
 def all_messages(child):

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 
 from quorumquake.harness.check import memory_estimate
-from quorumquake.harness.check.memory_estimate import REPORT, need_of_conversion, need_of_file
+from quorumquake.harness.check.memory_estimate import REPORT, extent_of, need_of_conversion, need_of_file
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import Op
@@ -23,7 +23,6 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.features import resources
 from quorumquake.harness.features.resources import MemoryWatch
 from quorumquake.harness.history.edn_writer import edn_line
-from quorumquake.harness.history.extent import extent_of
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.stored import features_of

@@ -21,7 +21,7 @@ from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op, Tim
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.history.recorder import Recorder
-from quorumquake.harness.system.frames import frame
+from quorumquake.harness.system.children import frame
 from quorumquake.harness.workers import connection as connection_module
 from quorumquake.harness.workers.connection import Connection
 from quorumquake.harness.workers.messages import (

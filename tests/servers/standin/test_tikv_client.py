@@ -15,7 +15,7 @@ import pytest
 from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.tikv.clients.tikv_client import TikvStore
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.history.locks import find_lock
+from quorumquake.harness.core.op import find_lock
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("tikv-client"), pytest.mark.tikv_client]
 

@@ -18,7 +18,7 @@ import msgspec
 from quorumquake.cluster.api import ReadSource
 from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.harness.system.frames import Frames, frame
+from quorumquake.harness.system.children import Frames, frame
 
 # The operations of a request.
 BEGIN, GET, BATCH_GET, SCAN, LOCK, COMMIT, ROLLBACK, TIMESTAMP, CLOSE = range(9)

@@ -30,7 +30,7 @@ from quorumquake.harness.history.importers.spreadsheet.times import read_clock
 from quorumquake.harness.history.importers.spreadsheet.values import Values
 from quorumquake.harness.history.importers.spreadsheet.words import listed
 from quorumquake.harness.history.source import Source
-from quorumquake.harness.system.garbage import no_garbage_collection
+from quorumquake.harness.system.tuning import no_garbage_collection
 
 _SAMPLE: Final = 1 << 16  # bytes in which the header must be
 _WORKBOOK: Final = (b"[Content_Types].xml", b"opendocument.spreadsheet", b"xl/workbook")
