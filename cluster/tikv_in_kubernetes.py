@@ -20,8 +20,7 @@ from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod
 from quorumquake.cluster.hosts.pods.helpers import NAME, Helpers
 from quorumquake.cluster.hosts.pods.host import PodHost
-from quorumquake.cluster.hosts.pods.job import OWN_POD, OWN_UID
-from quorumquake.cluster.hosts.pods.rights import require_rights, rights_of_job
+from quorumquake.cluster.hosts.pods.job import OWN_POD, OWN_UID, require_rights, rights_of_job
 from quorumquake.cluster.hosts.pods.servers import PodInventory
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import MOUNTED, Access

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from quorumquake.cluster.api import Cluster, Store
-from quorumquake.cluster.api.store_abilities import CollectsGarbage
+from quorumquake.cluster.api.store import CollectsGarbage
 from quorumquake.harness.config.epoch_sizes import why_no_epochs
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Section, Watcher, Workload

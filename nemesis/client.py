@@ -24,10 +24,10 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import Journal
 from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.active_faults import ActiveFault, ActiveFaults
+from quorumquake.nemesis.agenda import LateSplits
 from quorumquake.nemesis.blast_radius import admit
 from quorumquake.nemesis.effects import Dead, Effect, merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
-from quorumquake.nemesis.late_splits import LateSplits
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.requests import answer
 from quorumquake.nemesis.schedule import Schedule

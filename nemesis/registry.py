@@ -16,12 +16,13 @@ from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, 
 from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline, LateCommit, LostCommit, LostReply, Stall
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
 from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow, DiskStall, PowerLoss, StorePowerLoss
-from quorumquake.nemesis.fault import Fault, Wording
+from quorumquake.nemesis.effects import Commanded
+from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLoss
-from quorumquake.nemesis.own_faults import Own, is_own
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
-from quorumquake.nemesis.situation import Topology
+from quorumquake.nemesis.situation import Situation, Topology
+from quorumquake.nemesis.targets import Plan
 
 T = TypeVar("T")
 
@@ -30,6 +31,24 @@ CONNECTION_CUT: Final = "connection-cut"
 CLIENT_PARTITION: Final = "client-partition"
 
 Capabilities = Mapping[str, Capability]  # of a cluster, see ``Cluster.capabilities``
+
+OWN: Final = "own:"
+
+
+class Own(LastingFault):
+    """The fault ``[faults.NAME]`` of a hosts file, of the kind ``own:NAME``. The user's commands carry it out."""
+
+    needs = ("own_fault",)
+    recovery_ms = (4_000, 8_000)
+    tried_again = False  # nobody knows what half of it has done
+
+    def __init__(self, kind: str) -> None:
+        self._name = name = kind.removeprefix(OWN)
+        vars(self).update(kind=kind, wording=(f"fault {name}", f"faults {name}"))
+
+    def resolve(self, plan: Plan, situation: Situation) -> Injection:  # noqa: ARG002
+        """Its targets are in the file; ``blast_radius.admit`` adds them."""
+        return Injection([], [Commanded(self._name)])
 
 
 class Nemesis(msgspec.Struct, frozen=True):
@@ -249,3 +268,8 @@ def wording_of(kind: str) -> Wording:
 def beyond_assumptions(kind: str) -> bool:
     """Whether faults of this kind exceed what TiKV promises to survive."""
     return kind in FAULTS and FAULTS[kind].beyond_assumptions
+
+
+def is_own(kind: object) -> bool:
+    """Return whether this is the kind, and also the nemesis, of an own fault."""
+    return isinstance(kind, str) and kind.startswith(OWN)

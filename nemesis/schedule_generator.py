@@ -10,9 +10,8 @@ from quorumquake.harness.core.interfaces import PENDING, Context, Pending
 from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import MILLISECOND, SECOND
-from quorumquake.nemesis.agenda import Agenda
+from quorumquake.nemesis.agenda import Agenda, LateSplits
 from quorumquake.nemesis.fault import InstantFault
-from quorumquake.nemesis.late_splits import LateSplits
 from quorumquake.nemesis.membership_faults import StoreReplacement
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.schedule import Schedule

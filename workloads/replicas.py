@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from quorumquake.checkers.invariants import Finding, Invariant, Undecided
 from quorumquake.cluster.api import CHOOSE_LEADERS
-from quorumquake.cluster.api.store_abilities import ReadsReplicas
+from quorumquake.cluster.api.store import ReadsReplicas
 from quorumquake.harness.core.generators import (
     clients,
     deferred,

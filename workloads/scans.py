@@ -8,7 +8,7 @@ from typing import Any, Final, cast
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.scans import INITIAL, LEFT_OUT, TOGGLE, find_wrong_scans, measure_scans
 from quorumquake.cluster.api import Snapshot, Txn
-from quorumquake.cluster.api.store_abilities import ScansReverse, scans_reverse
+from quorumquake.cluster.api.store import ScansReverse, scans_reverse
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import READ, STALE_READ
 from quorumquake.harness.core.rng import Stream

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Final
 from quorumquake.checkers.invariants import Finding, Invariant, Undecided
 from quorumquake.cluster.api import COLLECT_GARBAGE, LOGICAL_BITS, Evidence, Snapshot
 from quorumquake.cluster.api.errors import RefusedByServer, StoreError
-from quorumquake.cluster.api.store_abilities import Compacts
+from quorumquake.cluster.api.store import Compacts
 from quorumquake.harness.core.generators import deferred, limit, phases, repeat, sequence
 from quorumquake.harness.core.interfaces import Checker, Generator, WorkloadOption
 from quorumquake.harness.core.op import INVOKE, OK, Op

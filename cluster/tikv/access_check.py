@@ -1,4 +1,7 @@
-"""Says why a cluster refuses a connection. The client library would only retry until its time limit."""
+"""Checks before a run whether a real cluster accepts connections and serves transactions, and says why not.
+
+The client library would only retry until its time limit.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,10 @@ import ssl
 from collections.abc import Sequence
 from typing import Final
 
+from quorumquake.cluster.api import Store
+from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.hosts.inventory.file import HostsFile
+from quorumquake.cluster.hosts.tunnels import proxy_variables
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
@@ -18,6 +24,13 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 TIMEOUT_S: Final = 3.0  # for each step of a connection
 _NOT_YET_VALID, _EXPIRED, _OTHER_NAME, _OTHER_ADDRESS = 9, 10, 62, 64  # OpenSSL's X509_V_ERR_*
 _UNKNOWN_CA: Final = frozenset({2, 7, 18, 19, 20, 21})
+
+KEY: Final = b"quorumquake/probe"  # only read, never written
+RETRY_S: Final = 10.0  # enough for a region to elect a new leader
+_WRONG_API: Final = {  # by TiKV's name of the error
+    "InvalidKeyMode": "uses API version 2: name a keyspace with --keyspace NAME, such as --keyspace DEFAULT",
+    "ApiVersionNotMatched": "uses API version 1, which has no keyspaces: omit --keyspace",
+}
 
 
 async def check_access(addresses: Sequence[str], access: Access, *, for_clients: bool = True) -> None:
@@ -143,3 +156,45 @@ def _answers_in_plain_text(target: tuple[str, int]) -> bool:
         status = connection.recv(64).split()[:2]
         return len(status) == 2 and status[0].startswith(b"HTTP/") and status[1] != b"400"  # Go's answer if it has TLS
     return False
+
+
+async def probe(store: Store, addresses: Sequence[str]) -> None:
+    """Get a timestamp, and read one key in a transaction.
+
+    Args:
+        store: a client of the cluster.
+        addresses: PD's addresses, for the messages.
+
+    Raises:
+        EnvironmentFailure: PD does not answer, the stores have another API version, or the read fails for 10 s.
+    """
+    where = ", ".join(addresses)
+    try:
+        await store.current_timestamp()
+    except StoreError as error:
+        direct = f"; clients connect directly, not through {max(names)}" if (names := proxy_variables()) else ""
+        raise EnvironmentFailure(
+            f"no PD answers at {where} ({error}): check that the cluster runs and that this is PD's client address"
+            f"{direct}"
+        ) from None
+    deadline = asyncio.get_running_loop().time() + RETRY_S
+    while True:
+        try:
+            return await _read_one_key(store)
+        except StoreError as error:
+            for sign, sentence in _WRONG_API.items():
+                if sign in str(error):
+                    raise EnvironmentFailure(f"the cluster at {where} {sentence}") from None
+            if asyncio.get_running_loop().time() >= deadline:
+                raise EnvironmentFailure(
+                    f"PD answers at {where}, but a read failed ({error}): check that the TiKV stores are running"
+                ) from None
+        await asyncio.sleep(0.5)
+
+
+async def _read_one_key(store: Store) -> None:
+    txn = await store.begin("optimistic")
+    try:
+        await txn.get(KEY)
+    finally:
+        await txn.rollback()

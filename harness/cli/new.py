@@ -58,7 +58,7 @@ def new_k8s(namespace: str, nemeses: Sequence[str] | None, folder: Path) -> str:
     Raises:
         UsageError: a name is wrong, or the file exists.
     """
-    from quorumquake.cluster.hosts.pods.rights import STARTER, rights_text  # noqa: PLC0415 (slow, only needed here)
+    from quorumquake.cluster.hosts.pods.job import STARTER, rights_text  # noqa: PLC0415 (slow, only needed here)
     from quorumquake.nemesis.registry import ALL, NEMESES  # noqa: PLC0415
 
     if not KUBERNETES_NAME.fullmatch(namespace):

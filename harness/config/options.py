@@ -370,7 +370,7 @@ class RunSpec:
 
     @property
     def is_guest(self) -> bool:
-        """Whether its faults hit the nodes of a cluster that is not ours, so that they are restrained."""
+        """Whether its faults hit the nodes of a cluster that is not ours, so that their blast radius is limited."""
         return bool(self.hosts) or self.cluster_choice.in_kubernetes
 
     @property

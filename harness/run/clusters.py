@@ -29,8 +29,7 @@ from quorumquake.harness.core.errors import UsageError, require_names, unknown_n
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.faults import OF_DISKS
-from quorumquake.nemesis.own_faults import OWN
-from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, NEMESES
+from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, NEMESES, OWN
 from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")

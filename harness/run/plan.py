@@ -39,11 +39,20 @@ from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.run.clusters import faults_on_hosts, for_database, make_cluster, why_unsupported
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.version import own_version
-from quorumquake.nemesis import short_runs
 from quorumquake.nemesis.blast_radius import narrow, require_allowed
 from quorumquake.nemesis.clock_faults import StaleLease
 from quorumquake.nemesis.registry import ALL, FAULTS, Selection, expand, names_of, select
-from quorumquake.nemesis.schedule import Schedule, complete_schedule, draw_schedule, shortest_limit_ns
+from quorumquake.nemesis.schedule import (
+    ELECTION_NS,
+    QUICK_ELECTION_NS,
+    Schedule,
+    choose_left_out,
+    complete_schedule,
+    draw_schedule,
+    short_run_calm_ns,
+    shortest_limit_ns,
+    tightened,
+)
 from quorumquake.nemesis.situation import Topology
 from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.client import Keyspace
@@ -116,11 +125,9 @@ def _fitted(spec: RunSpec, settings: Settings) -> RunSpec:
     """Leave out the faults of ``all`` for which the run has no time. A stored run keeps its choice."""
     if not spec.unnamed or spec.left_out or spec.faults is not None:
         return spec
-    election_ns = short_runs.QUICK_ELECTION_NS if settings.has_quick_elections else short_runs.ELECTION_NS
+    election_ns = QUICK_ELECTION_NS if settings.has_quick_elections else ELECTION_NS
     stream = Streams(spec.seed)("left out")
-    left_out = short_runs.choose_left_out(
-        spec.nemesis, spec.unnamed, stream, limit_ns=spec.time_limit_ns, election_ns=election_ns
-    )
+    left_out = choose_left_out(spec.nemesis, spec.unnamed, stream, limit_ns=spec.time_limit_ns, election_ns=election_ns)
     kept = tuple(name for name in spec.nemesis if name not in left_out)
     return dataclasses.replace(spec, nemesis=kept, left_out=left_out, unnamed=spec.unnamed if left_out else ())
 
@@ -158,9 +165,9 @@ def _schedule_of(spec: RunSpec, selection: Selection, topology: Topology, settin
             limit_ns=spec.time_limit_ns,
             calm_start=spec.simulated,
             elections=settings.elections,
-            calm_end_ns=short_runs.calm_end_ns(spec.time_limit_ns) if spec.left_out else 0,
+            calm_end_ns=short_run_calm_ns(spec.time_limit_ns) if spec.left_out else 0,
         )
-        schedule = short_runs.tightened(schedule) if spec.left_out else schedule
+        schedule = tightened(schedule) if spec.left_out else schedule
         return schedule.with_parameters(StaleLease.kind, back_ms=round(spec.lease_step_s * 1000))
     for fault in spec.faults:
         if fault.kind in selection.skipped:

@@ -21,12 +21,12 @@ import uvloop
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
+from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sql.store import SqlStore
+from quorumquake.cluster.tikv.access_check import probe
 from quorumquake.cluster.tikv.clients.library import OpenStore, store_opener
 from quorumquake.cluster.tikv.pd_api import PdApi
-from quorumquake.cluster.tikv.probe import probe
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
 from quorumquake.harness.core.interfaces import Client, Workload
 from quorumquake.harness.core.interpreter import UNRECORDABLE, GuardedClient, unrecordable

@@ -11,7 +11,7 @@ import pytest
 
 from quorumquake.cluster import old_reads
 from quorumquake.cluster.api.errors import BelowSafePoint, LostValue
-from quorumquake.cluster.api.store_abilities import ReadsReplicas, scans_reverse
+from quorumquake.cluster.api.store import ReadsReplicas, scans_reverse
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.pd_api import PdApi

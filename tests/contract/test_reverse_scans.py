@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from quorumquake.cluster.api.store_abilities import scans_reverse
+from quorumquake.cluster.api.store import scans_reverse
 from tests.cluster.sim.clients import in_latest, write
 from tests.contract.differences import expected
 

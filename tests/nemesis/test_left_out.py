@@ -13,8 +13,14 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from quorumquake.nemesis.registry import FAULTS, NEMESES
-from quorumquake.nemesis.schedule import draw_schedule
-from quorumquake.nemesis.short_runs import ELECTION_NS, QUICK_ELECTION_NS, calm_end_ns, choose_left_out, tightened
+from quorumquake.nemesis.schedule import (
+    ELECTION_NS,
+    QUICK_ELECTION_NS,
+    choose_left_out,
+    draw_schedule,
+    short_run_calm_ns,
+    tightened,
+)
 from quorumquake.nemesis.situation import Topology
 from tests.support.forked import quorumquake
 
@@ -63,7 +69,7 @@ def test_each_nemesis_that_stays_begins_in_time_and_no_stop_outlasts_the_run(lim
     for seed in SEEDS:
         names = kept(seed, limit_s)
         kinds = [kind for name in sorted(names) for kind in NEMESES[name].kinds]
-        timing = {"interval_ns": 5 * SECOND, "limit_ns": limit, "calm_end_ns": calm_end_ns(limit)}
+        timing = {"interval_ns": 5 * SECOND, "limit_ns": limit, "calm_end_ns": short_run_calm_ns(limit)}
         faults = tightened(draw_schedule(kinds, TOPOLOGY, Streams(seed), **timing)).faults
         early = {
             each.kind for each in faults if each.start < limit - min(FAULTS[each.kind].real_ms * 10**6, limit // 2)

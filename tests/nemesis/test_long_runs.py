@@ -11,7 +11,7 @@ from quorumquake.harness.core.op import INVOKE, NEMESIS, Op
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
-from quorumquake.nemesis import late_splits
+from quorumquake.nemesis import agenda
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import Topology
@@ -33,10 +33,10 @@ def test_the_generator_looks_only_at_the_first_overdue_fault_of_each_kind(monkey
 
 
 def test_each_merge_gets_a_split_and_failing_merges_get_few(monkeypatch):
-    monkeypatch.setattr(late_splits, "LONG_RUN", 1)
+    monkeypatch.setattr(agenda, "LONG_RUN", 1)
     merge = PlannedFault(2, "merge", 0, 0, {"key": 0})
     schedule = Schedule((PlannedFault(1, "split", 0, 0, {"key": 0}), merge))
-    splits, some_left = (late_splits.LateSplits(schedule, Topology((), (), keys)) for keys in (1, 2))
+    splits, some_left = (agenda.LateSplits(schedule, Topology((), (), keys)) for keys in (1, 2))
     assert not splits.after(merge, SECOND, verified=True)
     for each in (splits, some_left):
         each.observe(Op(0, 0, 0, INVOKE, "read", None))
@@ -55,6 +55,6 @@ def test_splits_and_merges_go_on_only_in_a_long_run(judged, monkeypatch):
         return Counter(op.f for op in done if op.time > 50 * SECOND)
 
     assert not verified().keys() & {"split", "merge"}
-    monkeypatch.setattr(late_splits, "LONG_RUN", 50)
+    monkeypatch.setattr(agenda, "LONG_RUN", 50)
     late = verified()
     assert min(late["split"], late["merge"]) >= 3

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.cluster.api.store_abilities import ReplicaRead
+from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.cluster.sim.mvcc import WRITE
 from quorumquake.cluster.sim.region_machine import RegionMachine, WriteEntry
 from quorumquake.harness.core.generator_simulation import perfect, simulate

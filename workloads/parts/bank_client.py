@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import TooOld
-from quorumquake.cluster.api.store_abilities import reads_latest
+from quorumquake.cluster.api.store import reads_latest
 from quorumquake.harness.core.op import EPOCH, SET_UP
 from quorumquake.workloads.parts.bank_record import AccountKeys, CorruptRecord, Record, RecordCodec, initial_record
 from quorumquake.workloads.parts.client import Refused, TxnClient

@@ -15,7 +15,7 @@ import msgspec
 
 from quorumquake.cluster import api
 from quorumquake.cluster.api.errors import Aborted, StoreError, Undetermined
-from quorumquake.cluster.api.store_abilities import reads_latest, waits_for_connections
+from quorumquake.cluster.api.store import reads_latest, waits_for_connections
 from quorumquake.harness.core.op import FAIL, INFO, OK, OPEN_US, Op
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.values import decode, encode, encode_appended

@@ -9,7 +9,7 @@ from typing import Final
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.api.store_abilities import reads_latest
+from quorumquake.cluster.api.store import reads_latest
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 ATTEMPTS: Final = 30

@@ -1,12 +1,16 @@
-"""The Job in which a run takes place, as the machine that starts it sees it. ``harness/in_job.py`` is its program."""
+"""The Job in which a run takes place, as the machine that starts it sees it. ``harness/in_job.py`` is its program.
+
+A run needs rights in the namespace. ``new k8s`` writes them, and each run checks them before it starts.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import hashlib
+import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any, Final
 
 from quorumquake.cluster.hosts.pods.api import Namespace, Pod, Refusal
@@ -23,6 +27,21 @@ ARCHIVE: Final = f"{WORK}/run.zip"
 ENDED: Final = "the run has ended; its folder waits in " + ARCHIVE  # the last line of the program
 SILENT_S: Final = 120.0  # for the API to answer again
 FETCH_S: Final = 1800.0
+
+Right = tuple[str, str]  # a verb and a resource
+
+STARTER: Final = f"{NAME}-starter"
+_EXEC: Final = (("create", "pods/exec"), ("get", "pods/exec"))  # a WebSocket begins with GET
+_WATCH: Final = (("list", "pods"), ("get", "pods/log"), ("list", "events"))
+_NETWORK: Final = (("patch", "pods/ephemeralcontainers"), *_EXEC)
+TO_START: Final = (("create", "jobs"), ("get", "jobs"), ("delete", "jobs"), *_WATCH, *_EXEC)
+_OF_FAULTS: Final[dict[str, tuple[Right, ...]]] = {
+    "partition": _NETWORK,
+    "degrade": _NETWORK,
+    "pause": (("create", "pods"), *_EXEC),
+    "kill": (("create", "pods"), ("delete", "pods"), *_EXEC),
+    "stop": (("delete", "pods"),),
+}
 
 
 class RunJob:
@@ -146,3 +165,48 @@ class RunJob:
                 await self.space.call("DELETE", f"jobs/{self.name}", options)
                 while time.monotonic() < deadline and await self.space.call("GET", f"jobs/{self.name}"):  # noqa: ASYNC110
                     await asyncio.sleep(0.3)
+
+
+def rights_of_job(needs: Collection[str]) -> dict[Right, str]:
+    """Return the rights for these methods of ``Faults``, each with what needs it."""
+    of_faults = {right: need for need, rights in _OF_FAULTS.items() if need in needs for right in rights}
+    return dict.fromkeys(_WATCH, "a run") | of_faults
+
+
+async def require_rights(space: Namespace, rights: dict[Right, str], who: str) -> None:
+    """Raise an EnvironmentFailure that names the missing rights."""
+    if missing := [right for right in rights if not await space.may(*right)]:
+        purposes = " and ".join(dict.fromkeys(rights[right] for right in missing))
+        raise EnvironmentFailure(
+            f"for {purposes}, {who} needs the right to {', '.join(map(' '.join, missing))} in the namespace "
+            f"{space.name}: `quorumquake new k8s {space.name}` writes the roles"
+        )
+
+
+def rights_text(namespace: str, needs: Collection[str]) -> str:
+    """Return the service account and the roles as YAML."""
+
+    def document(kind: str, name: str, *lines: str) -> str:
+        version = "v1" if kind == "ServiceAccount" else "rbac.authorization.k8s.io/v1"
+        metadata = f'metadata: {{name: {name}, namespace: "{namespace}"}}'
+        return "\n".join([f"apiVersion: {version}", f"kind: {kind}", metadata, *lines, ""])
+
+    subject = f'subjects: [{{kind: ServiceAccount, name: {NAME}, namespace: "{namespace}"}}]'
+    role = f"roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: Role, name: {NAME}}}"
+    return "---\n".join(
+        [
+            "# The account of the Job, and its rights.\n" + document("ServiceAccount", NAME),
+            document("Role", NAME, *_rules(rights_of_job(needs))),
+            document("RoleBinding", NAME, subject, role),
+            "# The rights of the people who start runs.\n" + document("Role", STARTER, *_rules(TO_START)),
+        ]
+    )
+
+
+def _rules(rights: Iterable[Right]) -> list[str]:
+    verbs: dict[str, list[str]] = {}
+    for verb, resource in rights:
+        verbs.setdefault(resource, []).append(verb)
+    groups = {resource: json.dumps(["batch" if resource == "jobs" else ""]) for resource in verbs}
+    rules = [f"- {{apiGroups: {groups[r]}, resources: [{r}], verbs: [{', '.join(verbs[r])}]}}" for r in verbs]
+    return ["rules:", *rules]

@@ -14,7 +14,7 @@ from typing import Any, Final
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import DamagedValue
 from quorumquake.cluster.api.layer import Layer
-from quorumquake.cluster.api.store_abilities import ReplicaRead
+from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.harness.config.option_types import MIXED
 
 HEADER: Final = 4  # bytes

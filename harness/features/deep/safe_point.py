@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple
 from quorumquake.cluster.api import LOGICAL_BITS, Snapshot, Store
 from quorumquake.cluster.api.errors import StoreError, TooOld
 from quorumquake.cluster.api.layer import Layer
-from quorumquake.cluster.api.store_abilities import CollectsGarbage
+from quorumquake.cluster.api.store import CollectsGarbage
 from quorumquake.harness.core.generators import NextOp, Wrapper, is_taken, later
 from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.interpreter import words

@@ -1,6 +1,6 @@
 """What clients do in most tests of a cluster."""
 
-from quorumquake.cluster.api.store_abilities import reads_latest
+from quorumquake.cluster.api.store import reads_latest
 
 
 async def write(store, pairs, mode="optimistic"):

@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 
 from quorumquake.cluster.api import ASPECTS, INJECTIONS, KILL_CLIENT, Cluster, Faults, Store
+from quorumquake.cluster.tikv.access_check import probe
 from quorumquake.cluster.tikv.clients import tikv_client as tikv_wheel
 from quorumquake.cluster.tikv.clients.tikv_client import TikvStore
 from quorumquake.cluster.tikv.external import REASON, ExternalCluster
-from quorumquake.cluster.tikv.probe import probe
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 
 

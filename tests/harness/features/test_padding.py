@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorumquake.cluster.api.errors import DamagedValue
-from quorumquake.cluster.api.store_abilities import Compacts, ReadsReplicas, scans_reverse
+from quorumquake.cluster.api.store import Compacts, ReadsReplicas, scans_reverse
 from quorumquake.cluster.sim.client import SimStore, SimTxn
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.cluster.sim.snapshot import SimSnapshot

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
-from quorumquake.cluster.api.store_abilities import ReplicaRead
+from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go import process
 from quorumquake.cluster.tikv.clients.client_go.build import build_program, client_version

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from quorumquake.cluster.api import CommitMode, ReadSource, errors
-from quorumquake.cluster.api.store_abilities import COMMIT_DEADLINE
+from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.tikv.clients.client_go import process
 from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, Reply, Request
 from quorumquake.harness.system.aio import shield
