@@ -17,10 +17,12 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, grouped
-from quorumquake.checkers.coverage import Shown
+from quorumquake.checkers.coverage import Coverage, Shown
+from quorumquake.checkers.reads import Reads, find_reads
 from quorumquake.checkers.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import AT, PART, READBACK, Op
+from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
 from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
@@ -45,6 +47,7 @@ class Summary(msgspec.Struct):
         errors: see ``checkers.stats``.
         longest_gap: the two successes that are furthest apart while it was the current epoch.
         kept: of some operations the time of the invocation and of the completion (-1: none), the outcome, the process.
+        reads: those of each way, if the run compares them; None in the files of older versions.
     """
 
     sha256: str
@@ -58,6 +61,7 @@ class Summary(msgspec.Struct):
     errors: dict[str, Any]
     longest_gap: tuple[int, int]
     kept: list[tuple[int, int, int, int]]
+    reads: dict[str, Reads] | None = None
 
 
 def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
@@ -74,8 +78,8 @@ def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
     return found, parts
 
 
-def summarise(history: History, shown: Shown, threads: int) -> Summary:
-    """Summarise the history of an epoch."""
+def summarise(history: History, shown: Shown, threads: int, zones: str) -> Summary:
+    """Summarise the history of an epoch. ``zones`` is the option; see ``compared_reads``."""
     calls = calls_of(history)
     begun, ended = history.time[calls.invoked], np.where(calls.completed < 0, -1, history.time[calls.completed])
     counts: dict[str, dict[str, int]] = {}
@@ -106,6 +110,7 @@ def summarise(history: History, shown: Shown, threads: int) -> Summary:
         errors=count_errors(history),
         longest_gap=(0, 0) if widest is None else (int(successes[widest]), int(successes[widest + 1])),
         kept=list(map(tuple, table[_needed(history, table, threads)].tolist())),
+        reads=find_reads(history, _rounded) if zones or shown.modes else {},
     )
 
 
@@ -118,6 +123,11 @@ def _last_start(history: History, calls: Calls) -> int:
 def _histogram(took: Longs) -> Histogram:
     buckets, counts = np.unique(np.rint(np.log(np.maximum(took, 1)) / _STEP).astype(np.int64), return_counts=True)
     return dict(zip(buckets.tolist(), counts.tolist(), strict=True))
+
+
+def _rounded(ns: int) -> int:
+    """Return the time of the nearest bucket. So a run of any length has only about 1,000 different times."""
+    return round(math.exp(round(math.log(ns) / _STEP) * _STEP)) if ns > 0 else 0
 
 
 def quantile(histogram: Mapping[int, int], share: float) -> int:
@@ -172,6 +182,7 @@ class Outline:
         rows: the epochs.
         entries: the number of entries in all histories, without copies.
         last_at: the highest index that an entry has in the whole run.
+        reads: those of each way; None if a summary lacks them, because a part would pass for the whole.
     """
 
     def __init__(self, common: History | None) -> None:
@@ -186,6 +197,7 @@ class Outline:
         self._errors: dict[str, Any] = {"looked_at": 0, "of": 0, "fail": Counter(), "info": Counter()}
         self._kept = [np.zeros((0, 4), np.int64)]
         self.longest_gap = (0, 0)
+        self.reads: dict[str, Reads] | None = {}
 
     def add(self, number: int, summary: Summary) -> None:
         """Add the next epoch."""
@@ -194,6 +206,10 @@ class Outline:
         self.last_at, self._end_ns = max(self.last_at, summary.last_at), max(self._end_ns, summary.end_ns)
         self.longest_gap = max(self.longest_gap, summary.longest_gap, key=lambda gap: gap[1] - gap[0])
         self._kept.append(np.array(summary.kept, np.int64).reshape(-1, 4))
+        if self.reads is None or summary.reads is None:
+            self.reads = None
+        else:
+            self.reads |= {way: reads + self.reads.get(way, Reads()) for way, reads in summary.reads.items()}
         for name, value in summary.errors.items():
             self._errors[name] += Counter(value) if isinstance(value, dict) else value
         for f, counts in summary.counts.items():
@@ -294,3 +310,10 @@ class LongHistory(History):
             raise AttributeError(name)
         vars(self).update(vars(self._load()))
         return getattr(self, name)
+
+
+def compared_reads(history: History, zones: object, results: Results) -> dict[str, Reads] | None:
+    """Return the reads of a short or long run; None unless it has zones, or asked for more than the usual ways."""
+    if not zones and not results.details_of(Coverage.name).get("modes"):
+        return None
+    return history.outline.reads if isinstance(history, LongHistory) else find_reads(history)

@@ -19,7 +19,7 @@ from markupsafe import Markup
 from quorumquake.checkers.client_blame import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.models import is_model
-from quorumquake.checkers.outline import LongHistory
+from quorumquake.checkers.outline import LongHistory, compared_reads
 from quorumquake.checkers.stats import by_kind
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
@@ -163,7 +163,7 @@ def render_report(
         faults=[(fault, windows.of_fault(fault)) for fault in seen.faults[:_FAULTS]],
         logs_left_out=windows.full,
         performance=performance_figure(done, seen.causes, seen.duration_ns, begin) if timed else "",
-        reads=reads_section(history, results, spec),
+        reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
         kinds=kind_rows(by_kind(history)),
         errors=error_rows(history, done),
         epochs=None,
@@ -178,7 +178,7 @@ def _render_long_run(
     """Return the report on a run with epochs. It has no operations: the reports on single epochs have them."""
     seen, outline = overview(history, _threads(spec)), history.outline
     moves = leader_moves(leader_terms(read_leaders(folder.leaders)), seen.causes)
-    absent = ("story", "window", "logs_left_out", "reads", "balances")
+    absent = ("story", "window", "logs_left_out", "balances")
     return _render(
         results,
         seen,
@@ -191,6 +191,7 @@ def _render_long_run(
         explorer=dict.fromkeys(("style", "script", "markup"), ""),
         faults=[(fault, []) for fault in slowest_faults(seen.faults, _FAULTS)],
         performance=epochs_figure(outline.rows, invalid_epochs(results)),
+        reads=reads_section(compared_reads(history, spec.get("zones"), results), spec),
         kinds=kind_rows(outline.by_kind()),
         errors=sampled_errors(results),
         epochs=epochs_section(folder, results, outline),

@@ -14,6 +14,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from quorumquake.checkers.outline import compared_reads
+from quorumquake.checkers.reads import measure_reads
 from quorumquake.checkers.stats import Stats
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, describe
@@ -21,7 +23,6 @@ from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import Finished, run
 from quorumquake.reports.many_runs import RunOutcome
-from quorumquake.reports.reads import compares_reads, find_reads, measure_reads
 from quorumquake.reports.statistics import measure, overview
 from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
 
@@ -45,8 +46,7 @@ def run_one(spec: RunSpec) -> RunOutcome:
     if finished.code == ExitCode.INTERRUPTED:
         return msgspec.structs.replace(_INTERRUPTED, folder=str(finished.folder.path), took_s=time.monotonic() - begun)
     seen = overview(finished.history, spec.concurrency)
-    is_long = finished.folder.is_long
-    reads = find_reads(finished.history) if compares_reads(spec.zones, finished.results) and not is_long else []
+    reads = compared_reads(finished.history, spec.zones, finished.results) or {}
     text = finished.failure
     if not text and finished.results.anomalies():
         told = incident_summary(finished.results) if incident_words(finished.results) else ""

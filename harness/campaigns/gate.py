@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from quorumquake.checkers.reads import READ_MEASURES
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.requirements import Requirement, unmet
@@ -26,7 +27,6 @@ from quorumquake.harness.core.text import count
 from quorumquake.harness.run.plan import plan_run, spec_of, used_client
 from quorumquake.reports.console import say
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
-from quorumquake.reports.reads import READ_MEASURES
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
 _ADDED_BY_OPTION: Final = {"deep": "scans"}  # the workload that every gate with the option has

@@ -49,7 +49,7 @@ def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
 
 
 def _summary_of(check: Check, history: History) -> Summary:
-    return summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency)
+    return summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency, check.spec.zones)
 
 
 def load_common(folder: RunFolder) -> History | None:

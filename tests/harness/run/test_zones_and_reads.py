@@ -1,12 +1,21 @@
 """Zones on the simulated cluster, their options, and what reports and gates say about reads."""
 
+import json
+import re
+from collections import Counter
 from pathlib import Path
 
+import numpy as np
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
+from quorumquake.checkers.reads import find_reads, measure_reads, quantile
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim.cluster import SimCluster
+from quorumquake.harness.campaigns.batch import run_one
 from quorumquake.harness.campaigns.gate import run_gate
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams
@@ -15,7 +24,6 @@ from quorumquake.harness.history.faults import faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
-from quorumquake.reports.reads import find_reads, measure_reads
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "edge-gate.toml"
 SPLITS = [b"b", b"c", b"d", b"e"]
@@ -96,10 +104,48 @@ def test_staleness_counts_from_the_first_acknowledgement_of_a_commit_that_the_sn
         *done(11, 20, start_ts=1, final=True),
     ]
     reads = find_reads(History.from_ops(ops))
-    assert [(read.way, read.staleness_ns / SECOND) for read in reads] == [("stale", 5), ("leader", 0)]
+    assert {way: own.stalenesses for way, own in reads.items()} == {"stale": {5 * SECOND: 1}, "leader": {0: 1}}
     measures = measure_reads(reads)
     assert [measures[name] for name in ("staleness", "stale-read-p99", "leader-read-p50", "read-p50")] == [5, 1, 3, 2]
     assert "follower-read-p99" not in measures
+
+
+@given(st.lists(st.integers(0, 5) | st.integers(0, 100 * SECOND), min_size=1), st.sampled_from([0.5, 0.95, 0.99, 1]))
+def test_a_quantile_of_counted_times_is_that_of_their_list(times, share):
+    assert quantile(Counter(times), share, SECOND) == np.quantile([time / SECOND for time in times], share)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "options", [{"zones": "east,west,edge"}, {"zones": "east,west", "epoch_size": 150}, {"epoch_size": 150}]
+)
+def test_short_and_long_runs_have_the_measures_of_their_reads(tmp_path, options):
+    usual = {"seed": 1, "nemesis": "none", "time_limit": 20, "rate": 25, "staleness": "1s"}
+    outcome = run_one(make_spec("bank", read_from="mixed", out=tmp_path, **usual, **options))
+    assert outcome.code == ExitCode.VALID
+    folder = Path(outcome.folder)
+    assert (len(list(folder.glob("epochs/*/summary.json"))) > 2) == ("epoch_size" in options)
+    reads = find_reads(History.from_ops(op for op in History.load(folder).ops() if not op.is_between_epochs))
+    exact = measure_reads(reads)
+    assert "stale-read-p99" in exact
+    assert {name: outcome.measures[name] for name in exact} == pytest.approx(exact, rel=0.01)
+    page = (folder / "report.html").read_text()
+    rows = re.findall(r'"read from">(\w+)</td>\s*<td data-label="reads">(\d+)<', page)
+    assert {way: int(number) for way, number in rows} == {
+        way: sum(own.latencies.values()) for way, own in reads.items()
+    }
+    assert ("and the clients" in page) == ("zones" in options)
+
+
+@pytest.mark.long
+def test_a_long_run_with_an_older_summary_has_a_report_without_reads(tmp_path):
+    options = {"zones": "east,west", "epoch_size": 60, "time_limit": 6, "rate": 25}
+    folder = run(plan_run(make_spec("bank", seed=1, nemesis="none", out=tmp_path, **options))).folder
+    assert "read from" in folder.report.read_text()
+    path = max(folder.path.glob("epochs/*/summary.json"))
+    path.write_text(json.dumps({name: it for name, it in json.loads(path.read_text()).items() if name != "reads"}))
+    invoke(["report", str(folder.path)])
+    assert "read from" not in folder.report.read_text()
 
 
 @pytest.mark.long
@@ -117,16 +163,19 @@ def test_a_run_survives_lost_zones_and_its_report_compares_the_reads(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("length", ['time-limit = "12s"', 'time-limit = "24s"\nepoch-size = 200'])
 @pytest.mark.parametrize(
-    ("change", "code", "words"),
+    "case",
     [
         (("", ""), ExitCode.VALID, "1 valid"),
         (('trips = "60ms"', 'trips = "200ms"'), ExitCode.ANOMALY, "stale-read-p99 < 200ms, but it was"),
         (('from = "stale"', 'from = "leader"'), ExitCode.UNKNOWN, "no such read was measured"),
     ],
 )
-def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, change, code, words):
-    shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', 'time-limit = "12s"\nrate = 20')
+def test_the_example_gate_holds_and_can_fail(tmp_path, capsys, length, case):
+    change, code, words = case
+    shorter = EXAMPLE.read_text().replace('"1-3"', '"1"').replace('time-limit = "60s"', f"{length}\nrate = 20")
     (tmp_path / "gate.toml").write_text(shorter.replace(*change))
     assert run_gate(tmp_path / "gate.toml", {"out": str(tmp_path)}, None) == code
     assert words in capsys.readouterr().out
+    assert any(tmp_path.rglob("summary.json")) == ("epoch-size" in length)
