@@ -20,7 +20,7 @@ import struct
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final, cast
 
 import msgspec
@@ -148,10 +148,8 @@ class _Datagrams:
         result = self.results[link]
         datagram = _DATAGRAM.pack(self._test_id, self._numbers[link], result.sent, time.monotonic_ns())
         result.sent += 1
-        try:
+        with suppress(OSError):
             self._sockets[source].sendto(datagram, self._addresses[destination])
-        except OSError:
-            return
 
     def receive(self, name: str) -> None:
         """Read all datagrams that have arrived at a node."""

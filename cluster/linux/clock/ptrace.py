@@ -61,7 +61,8 @@ class ThreadState(msgspec.Struct, frozen=True):
 
     Attributes:
         what: ``runs`` (or cannot stop now), ``stopped``, ``signal`` (it stopped before the delivery of one) or
-        ``ended``. signal: the signal that will be delivered.
+            ``ended``.
+        signal: the signal that will be delivered.
     """
 
     what: Literal["runs", "stopped", "signal", "ended"]

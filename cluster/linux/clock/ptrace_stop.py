@@ -61,14 +61,9 @@ class StoppedProcess:
         self._high = high
         self._threads: dict[int, bool] = {}  # the traced threads, and whether they stand still
         self._ended: set[int] = set()  # a main thread that ended before the others still counts as a thread
-        self._memory = -1
+        self.memory = -1  # a file descriptor for ``ptrace.read_at`` and ``write_at``
         self._stat = -1
         self._since = 0.0
-
-    @property
-    def memory(self) -> int:
-        """The memory of the process, as a file descriptor for ``ptrace.read_at`` and ``write_at``."""
-        return self._memory
 
     @property
     def stood_still_ns(self) -> int:
@@ -88,10 +83,10 @@ class StoppedProcess:
         self, error_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         self._release()
-        for descriptor in (self._memory, self._stat):
+        for descriptor in (self.memory, self._stat):
             if descriptor >= 0:
                 os.close(descriptor)
-        self._memory = self._stat = -1
+        self.memory = self._stat = -1
         if isinstance(error, ProcessLookupError):
             raise ProcessEnded(self.pid) from None
         if isinstance(error, OSError):
@@ -100,7 +95,7 @@ class StoppedProcess:
     def _open(self) -> None:
         try:
             self._stat = os.open(f"/proc/{self.pid}/stat", os.O_RDONLY | os.O_CLOEXEC)
-            self._memory = os.open(f"/proc/{self.pid}/mem", os.O_RDWR | os.O_CLOEXEC)
+            self.memory = os.open(f"/proc/{self.pid}/mem", os.O_RDWR | os.O_CLOEXEC)
         except (FileNotFoundError, ProcessLookupError):
             raise ProcessEnded(self.pid) from None
         except PermissionError:
@@ -111,7 +106,9 @@ class StoppedProcess:
         pause = 0.001
         while True:
             self._stop()
-            self._step_out()
+            for tid in self._threads:
+                if self._is_inside(tid):
+                    self._step_out(tid)
             if not any(self._returns_into_code(tid) for tid in self._threads):
                 return
             self._release()
@@ -195,15 +192,10 @@ class StoppedProcess:
                 ptrace.detach(tid)
         self._threads.clear()
 
-    def _step_out(self) -> None:
-        for tid in self._threads:
-            if self._is_inside(tid):
-                self._step_thread_out(tid)
-
     def _is_inside(self, tid: int) -> bool:
         return self._low <= ptrace.registers(tid).rip < self._high
 
-    def _step_thread_out(self, tid: int) -> None:
+    def _step_out(self, tid: int) -> None:
         blocked = ptrace.blocked_signals(tid)
         ptrace.block_signals(tid)
         try:
@@ -231,7 +223,7 @@ class StoppedProcess:
 
     def _returns_into_code(self, tid: int) -> bool:
         pointer = ptrace.registers(tid).rsp + 7 & ~7
-        stack = ptrace.read_at(self._memory, _STACK, pointer)
+        stack = ptrace.read_at(self.memory, _STACK, pointer)
         for at in self._possible_addresses(stack):
             if self._low <= _word(stack, at) < self._high and _is_frame(stack, at - 8 * _RIP, pointer):
                 return True
@@ -265,7 +257,7 @@ class StoppedProcess:
         saved, blocked = ptrace.registers(tid), ptrace.blocked_signals(tid)
         # Stay within the page of the stack pointer, because that page certainly exists.
         base = min(saved.rsp & ~15, (saved.rsp | _PAGE - 1) + 1 - _WINDOW)
-        stack = ptrace.read_at(self._memory, _WINDOW, base)
+        stack = ptrace.read_at(self.memory, _WINDOW, base)
         wanted = saved.copy()
         values = {"rip": rip, "rbx": base, "rsp": base + _WINDOW, "orig_rax": _NO_SYSTEM_CALL}
         for name, value in {**arguments, **values}.items():
@@ -275,8 +267,8 @@ class StoppedProcess:
         ptrace.set_registers(tid, wanted)
         ptrace.resume(tid)
         signal = self._await_signal(tid, ptrace.resume)
-        written = ptrace.read_at(self._memory, buffer_size, base)
-        ptrace.write_at(self._memory, stack, base)
+        written = ptrace.read_at(self.memory, buffer_size, base)
+        ptrace.write_at(self.memory, stack, base)
         ptrace.set_registers(tid, saved)
         ptrace.block_signals(tid, blocked)
         ptrace.kill_on_exit(tid, on=False)

@@ -14,6 +14,7 @@ import functools
 import struct
 import time
 from collections.abc import Mapping
+from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
@@ -52,11 +53,6 @@ class Vdso(msgspec.Struct, frozen=True):
     image: bytes
     entries: dict[str, int]
     free: int
-
-
-class _Elf(msgspec.Struct, frozen=True):
-    sections: list[tuple[int, ...]]
-    end: int
 
 
 @functools.cache
@@ -103,20 +99,21 @@ def parse(image: bytes) -> Vdso:
         EnvironmentFailure: it is not for x86-64, or a function is missing or too short for a jump.
     """
     try:
-        elf = _read_elf(image)
-        symbols = _symbols(image, elf)
+        sections, end = _read_elf(image)
+        symbols = _symbols(image, sections)
     except (struct.error, IndexError, ValueError, OverflowError):
         raise EnvironmentFailure("the vDSO of this machine is not an ELF image for x86-64") from None
     for name in ENTRIES:
         if symbols.get(name, (0, 0))[1] < JUMP_SIZE:
             raise EnvironmentFailure(f"the vDSO of this machine has no function {name} with room for a jump")
-    free = -(-elf.end // 16) * 16
+    free = -(-end // 16) * 16
     if any(image[free:]):
         raise EnvironmentFailure("the end of the vDSO of this machine is not empty, as it should be")
     return Vdso(image, {name: symbols[name][0] for name in ENTRIES}, free)
 
 
-def _read_elf(image: bytes) -> _Elf:
+def _read_elf(image: bytes) -> tuple[list[tuple[int, ...]], int]:
+    """The headers of the sections, and the offset at which the content of the image ends."""
     (ident, _, machine, _, _, phoff, shoff, _, _, phentsize, phnum, shentsize, shnum, _) = _HEADER.unpack_from(image)
     if ident[:6] != b"\x7fELF\x02\x01" or machine != _X86_64:
         raise ValueError(ident)
@@ -125,16 +122,16 @@ def _read_elf(image: bytes) -> _Elf:
     ends = [phoff + phnum * phentsize, shoff + shnum * shentsize]
     ends += [segment[2] + max(segment[5], segment[6]) for segment in segments]
     ends += [section[4] + section[5] for section in sections if section[1] != _SHT_NOBITS]
-    return _Elf(sections, max(ends))
+    return sections, max(ends)
 
 
-def _symbols(image: bytes, elf: _Elf) -> dict[str, tuple[int, int]]:
+def _symbols(image: bytes, sections: list[tuple[int, ...]]) -> dict[str, tuple[int, int]]:
     """The offset and the size of each function of the image."""
     found: dict[str, tuple[int, int]] = {}
-    for section in elf.sections:
+    for section in sections:
         if section[1] != _SHT_DYNSYM:
             continue
-        strings = elf.sections[section[6]][4]
+        strings = sections[section[6]][4]
         for at in range(section[4], section[4] + section[5], _SYMBOL.size):
             name, _, _, defined, value, size = _SYMBOL.unpack_from(image, at)
             start = strings + name
@@ -385,18 +382,11 @@ def _code(listing: str) -> bytes:
     return b"".join(bytes.fromhex(line[:_BYTES_WIDTH]) for line in listing.splitlines())
 
 
-def _offsets() -> dict[str, int]:
-    at = CODE_AT
-    offsets: dict[str, int] = {}
-    for name, listing in LISTING.items():
-        offsets[name] = at
-        at += len(_code(listing))
-    return {**offsets, "end": at}
-
-
-OFFSETS: Final = _offsets()  # of the functions in the patch
+_CODES: Final = [_code(listing) for listing in LISTING.values()]
+_CODE: Final = b"".join(_CODES)
+# Where each function begins in the patch.
+OFFSETS: Final = dict(zip((*LISTING, "end"), accumulate(map(len, _CODES), initial=CODE_AT), strict=True))
 PATCH_SIZE: Final = OFFSETS["end"]
-_CODE = b"".join(_code(listing) for listing in LISTING.values())
 
 
 def patch(clocks: Clocks) -> bytes:
