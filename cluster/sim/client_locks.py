@@ -36,7 +36,7 @@ async def resolve_locks(
     alive_ms = 0
     for lock in locks:
         status = await _txn_status(connection, lock, now, budget)
-        if status.min_commit_ts and is_expired(lock.start_ts, status.ttl_ms, now):
+        if status.min_commit_ts and wire.is_expired(lock.start_ts, status.ttl_ms, now):
             status = await _finish_async_commit(connection, lock, status, now, budget)
         if status.ttl_ms > 0:
             alive_ms = max(alive_ms, wire.physical_ms(lock.start_ts) + status.ttl_ms - wire.physical_ms(now), 1)
@@ -73,9 +73,9 @@ async def _txn_status(connection: Connection, lock: wire.Locked, now: int, budge
     alive until the TTL of ``lock`` has expired. Then the server rolls back the primary, which stops the prewrite.
     """
     while True:
-        expired = is_expired(lock.start_ts, lock.ttl_ms, now)
+        expired = wire.is_expired(lock.start_ts, lock.ttl_ms, now)
         command = wire.CheckTxnStatus(lock.primary, lock.start_ts, now, expired)
-        answer = await connection.send_once(lock.primary, command, budget)
+        answer = await connection.try_once(await connection.cache.locate(lock.primary, budget), command, budget)
         if answer is not None:
             break
         now = await connection.pd.timestamp(budget)  # the lock may have expired during the retry
@@ -92,11 +92,6 @@ def require_value(answer: Any) -> None:
     """Raise LostValue if a server has found a version without its value."""
     if type(answer) is wire.DefaultNotFound:
         raise LostValue(f"DefaultNotFound: key {answer.key.decode(errors='replace')}, written at {answer.start_ts}")
-
-
-def is_expired(start_ts: int, ttl_ms: int, now: int) -> bool:
-    """Return whether a lock has expired at the timestamp ``now``."""
-    return wire.physical_ms(start_ts) + ttl_ms < wire.physical_ms(now)
 
 
 async def _finish_async_commit(

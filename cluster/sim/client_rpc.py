@@ -12,7 +12,7 @@ import contextlib
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, get_args
 
 from msgspec import Struct
 
@@ -188,22 +188,18 @@ class RegionCache:
 
     async def locate(self, key: bytes, budget: Budget) -> Route:
         """Return the route of a key, and ask PD if it is unknown. Raises UnavailableBeforeCommit."""
-        route = self._find(key)
-        while route is None:
-            info = await self._pd.region(key, budget)
-            if info.region is None:
-                await budget.back_off(NO_LEADER)
-            else:
-                route = self.add(info.region, info.leader)
-        return route
+        return self._find(key) or await self._ask_pd(key, budget)
 
     async def locate_before(self, key: bytes, budget: Budget) -> Route:
         """Return the route of the keys just before a key, as ``locate`` does."""
         index = bisect_left(self._starts, key) - 1
         if index >= 0 and self._routes[index].region.reaches(key):
             return self._routes[index]
+        return await self._ask_pd(key, budget, before=True)
+
+    async def _ask_pd(self, key: bytes, budget: Budget, *, before: bool = False) -> Route:
         while True:
-            info = await self._pd.region(key, budget, before=True)
+            info = await self._pd.region(key, budget, before=before)
             if info.region is not None:
                 return self.add(info.region, info.leader)
             await budget.back_off(NO_LEADER)
@@ -212,7 +208,7 @@ class RegionCache:
         """Group keys by route, in the order in which the routes first appear. Raises UnavailableBeforeCommit."""
         shares: dict[int, tuple[Route, list[bytes]]] = {}
         for key in keys:
-            route = self._find(key) or await self.locate(key, budget)
+            route = self._find(key) or await self._ask_pd(key, budget)
             share = shares.get(route.region.id)
             if share is None:
                 shares[route.region.id] = (route, [key])
@@ -232,10 +228,10 @@ class RegionCache:
                 self.drop(route)
                 break
         first = bisect_right(self._starts, region.start)
-        if first and _overlap(self._routes[first - 1].region, region):
+        if first and self._routes[first - 1].region.overlaps(region):
             first -= 1
         last = first
-        while last < len(self._routes) and _overlap(self._routes[last].region, region):
+        while last < len(self._routes) and self._routes[last].region.overlaps(region):
             last += 1
         route = Route(region, self._choose_server(region, leader))
         self._starts[first:last] = [region.start]
@@ -269,22 +265,7 @@ class RegionCache:
         return route if end == wire.INFINITY or key < end else None
 
 
-def _overlap(a: wire.Region, b: wire.Region) -> bool:
-    return (a.end == wire.INFINITY or b.start < a.end) and (b.end == wire.INFINITY or a.start < b.end)
-
-
-_RETRY: Final = frozenset(
-    (
-        RpcError,
-        wire.NotLeader,
-        wire.EpochNotMatch,
-        wire.RegionNotFound,
-        wire.KeyNotInRegion,
-        wire.StaleCommand,
-        wire.ServerIsBusy,
-        wire.DataIsNotReady,
-    )
-)
+_RETRY: Final = frozenset((RpcError, *get_args(wire.RegionError)))
 
 
 class Connection:
@@ -324,13 +305,9 @@ class Connection:
     async def send(self, key: bytes, command: wire.Command, budget: Budget) -> Any:
         """Send a command to the region of ``key`` until it answers; return the result or the key error."""
         while True:
-            answer = await self.send_once(key, command, budget)
+            answer = await self.try_once(await self.cache.locate(key, budget), command, budget)
             if answer is not None:
                 return answer
-
-    async def send_once(self, key: bytes, command: wire.Command, budget: Budget) -> Any:
-        """Send a command to the region of ``key`` once, as ``try_once`` does."""
-        return await self.try_once(await self.cache.locate(key, budget), command, budget)
 
     async def try_once(self, route: Route, command: wire.Command, budget: Budget) -> Any:
         """Send a command once. After a region error, correct the cache, back off and return None."""

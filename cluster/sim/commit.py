@@ -29,7 +29,7 @@ from typing import Any, Final
 from quorumquake.cluster.api import CommitMode
 from quorumquake.cluster.api.errors import Aborted, KeyExists, RolledBack, Undetermined, WriteConflict
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.client_locks import PessimisticLocks, commit_ttl_ms, is_expired, resolve_locks
+from quorumquake.cluster.sim.client_locks import PessimisticLocks, commit_ttl_ms, resolve_locks
 from quorumquake.cluster.sim.client_rpc import LOCK_ON_PREWRITE, Budget, Connection
 from quorumquake.cluster.sim.states import (
     ABORTED_BY_OTHER,
@@ -231,7 +231,8 @@ def _must_give_way(lock: wire.Locked, start_ts: int, now: int) -> bool:
     transaction. In both cases there will be a conflict anyway once the holder commits. But a pessimistic lock that has
     expired may belong to a dead client, and must be resolved.
     """
-    return lock.start_ts > start_ts or (lock.kind == "pessimistic" and not is_expired(lock.start_ts, lock.ttl_ms, now))
+    is_held = lock.kind == "pessimistic" and not wire.is_expired(lock.start_ts, lock.ttl_ms, now)
+    return lock.start_ts > start_ts or is_held
 
 
 def _prewrite_error(answer: Any) -> Aborted:

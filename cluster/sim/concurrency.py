@@ -62,9 +62,9 @@ class Concurrency:
             if self._locks.get(key) is lock:
                 del self._locks[key]
 
-    def oldest_start_ts(self) -> int | None:
-        """Return the lowest start_ts of all memory locks."""
-        return min((lock.start_ts for lock in self._locks.values()), default=None)
+    def start_timestamps(self) -> list[int]:
+        """Return the start_ts of each memory lock."""
+        return [lock.start_ts for lock in self._locks.values()]
 
 
 def _reads(command: wire.Read, key: bytes) -> bool:

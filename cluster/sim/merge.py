@@ -17,10 +17,11 @@ vote for a replica that has not heard of the merge.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
 
 from quorumquake.cluster.sim import wire
+from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.region_machine import CommitMerge, Merging, PrepareMerge, RegionMachine, RollbackMerge
 from quorumquake.cluster.sim.states import MERGE_ROLLED_BACK
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -51,7 +52,7 @@ class Merges:
 
     # The source.
 
-    def prepare(self, request: wire.MergeRegion, reply: Callable[[Any], None]) -> None:
+    def prepare(self, request: wire.MergeRegion, reply: Reply) -> None:
         """Propose to merge a region into its neighbour, if this server leads it and all replicas can take part."""
         peer = self._server.peer(request.region_id)
         if peer is None or peer.region is None:
@@ -97,12 +98,12 @@ class Merges:
             changed = False
             if target.raft.is_leader and peer.raft.log.base_index < merging.first_index:
                 entries = peer.raft.log.entries(merging.first_index, merging.index)
-                target.raft.propose(CommitMerge(merging.target.epoch.version, region, tuple(entries)), _ignore)
+                target.raft.propose(CommitMerge(merging.target.epoch.version, region, tuple(entries)), lambda _: None)
         else:
             changed = target.region.epoch.version > merging.target.epoch.version  # else it has to catch up
         if changed:
             self._server.network.reached[MERGE_ROLLED_BACK] += 1
-            peer.raft.propose(RollbackMerge(region.epoch.version), _ignore)
+            peer.raft.propose(RollbackMerge(region.epoch.version), lambda _: None)
 
     # The target.
 
@@ -111,8 +112,8 @@ class Merges:
         peer = self._server.peer(merge.source.id)
         if peer is None or peer.region is None:
             return None
-        merging = peer.machine.merging
-        if merging is None or merging.index != merge.prepared_at:  # it may still wait in an earlier merge
+        merging, prepare = peer.machine.merging, merge.entries[-1]
+        if merging is None or merging.index != prepare.index:  # it may still wait in an earlier merge
             _append_committed(peer.raft, merge.entries)
             return None
         self.remove([merge.source.id])
@@ -142,7 +143,3 @@ def _append_committed(raft: Raft, entries: tuple[Entry, ...]) -> None:
     if log.term_at(last.index) == last.term:
         raft.commit = max(raft.commit, last.index)
     raft.entries_written(raft.apply_committed)
-
-
-def _ignore(applied: bool) -> None:
-    pass

@@ -138,10 +138,7 @@ class Mvcc:
 
         A commit_ts is above its start_ts, so the search ends at the first record below ``start_ts``.
         """
-        records = self.write.get(key)
-        if not records:
-            return None
-        for record in reversed(records):
+        for record in reversed(self.write.get(key, ())):
             commit_ts = record.commit_ts
             if commit_ts < start_ts:
                 return None
@@ -185,17 +182,14 @@ class Mvcc:
         if records is None:
             records = self._add(key)
         commit_ts = record.commit_ts
+        previous = None
         if not records or records[-1].commit_ts < commit_ts:
-            place, previous = len(records), None
+            records.append(record)
         else:
             place = bisect_left(records, commit_ts, key=_COMMIT_TS)
-            previous = records[place]
-            if previous.commit_ts != commit_ts:
-                previous = None
-        if previous is None:
+            if records[place].commit_ts == commit_ts:
+                previous = records.pop(place)
             records.insert(place, record)
-        else:
-            records[place] = record
         self._journal.append((WRITE, key, previous, commit_ts))
 
     def _add(self, key: bytes) -> list[Write]:
@@ -221,12 +215,7 @@ class Mvcc:
         """Remove what no snapshot at or after ``safe_point`` shows. Everything must be flushed; so is this change."""
         for key, records in self.write.items():
             end = bisect_right(records, safe_point, key=_COMMIT_TS)
-            visible = next((record for record in reversed(records[:end]) if record.kind in ("put", "delete")), None)
-            kept = [visible] if visible is not None and visible.kind == "put" else []
-            for record in records[:end]:
-                if record.kind == "put" and record is not visible:
-                    self.default.pop((key, record.start_ts), None)
-            records[:end] = kept
+            records[:end] = [record for record in self._needed(key, records[:end], ()) if record.kind == "put"]
 
     def prune(self, ts: int, undecided: Container[int]) -> None:
         """Remove the records that no command at or after ``ts`` needs, except those of the ``undecided`` start_ts.

@@ -17,6 +17,8 @@ EPOCH_NS: Final = 1_767_225_600 * 1_000_000_000
 
 _MILLION: Final = 1_000_000
 
+Reply = Callable[[Any], None]
+
 
 class NodeClocks:
     """The wall clock and the monotonic clock of a node, each with an offset, both with the same rate.
@@ -164,7 +166,7 @@ class SimNode:
     def on_kill(self) -> None:
         """Discard memory and unsynced writes."""
 
-    def handle(self, source: str, request: Any, reply: Callable[[Any], None]) -> None:
+    def handle(self, source: str, request: Any, reply: Reply) -> None:
         """Serve a request. Calls ``reply`` at most once, now or later."""
         raise NotImplementedError
 

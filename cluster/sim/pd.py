@@ -11,6 +11,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import Any, Final
 
 from msgspec import Struct
@@ -19,6 +20,7 @@ from msgspec.structs import replace
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.raft import Raft, RaftConfig, RaftNode
 from quorumquake.cluster.sim.raft_log import RaftLog
 from quorumquake.cluster.sim.raft_messages import Entry, Message
@@ -33,16 +35,6 @@ class SaveWindow(Struct, frozen=True, gc=False):
 
     saved_ms: int
     leader: str
-
-
-class AllocateId(Struct, frozen=True, gc=False):
-    """Take the next id. Once this is applied, the id is ``next_id - 1``."""
-
-
-class SaveSafePoint(Struct, frozen=True, gc=False):
-    """Raise the safe point of garbage collection."""
-
-    ts: int
 
 
 class PdState(Struct, frozen=True):
@@ -61,18 +53,14 @@ class PdMachine:
     def __init__(self) -> None:
         self.state = self._on_disk = PdState(0, 0, 1)
 
-    def bootstrap(self, next_id: int) -> None:
-        """Set the first free id, before the first start."""
-        self.state = self._on_disk = PdState(0, 0, next_id)
-
     def apply(self, entry: Entry) -> None:
-        """Apply a committed entry."""
+        """Apply a committed entry: a window, or a request that changes the state."""
         state, change = replace(self.state, index=entry.index), entry.data
         if isinstance(change, SaveWindow):
             state = replace(state, saved_ms=max(state.saved_ms, change.saved_ms), leader=change.leader)
-        elif isinstance(change, AllocateId):
+        elif isinstance(change, wire.AskSplit):
             state = replace(state, next_id=state.next_id + 1)
-        elif isinstance(change, SaveSafePoint):
+        elif isinstance(change, wire.RaiseSafePoint):
             state = replace(state, safe_point=max(state.safe_point, change.ts))
         self.state = state
         if entry.index - self._on_disk.index >= _FLUSH_EVERY:
@@ -96,12 +84,12 @@ class PdMachine:
 
 
 class _Known(Struct, frozen=True):
-    info: wire.RegionInfo
     region: wire.Region
+    leader: str | None
     term: int
 
 
-_UNKNOWN: Final = wire.RegionInfo(None, None)
+_START: Final = attrgetter("start")
 
 
 class RegionTable:
@@ -112,62 +100,34 @@ class RegionTable:
     """
 
     def __init__(self, bootstrapped: Sequence[wire.Region]) -> None:
-        self._by_id: dict[int, _Known] = {}
-        self._by_start: dict[bytes, _Known] = {}
-        self._starts: list[bytes] = []
-        for region in bootstrapped:
-            self._insert(_Known(wire.RegionInfo(region, None), region, 0))
+        self._by_id = {region.id: _Known(region, None, 0) for region in bootstrapped}
+        self._in_order = sorted(bootstrapped, key=_START)
 
-    def find(self, key: bytes) -> wire.RegionInfo:
-        """Return the region of a key, or RegionInfo(None, None) in a gap."""
-        place = bisect_right(self._starts, key)
-        if not place:
-            return _UNKNOWN
-        known = self._by_start[self._starts[place - 1]]
-        return known.info if known.region.contains(key) else _UNKNOWN
-
-    def find_before(self, key: bytes) -> wire.RegionInfo:
-        """Return the region of the keys just before a key, or RegionInfo(None, None) in a gap."""
-        place = bisect_left(self._starts, key)
-        if not place:
-            return _UNKNOWN
-        known = self._by_start[self._starts[place - 1]]
-        return known.info if known.region.reaches(key) else _UNKNOWN
+    def find(self, key: bytes, *, before: bool = False) -> wire.RegionInfo:
+        """Return the region of a key, or that of the keys just before it; RegionInfo(None, None) in a gap."""
+        place = (bisect_left if before else bisect_right)(self._in_order, key, key=_START)
+        if place:
+            region = self._in_order[place - 1]
+            if region.reaches(key) if before else region.contains(key):
+                return wire.RegionInfo(region, self._by_id[region.id].leader)
+        return wire.RegionInfo(None, None)
 
     def heartbeat(self, region: wire.Region, leader: str, term: int) -> bool:
         """Record that ``leader`` leads the region; return False if the table has newer information."""
         known = self._by_id.get(region.id)
         if known is not None and term < known.term:
             return False
-        new = _Known(wire.RegionInfo(region, leader), region, term)
-        if known is not None and known.region == region:
-            self._by_id[region.id] = self._by_start[region.start] = new
-            return True
-        overlapping = self._overlapping(region)
-        if known is not None and known not in overlapping:  # after a merge and a split, its keys may all be others
-            overlapping.append(known)
-        if any(other.region.epoch.version > region.epoch.version for other in overlapping):
-            return False
-        for other in overlapping:
-            self._remove(other)
-        self._insert(new)
+        if known is None or known.region != region:
+            # After a merge and a split, the keys of the same region may all be others.
+            replaced = [other for other in self._in_order if other.id == region.id or other.overlaps(region)]
+            if any(other.epoch.version > region.epoch.version for other in replaced):
+                return False
+            for other in replaced:
+                del self._by_id[other.id]
+                self._in_order.remove(other)
+            insort(self._in_order, region, key=_START)
+        self._by_id[region.id] = _Known(region, leader, term)
         return True
-
-    def _overlapping(self, region: wire.Region) -> list[_Known]:
-        first = max(bisect_right(self._starts, region.start) - 1, 0)
-        last = len(self._starts) if region.end == wire.INFINITY else bisect_left(self._starts, region.end)
-        found = [self._by_start[start] for start in self._starts[first:last]]
-        return [known for known in found if known.region.end == wire.INFINITY or known.region.end > region.start]
-
-    def _insert(self, known: _Known) -> None:
-        self._by_id[known.region.id] = known
-        self._by_start[known.region.start] = known
-        insort(self._starts, known.region.start)
-
-    def _remove(self, known: _Known) -> None:
-        del self._by_id[known.region.id]
-        del self._by_start[known.region.start]
-        del self._starts[bisect_left(self._starts, known.region.start)]
 
 
 UPDATE_INTERVAL_NS: Final = 50 * MILLISECOND
@@ -204,10 +164,6 @@ class TimestampOracle:
         """Begin at ``physical_ms``, which must be above all earlier windows. The window up to ``saved_ms`` is saved."""
         self._physical, self._logical, self._saved = physical_ms, 0, saved_ms
         self.ready = True
-
-    def close(self) -> None:
-        """Stop, because the term has ended."""
-        self.ready = False
 
     @property
     def last(self) -> int:
@@ -264,8 +220,6 @@ TAKEOVER_NS: Final = RAFT_CONFIG.lease_ns - RAFT_CONFIG.election_ns + SECOND // 
 _GROUP: Final = "pd"
 _RETRIES: Final = 10  # of a request for timestamps, one for each update of the oracle
 
-Reply = Callable[[Any], object]
-
 
 class PdMember(RaftNode):
     """One member. Call ``bootstrap`` before the first ``start``."""
@@ -287,7 +241,8 @@ class PdMember(RaftNode):
     def bootstrap(self, regions: Sequence[wire.Region]) -> None:
         """Set the first regions of the cluster."""
         self._bootstrapped = tuple(regions)
-        self._machine.bootstrap(max((region.id for region in regions), default=0) + 1)
+        last_id = max((region.id for region in regions), default=0)
+        self._machine.restore(PdState(0, 0, next_id=last_id + 1))
 
     # Starting and stopping.
 
@@ -339,7 +294,7 @@ class PdMember(RaftNode):
         self._raft.transfer_leader(target)
 
     def _end_term(self) -> None:
-        self._oracle.close()
+        self._oracle.ready = False
         self._saving = self._waits = False
 
     def _role_changed(self) -> None:
@@ -369,11 +324,11 @@ class PdMember(RaftNode):
         elif self._waits:
             reply(wire.PdNotLeader(None))
         elif request_type is wire.GetRegion:
-            reply(self._regions.find_before(request.key) if request.before else self._regions.find(request.key))
+            reply(self._regions.find(request.key, before=request.before))
         elif request_type is wire.AskSplit:
-            self._replicate(AllocateId(), reply, lambda state: wire.SplitId(state.next_id - 1))
+            self._replicate(request, reply, lambda state: wire.SplitId(state.next_id - 1))
         elif request_type is wire.RaiseSafePoint:
-            self._replicate(SaveSafePoint(request.ts), reply, lambda state: wire.SafePoint(state.safe_point))
+            self._replicate(request, reply, lambda state: wire.SafePoint(state.safe_point))
         else:
             raise TypeError(f"{self.name} does not serve {request!r}")
 

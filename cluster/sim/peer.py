@@ -13,9 +13,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec import Struct
+
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.meter import count_long_values
 from quorumquake.cluster.sim.mvcc import Mvcc
+from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.percolator import READS, Evaluation, evaluate, latch_keys
 from quorumquake.cluster.sim.raft import Raft, RaftConfig
 from quorumquake.cluster.sim.raft_log import RaftLog
@@ -27,8 +30,6 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 
 if TYPE_CHECKING:
     from quorumquake.cluster.sim.tikv import TikvServer
-
-Reply = Callable[[Any], None]
 
 # TiKV's defaults: 10 election ticks of 1 s, a heartbeat every 2 ticks, raft-store-max-leader-lease of 9 s.
 RAFT_CONFIG: Final = RaftConfig(
@@ -48,15 +49,12 @@ _MERGING: Final = wire.ServerIsBusy("the region is merging")
 _PRUNED: Final = wire.ServerIsBusy("the records that could stop so old a transaction are pruned")
 
 
-class Ticket:
+class Ticket(Struct):
     """A command's place in the queues of its keys."""
 
-    __slots__ = ("keys", "missing", "run")
-
-    def __init__(self, keys: tuple[bytes, ...], run: Callable[[Ticket], object]) -> None:
-        self.keys = keys
-        self.missing = 0  # number of queues in which it is not first
-        self.run = run
+    keys: tuple[bytes, ...]
+    run: Callable[[Ticket], object]
+    missing: int = 0  # number of queues in which it is not first
 
 
 class Latches:
@@ -98,16 +96,13 @@ class Latches:
                     self._ready.append(queue[0])
             else:
                 del self._queues[key]
-        self._run_ready()
-
-    def _run_ready(self) -> None:
         # A ticket may be released while it runs. A loop avoids a recursion as deep as the queue is long.
         if self._releasing:
             return
         self._releasing = True
         while self._ready:
-            ticket = self._ready.popleft()
-            ticket.run(ticket)
+            ready = self._ready.popleft()
+            ready.run(ready)
         self._releasing = False
 
 

@@ -95,22 +95,18 @@ def _read(mvcc: Mvcc, keys: list[bytes], ts: int, limit: int) -> Evaluation:
 
 def read_settled(mvcc: Mvcc, command: wire.Read) -> object:
     """Read at a timestamp at or below which no transaction can commit any more, so that locks do not matter."""
+    ts = command.ts
     try:
-        return _read_settled(mvcc, command)
+        if isinstance(command, wire.Get):
+            return wire.GetResult(mvcc.value(command.key, ts))
+        if isinstance(command, wire.BatchGet):
+            keys, limit = sorted(command.keys), len(command.keys)
+        else:
+            keys, limit = mvcc.keys(command.start, command.end), command.limit
+        found = ((key, value) for key in keys if (value := mvcc.value(key, ts)) is not None)
+        return wire.PairsResult(tuple(islice(found, limit)))
     except MissingValue as missing:
         return missing.error
-
-
-def _read_settled(mvcc: Mvcc, command: wire.Read) -> object:
-    ts = command.ts
-    if isinstance(command, wire.Get):
-        return wire.GetResult(mvcc.value(command.key, ts))
-    if isinstance(command, wire.BatchGet):
-        keys, limit = sorted(command.keys), len(command.keys)
-    else:
-        keys, limit = mvcc.keys(command.start, command.end), command.limit
-    found = ((key, value) for key in keys if (value := mvcc.value(key, ts)) is not None)
-    return wire.PairsResult(tuple(islice(found, limit)))
 
 
 # Pessimistic locks, taken while the transaction runs (``acquire_pessimistic_lock.rs``). A client that meets another
@@ -227,15 +223,13 @@ def _prewrite_new(
 def _conflict(mvcc: Mvcc, command: wire.Prewrite, mutation: wire.Mutation) -> object | None:
     """Return the key error if other transactions prevent this mutation."""
     key, start_ts = mutation.key, command.start_ts
-    guarded = mutation.pessimistic
     lock = mvcc.lock.get(key)
     if lock is None or lock.start_ts != start_ts:
         if mutation.pessimistic:
             return wire.PessimisticLockNotFound(key, start_ts)
         if lock is not None:
             return locked(key, lock)
-        guarded = False
-    error = None if guarded else _newer_write(mvcc, command, key)
+    error = None if mutation.pessimistic else _newer_write(mvcc, command, key)
     if error is None and mutation.kind in _MUST_BE_ABSENT and _exists(mvcc, key):
         return wire.AlreadyExists(key)
     return error
@@ -390,7 +384,7 @@ def _record_rollback(mvcc: Mvcc, changes: list[Change], key: bytes, start_ts: in
     elif existing.kind == "rollback" or existing.overlapped_rollback:
         return
     else:
-        record = Write(start_ts, existing.kind, existing.start_ts, overlapped_rollback=True)
+        record = replace(existing, overlapped_rollback=True)
     changes.append((WRITE, key, record))
 
 
@@ -425,7 +419,7 @@ def _undecided(lock: Lock, command: wire.CheckTxnStatus) -> object | None:
     if lock.min_commit_ts and not command.force_two_phase:
         # The other keys decide whether it is committed, even if the lock has expired.
         return wire.TxnStatus(0, max(lock.ttl_ms, 1), lock.min_commit_ts, lock.secondaries)
-    if wire.physical_ms(lock.start_ts) + lock.ttl_ms >= wire.physical_ms(command.current_ts):
+    if not wire.is_expired(lock.start_ts, lock.ttl_ms, command.current_ts):
         return wire.TxnStatus(ttl_ms=max(lock.ttl_ms, 1))
     return None
 

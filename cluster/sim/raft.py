@@ -111,7 +111,7 @@ class Raft:
         self.stream = node.network.streams("raft", group, node.name)
         self.machine = machine
         self.log = log
-        self.on_role_change: Callable[[], object] = _nothing
+        self.on_role_change: Callable[[], object] = lambda: None
         self.set_peers(peers)
         self.leader: str | None = None
         self.leadership: Leadership | None = None
@@ -327,10 +327,6 @@ class Raft:
         flushed = min(self.machine.flushed(), self.log.stable)
         if flushed - self.log.base_index >= 2 * self.config.compact_after:
             self.log.compact(flushed - self.config.compact_after)
-
-
-def _nothing() -> None:
-    pass
 
 
 _HANDLERS: dict[type, Callable[[Raft, Any], object]] = {

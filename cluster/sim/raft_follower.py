@@ -61,10 +61,8 @@ def on_heartbeat(raft: Raft, message: Heartbeat) -> None:
     if message.commit > raft.commit:
         raft.commit = min(message.commit, raft.log.last_index)
     raft.apply_committed()
-    lease_start = message.sent
-    _send_durably(
-        raft, message.src, HeartbeatReply(raft.me, message.term, message.seq, lease_start, raft.log.last_index)
-    )
+    reply = HeartbeatReply(raft.me, message.term, message.seq, message.sent, raft.log.last_index)
+    _send_durably(raft, message.src, reply)
 
 
 def on_snapshot(raft: Raft, message: InstallSnapshot) -> None:
@@ -136,24 +134,19 @@ def _send_durably(raft: Raft, leader: str, reply: AppendReply | HeartbeatReply) 
 class Election:
     """One member's election timer, its candidacy, and its votes for others."""
 
-    __slots__ = ("_force", "_heard_leader_at", "_pre", "_raft", "_timeout", "_timer_start", "_votes")
+    __slots__ = ("_heard_leader_at", "_pre", "_raft", "_timeout", "_timer_start", "_votes", "was_asked")
 
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
         self._votes: set[str] | None = None  # None: not a candidate
         self._pre = False  # whether the votes are those of a pre-vote
-        self._force = False
+        self.was_asked = False  # by the leader, when this member last stood for election
         self._timer_start = raft.node.monotonic()
         # After a restart the member assumes that it has just heard from a leader.
         self._heard_leader_at: int | None = None if raft.log.fresh else self._timer_start
         self._timeout = 0
         self.restart_timer()
         raft.node.after(self._timeout, self._tick)
-
-    @property
-    def was_asked(self) -> bool:
-        """Whether this member last stood for election because the leader had asked it to take over."""
-        return self._force
 
     # The timer. There is one for a member's life; it checks the timeout when it fires, and sleeps for the rest.
 
@@ -195,7 +188,7 @@ class Election:
         self.restart_timer()
         raft.leader = None
         self._votes = {raft.me}
-        self._force = force
+        self.was_asked = force
         self._pre = not force
         if force:
             self._start_vote()
@@ -223,7 +216,7 @@ class Election:
     def _request_votes(self, term: int) -> None:
         raft = self._raft
         log = raft.log
-        request = VoteRequest(raft.me, term, self._pre, self._force, log.last_index, log.last_term)
+        request = VoteRequest(raft.me, term, self._pre, self.was_asked, log.last_index, log.last_term)
         for peer in raft.others:
             raft.send(peer, request)
 

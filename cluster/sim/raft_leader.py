@@ -10,6 +10,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec import Struct
+
 from quorumquake.cluster.sim.lease import LeaderLease, ReadDone
 from quorumquake.cluster.sim.raft_log import RaftLog
 from quorumquake.cluster.sim.raft_messages import (
@@ -33,26 +35,23 @@ REPLICATE: Final = 1  # without waiting for replies
 SNAPSHOT: Final = 2  # not at all: a snapshot is on its way
 
 
-class Progress:
+class Progress(Struct, gc=False):
     """What the leader knows about one follower's log, and what it sends next.
 
     Attributes:
-        match: the follower's log is durable, and equal to the leader's, up to this index.
         next: the next entry to send.
+        match: the follower's log is durable, and equal to the leader's, up to this index.
         mode: PROBE, REPLICATE or SNAPSHOT.
         waiting: the leader waits for the reply to a probe or a snapshot, sent as message ``sent_seq``.
         active: the follower has replied since the last check of the quorum.
     """
 
-    __slots__ = ("active", "match", "mode", "next", "sent_seq", "waiting")
-
-    def __init__(self, next_index: int) -> None:
-        self.match = 0
-        self.next = next_index
-        self.mode = PROBE
-        self.waiting = False
-        self.sent_seq = 0
-        self.active = True
+    next: int
+    match: int = 0
+    mode: int = PROBE
+    waiting: bool = False
+    sent_seq: int = 0
+    active: bool = True
 
     def accepted(self, index: int) -> bool:
         """Record that the follower has all entries up to ``index``; return whether that was not known before."""
@@ -102,18 +101,6 @@ class Leadership:
         first_index: the no-op with which the term begins.
         transferee: the member to which the leadership is being transferred.
     """
-
-    __slots__ = (
-        "_early_reads",
-        "_pending",
-        "_progress",
-        "_raft",
-        "_reads",
-        "first_index",
-        "lease",
-        "term",
-        "transferee",
-    )
 
     def __init__(self, raft: Raft) -> None:
         self._raft = raft

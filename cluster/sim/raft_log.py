@@ -25,22 +25,6 @@ class RaftLog:
         position: the number of records ever written. An fsync requested now covers all of them.
     """
 
-    __slots__ = (
-        "_durable",
-        "_durable_hard_state",
-        "_entries",
-        "_origin",
-        "_records",
-        "base_index",
-        "base_term",
-        "last_index",
-        "last_term",
-        "position",
-        "stable",
-        "term",
-        "vote",
-    )
-
     def __init__(self, base_index: int = 0, base_term: int = 0) -> None:
         self._origin = (base_index, base_term)
         self.term = base_term

@@ -65,11 +65,6 @@ class CommitMerge(Struct, frozen=True):
     source: wire.Region
     entries: tuple[Entry, ...]
 
-    @property
-    def prepared_at(self) -> int:
-        """The index of the PrepareMerge in the log of the source."""
-        return self.entries[-1].index
-
 
 class Merging(Struct, frozen=True):
     """The state of a region that waits for its target, since the PrepareMerge at ``index``."""

@@ -18,12 +18,11 @@ A leader begins when a replica reports that it could not serve a stale read. Reg
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.mvcc import Mvcc
+from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.percolator import READS, evaluate, read_settled
 from quorumquake.cluster.sim.states import NO_READ_INDEX
 from quorumquake.harness.core.time import SECOND
@@ -31,8 +30,6 @@ from quorumquake.harness.core.time import SECOND
 if TYPE_CHECKING:
     from quorumquake.cluster.sim.peer import Peer
     from quorumquake.cluster.sim.tikv import TikvServer
-
-Reply = Callable[[Any], None]
 
 _READ_INDEX_TIMEOUT_NS: Final = SECOND
 
@@ -208,14 +205,10 @@ class Resolver:
             return
         server = self._server
         server.concurrency.raise_max_ts(ts)
-        oldest = server.concurrency.oldest_start_ts()
-        resolved = min(ts, _oldest_lock(peer.machine.data, ts), ts if oldest is None else oldest)
+        # Locks of the other kinds cannot change a value.
+        on_disk = [lock.start_ts for lock in peer.machine.data.lock.values() if lock.kind in {"put", "delete"}]
+        resolved = min([ts, *on_disk, *server.concurrency.start_timestamps()])
         index = peer.raft.applied_index
         for name in region.peers:
             host: Any = server.network.node(name)
             server.network.send(server.name, name, host.learn_resolved_ts, region, index, resolved)
-
-
-def _oldest_lock(data: Mvcc, default: int) -> int:
-    """Return the lowest start_ts of the locks whose transactions can still change a value."""
-    return min((lock.start_ts for lock in data.lock.values() if lock.kind in {"put", "delete"}), default=default)

@@ -11,7 +11,8 @@ from quorumquake.cluster.sim.concurrency import Concurrency
 from quorumquake.cluster.sim.merge import Merges
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.network import Network, RpcError
-from quorumquake.cluster.sim.peer import DEEP_RAFT_CONFIG, RAFT_CONFIG, Peer, Reply
+from quorumquake.cluster.sim.node import Reply
+from quorumquake.cluster.sim.peer import DEEP_RAFT_CONFIG, RAFT_CONFIG, Peer
 from quorumquake.cluster.sim.raft import RaftNode
 from quorumquake.cluster.sim.raft_messages import Message
 from quorumquake.cluster.sim.region_machine import SplitEntry

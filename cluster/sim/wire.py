@@ -24,6 +24,11 @@ def physical_ms(ts: int) -> int:
     return ts >> LOGICAL_BITS
 
 
+def is_expired(start_ts: int, ttl_ms: int, now: int) -> bool:
+    """Return whether a lock has expired at the timestamp ``now``."""
+    return physical_ms(start_ts) + ttl_ms < physical_ms(now)
+
+
 # Regions.
 
 
@@ -50,6 +55,10 @@ class Region(Struct, frozen=True):
     def contains(self, key: bytes) -> bool:
         """Return whether the key is in the range."""
         return self.start <= key and (self.end == INFINITY or key < self.end)
+
+    def overlaps(self, other: Region) -> bool:
+        """Return whether the two ranges have a key in common."""
+        return self.contains(other.start) or other.contains(self.start)
 
 
 class RegionContext(Struct, frozen=True):
@@ -108,6 +117,13 @@ RegionError = NotLeader | EpochNotMatch | RegionNotFound | KeyNotInRegion | Stal
 LockKind = Literal["put", "delete", "lock", "pessimistic"]
 
 
+class _TxnError(Struct, frozen=True):
+    """What happened at ``key`` to the transaction of ``start_ts``."""
+
+    key: bytes
+    start_ts: int
+
+
 class Locked(Struct, frozen=True):
     """Another transaction has locked the key."""
 
@@ -119,41 +135,28 @@ class Locked(Struct, frozen=True):
     for_update_ts: int = 0
 
 
-class WriteConflict(Struct, frozen=True):
+class WriteConflict(_TxnError, frozen=True):
     """Another transaction has written the key after this one's timestamp."""
 
-    key: bytes
-    start_ts: int
     conflict_start_ts: int
     conflict_commit_ts: int
 
 
-class AlreadyRolledBack(Struct, frozen=True):
+class AlreadyRolledBack(_TxnError, frozen=True):
     """Prewrite, PessimisticLock: another client has rolled this transaction back."""
 
-    key: bytes
-    start_ts: int
 
-
-class TxnLockNotFound(Struct, frozen=True):
+class TxnLockNotFound(_TxnError, frozen=True):
     """Commit, TxnHeartBeat: the transaction has no lock on the key. It was rolled back, or never prewritten."""
 
-    key: bytes
-    start_ts: int
 
-
-class PessimisticLockNotFound(Struct, frozen=True):
+class PessimisticLockNotFound(_TxnError, frozen=True):
     """Prewrite: the pessimistic transaction has lost its lock on the key."""
 
-    key: bytes
-    start_ts: int
 
-
-class Committed(Struct, frozen=True):
+class Committed(_TxnError, frozen=True):
     """Rollback, Prewrite: the transaction is committed."""
 
-    key: bytes
-    start_ts: int
     commit_ts: int
 
 
@@ -163,25 +166,16 @@ class AlreadyExists(Struct, frozen=True):
     key: bytes
 
 
-class DefaultNotFound(Struct, frozen=True):
+class DefaultNotFound(_TxnError, frozen=True):
     """A read: the version of ``key`` that the transaction of ``start_ts`` wrote is there, but its value is not."""
 
-    key: bytes
-    start_ts: int
 
-
-class TxnNotFound(Struct, frozen=True):
+class TxnNotFound(_TxnError, frozen=True):
     """CheckTxnStatus: the key has neither a lock nor a record of the transaction."""
 
-    primary: bytes
-    start_ts: int
 
-
-class PrimaryMismatch(Struct, frozen=True):
+class PrimaryMismatch(_TxnError, frozen=True):
     """CheckTxnStatus: the transaction has locked the key, but its primary is another one by now."""
-
-    key: bytes
-    start_ts: int
 
 
 # Commands for one region. ``StoreRequest`` adds the header.

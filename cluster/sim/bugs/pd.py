@@ -8,7 +8,8 @@ from typing import Any, Final
 from quorumquake.cluster.sim import pd, wire
 from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.bugs.raft import AGAINST_TIME
-from quorumquake.cluster.sim.pd import PdMember, Reply
+from quorumquake.cluster.sim.node import Reply
+from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.raft_leader import Leadership
 
 TSO_FALLBACK: Final = Bug(

@@ -12,8 +12,9 @@ from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.bugs.raft import AGAINST_TIME
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.mvcc import Lock, Mvcc
+from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.percolator import Evaluation
-from quorumquake.cluster.sim.replica_reads import ReplicaReads, Reply, ResolvedTs
+from quorumquake.cluster.sim.replica_reads import ReplicaReads, ResolvedTs
 from quorumquake.cluster.sim.snapshot import SimSnapshot
 
 # A read misses a version that was committed before its timestamp. If its transaction then writes the key, that version

@@ -12,9 +12,10 @@ from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.bugs.reads import MISSED_VERSION
 from quorumquake.cluster.sim.mvcc import Mvcc, MvccSnapshot
+from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.percolator import READS, evaluate
 from quorumquake.cluster.sim.region_machine import RegionMachine, RegionSnapshot
-from quorumquake.cluster.sim.replica_reads import ReplicaReads, Reply
+from quorumquake.cluster.sim.replica_reads import ReplicaReads
 from quorumquake.cluster.sim.tikv import TikvServer
 
 LEASE_AFTER_MERGE: Final = Bug(

@@ -11,11 +11,10 @@ from msgspec.structs import replace
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import Bug
 from quorumquake.cluster.sim.client_rpc import RegionCache, Route
+from quorumquake.cluster.sim.meter import SHORT_BYTES
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.snapshot import SimSnapshot
 from quorumquake.cluster.sim.tikv import TikvServer
-
-SHORT_VALUE: Final = 255  # bytes: TiKV keeps a value up to this size in its record
 
 LONG_VALUE_COLLECTED: Final = Bug(
     "long-value-collected",
@@ -33,7 +32,7 @@ def _remove_the_last_value_too(right: Callable[..., None], mvcc: Mvcc, safe_poin
     for key, records in mvcc.write.items():
         if records and records[0].commit_ts <= safe_point:
             place = (key, records[0].start_ts)
-            if len(mvcc.default.get(place, b"")) > SHORT_VALUE:
+            if len(mvcc.default.get(place, b"")) > SHORT_BYTES:
                 del mvcc.default[place]
 
 
