@@ -6,6 +6,7 @@ import gc
 import hashlib
 import weakref
 from collections import Counter
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -24,6 +25,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.features import pruning
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.stored import features_of
 from tests.cluster.sim.clients import later, write
 
 SERVERS = [f"kv{number}" for number in range(1, 6)]
@@ -188,8 +190,10 @@ def test_only_a_long_run_prunes_what_its_history_could_show(monkeypatch, workloa
     monkeypatch.setattr(pruning, "ROUND_OPS", 100)
     monkeypatch.setattr(pruning, "LONG_RUN", 800)
     plan = plan_run(make_spec(workload, **{"concurrency": 1, **options}))
-    follower = pruning.Pruning(plan.spec, plan.cluster)
-    for second in range(1000):
-        for kind in (INVOKE, OK):
-            follower.observe(Op(0, second * SECOND, 0, kind, "read", None))
+    for follower in [each for each in features_of(plan.spec).each if isinstance(each, pruning.Pruning)]:
+        follower.run = SimpleNamespace(cluster=plan.cluster)
+        follower.join()
+        for second in range(1000):
+            for kind in (INVOKE, OK):
+                follower.observe(Op(0, second * SECOND, 0, kind, "read", None))
     assert calls == rounds
