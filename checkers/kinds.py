@@ -114,7 +114,7 @@ def _bank() -> Sequence[Checker]:
         _checker("bank.strict_serializability:StrictSerializability")(),
         _checker("bank.balance:RecordedBalance")(),
         _checker("bank.half_commits:HalfCommits")(),
-        _checker("stats:Stats")(),
+        _checker("run.stats:Stats")(),
     ]
 
 

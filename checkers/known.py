@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from quorumquake.checkers.client_blame import CLIENT_CHECKERS
+from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, Verdict, exit_code

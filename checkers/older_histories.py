@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER, READ_LATER
-from quorumquake.checkers.snapshots import Snapshots
+from quorumquake.checkers.store.snapshots import Snapshots
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History

@@ -1,12 +1,12 @@
 from quorumquake.checkers.bank.balance import TotalBalance as TotalBalance
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability as StrictSerializability
-from quorumquake.checkers.coverage import Coverage as Coverage
 from quorumquake.checkers.evidence import run_checks as run_checks
 from quorumquake.checkers.invariants import Invariant as Invariant
 from quorumquake.checkers.invariants import Undecided as Undecided
 from quorumquake.checkers.kinds import KINDS as KINDS
 from quorumquake.checkers.kinds import Kind as Kind
-from quorumquake.checkers.stats import Stats as Stats
+from quorumquake.checkers.run.coverage import Coverage as Coverage
+from quorumquake.checkers.run.stats import Stats as Stats
 from quorumquake.cluster.api import Capability as Capability
 from quorumquake.cluster.api import Cluster as Cluster
 from quorumquake.cluster.api import CommitMode as CommitMode

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from quorumquake.checkers.stats import Outage
+from quorumquake.checkers.run.stats import Outage
 from quorumquake.harness.core.text import count, duration, listed, period, printable
 from quorumquake.harness.core.time import MICROSECOND, MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan

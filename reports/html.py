@@ -16,11 +16,11 @@ import jinja2
 import msgspec
 from markupsafe import Markup
 
-from quorumquake.checkers.client_blame import CLIENT_CHECKERS
+from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.diagnosis import node_names
 from quorumquake.checkers.models import is_model
-from quorumquake.checkers.outline import LongHistory, compared_reads
-from quorumquake.checkers.stats import by_kind
+from quorumquake.checkers.run.outline import LongHistory, compared_reads
+from quorumquake.checkers.run.stats import by_kind
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -43,17 +43,23 @@ from quorumquake.reports.long_run import (
     slowest_faults,
 )
 from quorumquake.reports.node_logs import LogWindows, NodeLogs
+from quorumquake.reports.operations import Traces
 from quorumquake.reports.plots import performance_figure
 from quorumquake.reports.proofs import show_anomalies, show_incidents
 from quorumquake.reports.reach import missed_line
 from quorumquake.reports.reads import reads_section
-from quorumquake.reports.run_facts import run_facts
-from quorumquake.reports.sections import BRIEF, balances_section, error_rows, kind_rows, leaders_section, outage_rows
-from quorumquake.reports.settings import applied_command, applied_settings
+from quorumquake.reports.run_facts import applied_command, applied_settings, run_facts
+from quorumquake.reports.sections import (
+    BRIEF,
+    balances_section,
+    error_rows,
+    kind_rows,
+    leaders_section,
+    list_steps,
+    outage_rows,
+)
 from quorumquake.reports.statistics import Overview, begin_of_epoch, completed, overview
-from quorumquake.reports.story import list_steps
 from quorumquake.reports.timeline import draw_timeline, window_around
-from quorumquake.reports.traces import Traces
 
 _TEMPLATES: Final = Path(__file__).parent / "templates"
 _TONES: Final = {ExitCode.VALID: "valid", ExitCode.ANOMALY: "invalid"}

@@ -9,8 +9,8 @@ import msgspec
 import numpy as np
 from markupsafe import Markup
 
-from quorumquake.checkers.outline import EpochRow, Outline
-from quorumquake.checkers.stats import Stats
+from quorumquake.checkers.run.outline import EpochRow, Outline
+from quorumquake.checkers.run.stats import Stats
 from quorumquake.harness.core.text import duration, listed, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Results

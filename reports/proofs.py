@@ -13,8 +13,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.reports import wording
 from quorumquake.reports.fault_wording import in_force_words
 from quorumquake.reports.node_logs import LogWindow, LogWindows
-from quorumquake.reports.operations import OpView, views
-from quorumquake.reports.traces import Traces
+from quorumquake.reports.operations import OpView, Traces, views
 from quorumquake.reports.upgrade import anomaly_words
 
 _EXPLAINED: Final = 40  # anomalies with all their operations; the others have their explanation only

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.reads import QUANTILES, WAYS, Reads, quantile
+from quorumquake.checkers.run.reads import QUANTILES, WAYS, Reads, quantile
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.harness.config.option_types import ROUND_TRIPS, ZONES
 from quorumquake.harness.core.errors import UsageError

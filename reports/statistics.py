@@ -9,9 +9,9 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.bank.columns import OLD_SNAPSHOT, READ
-from quorumquake.checkers.coverage import MOST_INFO
-from quorumquake.checkers.outline import LongHistory
-from quorumquake.checkers.stats import (
+from quorumquake.checkers.run.coverage import MOST_INFO
+from quorumquake.checkers.run.outline import LongHistory
+from quorumquake.checkers.run.stats import (
     NOTABLE_NS,
     Outage,
     clients_work,
@@ -21,7 +21,7 @@ from quorumquake.checkers.stats import (
     served_share,
     with_causes,
 )
-from quorumquake.checkers.upgrade_steps import UPGRADE
+from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import EpochFolder
@@ -45,7 +45,7 @@ class Overview(msgspec.Struct):
         duration_ns: time of the last entry.
         faults: in the order of their start.
         steps: those of a rolling upgrade, likewise. Each lasts until its node serves.
-        served_share: the share of the time in which the cluster served, see ``checkers.stats``; None if no time passed.
+        served_share: the share of the time without outages, see ``checkers.run.stats``; None if no time passed.
         longest_outage: None if no time passed.
         outages: those longer than ``NOTABLE_NS``, in order.
     """

@@ -13,7 +13,7 @@ from rich.console import Console
 from rich.text import Text
 
 from quorumquake.checkers.models import VISIBLE, weakest_broken
-from quorumquake.checkers.stats import NOTABLE_NS
+from quorumquake.checkers.run.stats import NOTABLE_NS
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import (
     count,
@@ -36,13 +36,14 @@ from quorumquake.reports.known import entries_of
 from quorumquake.reports.leaders import leader_moves, leader_terms, leaders_words
 from quorumquake.reports.model_table import as_text, boundary, boundary_words, promised, read_levels, sql_levels
 from quorumquake.reports.reach import missed_line, reach_lines
-from quorumquake.reports.server_exits import describe_equal, exits_in, note_of
 from quorumquake.reports.statistics import Overview
 from quorumquake.reports.upgrade import anomaly_words, placed, upgrade_lines
 from quorumquake.reports.wording import (
     anomaly_counts,
     assumption_words,
     describe_anomaly,
+    describe_equal,
+    exits_in,
     fault_counts,
     headline,
     incident_summary,
@@ -50,6 +51,7 @@ from quorumquake.reports.wording import (
     leading_anomaly,
     left_out_words,
     modes_used,
+    note_of,
     reading_words,
     served_words,
     split_explanation,

@@ -12,7 +12,7 @@ import msgspec
 import numpy as np
 from markupsafe import Markup, escape
 
-from quorumquake.checkers.stats import Outage
+from quorumquake.checkers.run.stats import Outage
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.text import count, period, printable
 from quorumquake.harness.core.time import MILLISECOND, SECOND

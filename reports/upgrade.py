@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.upgrade_steps import UPGRADE, Load, Step, steps_around
+from quorumquake.checkers.run.upgrade_steps import UPGRADE, Load, Step, steps_around
 from quorumquake.harness.core.text import count, duration, listed, printable
 from quorumquake.harness.core.verdict import Anomaly, Results
 

@@ -1,21 +1,25 @@
-"""Plain English for verdicts, consistency models and anomalies."""
+"""Plain English for verdicts, consistency models, anomalies and the exits of servers."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, get_args
+from typing import Any, Final, get_args
+
+import msgspec
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.client_blame import CLIENT_CHECKERS, FALSE_FAILURE, NOT_READ_BACK
-from quorumquake.checkers.coverage import Coverage
+from quorumquake.checkers.client_library import CLIENT_CHECKERS, FALSE_FAILURE, NOT_READ_BACK
 from quorumquake.checkers.invariants import MEASURED
+from quorumquake.checkers.run.coverage import Coverage
+from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.op import CommitMode, ReadFrom
-from quorumquake.harness.core.text import count, lower_first, printable, upper_first
-from quorumquake.harness.core.verdict import Anomaly, Incident, Results
+from quorumquake.harness.core.text import count, listed, lower_first, printable, upper_first
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.history.server_exits import ServerExit, equal_failures
 from quorumquake.reports.known import known_labels
-from quorumquake.reports.server_exits import note_of
 from quorumquake.reports.statistics import Overview
 
 _NAME: Final = 60  # characters of a name from outside
@@ -252,3 +256,35 @@ def split_explanation(anomaly: Anomaly) -> tuple[str, str]:
     if first < 0 or last < first:
         return text, ""
     return text[:first].strip(), text[last + len(whys[-1]) :].strip()
+
+
+def exits_in(results: Results) -> list[ServerExit]:
+    """Return the exits; none if the servers were not watched, or the results are damaged."""
+    return _exits(results.details_of(SERVERS))
+
+
+def _exits(details: Mapping[str, Any]) -> list[ServerExit]:
+    try:
+        return msgspec.convert(details.get("exits", []), list[ServerExit])
+    except msgspec.ValidationError:
+        return []
+
+
+def note_of(verdict: Verdict) -> str:
+    """Return the note of any checker. That of the servers has each exit, so here equal failures stand once."""
+    exits = _exits(verdict.details) if verdict.checker == SERVERS else []
+    groups = equal_failures(exits)
+    return verdict.note if len(groups) == len(exits) else "; ".join(map(describe_equal, groups))
+
+
+def describe_equal(exits: Sequence[ServerExit]) -> str:
+    """Say what happened first, how often the same happened, and which servers stayed down; without a full stop."""
+    first, last = exits[0], exits[-1]
+    if len(exits) == 1:
+        return first.describe() + first.describe_end()
+    times = sum(each.failed_starts or 1 for each in exits)
+    nodes = listed(sorted({each.node for each in exits}))
+    until = "" if first.failed_starts else f", last at {last.time / SECOND:.1f} s"
+    down = sorted({each.node for each in exits if each.restarted is None and each.describe_end()})
+    end = f"; {listed(down)} {'were' if len(down) > 1 else 'was'} down until the end" if down else ""
+    return f"{first.describe()}; the same happened {times:,} times in all, to {nodes}{until}{end}"

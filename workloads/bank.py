@@ -16,7 +16,7 @@ from quorumquake.checkers.bank.half_commits import HalfCommits
 from quorumquake.checkers.bank.readback import acknowledged_transfers
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability
 from quorumquake.checkers.kinds import BANK
-from quorumquake.checkers.stats import Stats
+from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.streaming.bank import StreamingBank
 from quorumquake.cluster.api import Store
 from quorumquake.harness.config.option_types import MIXED

@@ -8,10 +8,10 @@ from functools import partial
 from typing import Any, Final
 
 from quorumquake.checkers.invariants import Invariant
+from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.service.gateway import find_forged, find_overload
 from quorumquake.checkers.service.money import find_wrong_balances
 from quorumquake.checkers.service.outcomes import OUTCOME, outcome_of
-from quorumquake.checkers.stats import Stats
 from quorumquake.cluster.service import SERVICE
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import clients, deferred, fill, phases, repeat, time_limit, until_ok

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, ClassVar, Final
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.recovery import WINDOW_S, find_slow_recovery, recovery_times
+from quorumquake.checkers.run.recovery import WINDOW_S, find_slow_recovery, recovery_times
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.harness.core.generators import (
     NextOp,

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, cast
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.scans import INITIAL, LEFT_OUT, TOGGLE, find_wrong_scans, measure_scans
+from quorumquake.checkers.store.scans import INITIAL, LEFT_OUT, TOGGLE, find_wrong_scans, measure_scans
 from quorumquake.cluster.api import Snapshot, Txn
 from quorumquake.cluster.api.store import ScansReverse, scans_reverse
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
@@ -48,7 +48,7 @@ class Scans(TxnWorkload):
     """Delete keys, insert them again, and scan both ways: a scan returns exactly the keys that exist.
 
     Some keys change all the time, so that scans pass many old versions and meet locks. Others stay deleted long enough
-    for garbage collection and compactions to reach them. ``checkers.scans`` describes the operations.
+    for garbage collection and compactions to reach them. ``checkers.store.scans`` describes the operations.
     """
 
     name = "scans"

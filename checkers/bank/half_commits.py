@@ -15,7 +15,7 @@ import numpy as np
 from quorumquake.checkers.bank.explain import BankNarrator
 from quorumquake.checkers.bank.readback import NO_ROW, HalfCommit, read_back
 from quorumquake.checkers.bank.versions import BankFacts, bank_facts
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY, HALF_COMMIT, blame_client, judge_half_commits
+from quorumquake.checkers.client_library import CLIENT_ANOMALY, HALF_COMMIT, blame_client, judge_half_commits
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.dsg import RW, Dependencies, Edges
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike

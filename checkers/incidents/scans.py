@@ -7,7 +7,7 @@ from typing import Final
 
 from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.coincidences import coincidences, seconds
-from quorumquake.checkers.scans import RETURNED_KEY, SKIPPED_KEY, Case, find_cases
+from quorumquake.checkers.store.scans import RETURNED_KEY, SKIPPED_KEY, Case, find_cases
 from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.faults import InjectedFault

@@ -14,9 +14,9 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from quorumquake.checkers.outline import compared_reads
-from quorumquake.checkers.reads import measure_reads
-from quorumquake.checkers.stats import Stats
+from quorumquake.checkers.run.outline import compared_reads
+from quorumquake.checkers.run.reads import measure_reads
+from quorumquake.checkers.run.stats import Stats
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.history.columns import INFO_CODE

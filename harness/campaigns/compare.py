@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.checkers.upgrade_steps import Step
+from quorumquake.checkers.run.upgrade_steps import Step
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec

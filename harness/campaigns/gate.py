@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from quorumquake.checkers.reads import READ_MEASURES
+from quorumquake.checkers.run.reads import READ_MEASURES
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.requirements import Requirement, unmet

@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.models import STRICT_SERIALIZABLE, together
-from quorumquake.checkers.stats import outcomes
+from quorumquake.checkers.run.stats import outcomes
 from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.sql.claims import claims_of, with_lag
 from quorumquake.cluster.sql.cluster import identify

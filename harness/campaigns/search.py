@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.evidence import merge
+from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec

@@ -14,15 +14,15 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET
 
-from quorumquake.checkers.dropped_writes import DroppedWrites, excuse
+from quorumquake.checkers.client_library import DroppedWrites, excuse
 from quorumquake.checkers.evidence import merge, run_checks
 from quorumquake.checkers.incidents.diagnosis import with_incidents
 from quorumquake.checkers.kind_detection import detect_kind
 from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, Kind, kind_of
 from quorumquake.checkers.known import accept
 from quorumquake.checkers.models import CAUSAL, TRANSACTIONAL_CAUSAL, together
-from quorumquake.checkers.old_reads import UnconfirmedReads
 from quorumquake.checkers.older_histories import missing_checks
+from quorumquake.checkers.store.old_reads import UnconfirmedReads
 from quorumquake.checkers.untimed import Untimed, judgeable
 from quorumquake.harness.check.readings import Readings
 from quorumquake.harness.config.options import HistoryOptions

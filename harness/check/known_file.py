@@ -11,7 +11,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import anomaly_names
-from quorumquake.checkers.server_exits import CRASH, UNREADABLE
+from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
 from quorumquake.harness.config.toml_file import read_toml, toml_string
 from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly, contains, without_numbers

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, merge
 from quorumquake.checkers.incidents.diagnosis import MOST_INCIDENTS
-from quorumquake.checkers.old_reads import DROPPED
-from quorumquake.checkers.stats import Stats
+from quorumquake.checkers.run.stats import Stats
+from quorumquake.checkers.store.old_reads import DROPPED
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Validity, Verdict, exit_code, worst
 
 _WARNINGS: Final = 20  # of all epochs

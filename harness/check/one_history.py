@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from quorumquake.checkers.client_blame import CLIENT_CHECKERS
-from quorumquake.checkers.coverage import Coverage
+from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.diagnosis import with_incidents
 from quorumquake.checkers.older_histories import missing_checks
+from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.harness.check.claims import claim_of
 from quorumquake.harness.check.files import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.check.stored_run import read_description

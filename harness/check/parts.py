@@ -10,8 +10,8 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
-from quorumquake.checkers.old_data import LastState
-from quorumquake.checkers.outline import LongHistory, Outline, Summary, summarise
+from quorumquake.checkers.run.outline import LongHistory, Outline, Summary, summarise
+from quorumquake.checkers.store.old_data import LastState
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE

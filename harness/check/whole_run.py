@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 from typing import Final, cast
 
 from quorumquake.checkers.evidence import FoundAnomalies, run_checks
-from quorumquake.checkers.old_data import NAME, LastState, OldEpoch
-from quorumquake.checkers.outline import Outline
-from quorumquake.checkers.server_exits import SERVERS
-from quorumquake.checkers.stats import Stats
+from quorumquake.checkers.run.outline import Outline
+from quorumquake.checkers.run.server_exits import SERVERS
+from quorumquake.checkers.run.stats import Stats
+from quorumquake.checkers.store.old_data import NAME, LastState, OldEpoch
 from quorumquake.cluster.sql.claims import READ_UNCOMMITTED, level_claim
 from quorumquake.harness.check.merge import Merger
 from quorumquake.harness.check.one_history import Check

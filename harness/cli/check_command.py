@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 from msgspec import UNSET
 
-from quorumquake.checkers.stats import outcomes
+from quorumquake.checkers.run.stats import outcomes
 from quorumquake.harness.check.files import Report, judge_file, search_deadline
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.memory_estimate import REPORT, need_of_file, need_of_run, notice

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY, blame_client, note_origin
-from quorumquake.checkers.dropped_writes import DroppedWrites
-from quorumquake.checkers.false_failures import FalseFailures
+from quorumquake.checkers.client_library import (
+    CLIENT_ANOMALY,
+    DroppedWrites,
+    FalseFailures,
+    StuckLocks,
+    blame_client,
+    note_origin,
+)
 from quorumquake.checkers.kinds import BANK
-from quorumquake.checkers.old_reads import count_dropped, dropped_warnings
-from quorumquake.checkers.stuck_locks import StuckLocks
+from quorumquake.checkers.store.old_reads import count_dropped, dropped_warnings
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.verdict import Results

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY
+from quorumquake.checkers.client_library import CLIENT_ANOMALY
 from quorumquake.checkers.models import is_below
-from quorumquake.checkers.snapshots import Snapshots
+from quorumquake.checkers.store.snapshots import Snapshots
 from quorumquake.cluster.sql.claims import level_claim
 from quorumquake.harness.check.claims import has_tikv_transactions, tests_the_level
 from quorumquake.harness.config.options import RunSpec

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final
 
-from quorumquake.checkers.server_exits import ServerExits
+from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.time import SECOND
@@ -18,7 +18,7 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import Case, Feature, Run
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures, read_exits
-from quorumquake.reports.server_exits import describe_equal, exits_in
+from quorumquake.reports.wording import describe_equal, exits_in
 
 EVERY_S: Final = 1.0
 _SECTION: Final = """\

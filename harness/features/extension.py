@@ -67,7 +67,7 @@ class Extension(Feature):
 
 
 def main_phase_coverage(check: Check, folder: RunFolder) -> Verdict:
-    """Return the verdict of ``checkers.coverage`` on the main phase of a run, which may still go on."""
+    """Return the verdict of ``checkers.run.coverage`` on the main phase of a run, which may still go on."""
     coverage = check.coverage({**check.workload.MINIMUMS, "final": 0})
     try:
         return coverage.check(history_of(check, folder), CheckContext())

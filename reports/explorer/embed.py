@@ -19,7 +19,7 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.reports.explorer.payload import Extras, build_payload
 from quorumquake.reports.node_logs import NodeLogs
-from quorumquake.reports.traces import NO_TRACES, Traces
+from quorumquake.reports.operations import NO_TRACES, Traces
 
 _FOLDER: Final = Path(__file__).parent
 _IMPORT: Final = re.compile(r'^import [^;]* from "\./(.*)";\n', re.MULTILINE)

@@ -24,7 +24,7 @@ from quorumquake.reports.explorer.accesses import Accesses, Call, stores_of
 from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, OperationBlocks, pack, pack_logs, pack_versions
 from quorumquake.reports.explorer.scene import Scene, Selection, find_invocations, select_operations
 from quorumquake.reports.node_logs import NodeLogs
-from quorumquake.reports.traces import Traces
+from quorumquake.reports.operations import Traces
 
 ROOM: Final = 9_400_000  # bytes; the rest of a page of 10 MB is for its text and figures
 OPERATIONS: Final = 110_000  # that are kept at most

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.upgrade_steps import UPGRADE
+from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.text import count, printable
 from quorumquake.harness.core.time import SECOND, merge_spans

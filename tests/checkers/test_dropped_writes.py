@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorumquake.checkers.dropped_writes import DroppedWrites, excuse
+from quorumquake.checkers.client_library import DroppedWrites, excuse
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import READBACK, Op
 from quorumquake.harness.core.verdict import Verdict

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorumquake.checkers.stuck_locks import StuckLocks
+from quorumquake.checkers.client_library import StuckLocks
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, INVOKE, Op, lock_held
 from quorumquake.harness.core.time import SECOND

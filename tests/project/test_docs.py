@@ -11,7 +11,7 @@ import pytest
 
 from quorumquake.checkers import models
 from quorumquake.checkers.kinds import KINDS
-from quorumquake.checkers.stats import Stats
+from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sim import client_locks, client_rpc, network, node, pd, peer
 from quorumquake.cluster.sim.bugs.catalogue import BUGS

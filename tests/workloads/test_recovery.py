@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.recovery import find_slow_recovery, recovery_times
+from quorumquake.checkers.run.recovery import find_slow_recovery, recovery_times
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History

@@ -23,10 +23,10 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar, Final
 
-from quorumquake.checkers.dropped_writes import acknowledged_writes
+from quorumquake.checkers.client_library import acknowledged_writes
 from quorumquake.checkers.kinds import KINDS, Kind
-from quorumquake.checkers.snapshots import Snapshots
-from quorumquake.checkers.stats import Stats
+from quorumquake.checkers.run.stats import Stats
+from quorumquake.checkers.store.snapshots import Snapshots
 from quorumquake.cluster.api import LOGICAL_BITS, Locks, ReadFrom, Snapshot, Store, Txn
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import (

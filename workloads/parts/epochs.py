@@ -12,7 +12,7 @@ from quorumquake.workloads.parts.base import TxnWorkload
 class InEpochs(TxnWorkload):
     """The base of such a workload. Each epoch has an object of its own; the clients of the first one serve all.
 
-    ``checkers.old_data`` must know the kind of its histories.
+    ``checkers.store.old_data`` must know the kind of its histories.
     """
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:

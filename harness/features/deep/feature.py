@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, Final, cast
 
-from quorumquake.checkers.coverage import Coverage, modes_missed
+from quorumquake.checkers.run.coverage import Coverage, modes_missed
 from quorumquake.cluster.api import COLLECT_GARBAGE, Store
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.option_types import MIXED

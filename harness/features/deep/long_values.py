@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, cast
 
 from quorumquake.checkers.invariants import Invariant
-from quorumquake.checkers.stored_values import NAME, failed_at_values, find_wrong_values
+from quorumquake.checkers.store.stored_values import NAME, failed_at_values, find_wrong_values
 from quorumquake.cluster.api import Store
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
@@ -48,7 +48,7 @@ class LostValues(Feature):
     def _may_be_collected(self, workload: Workload, history: History, op: Op) -> bool:
         if self.spec.deep:  # see ``safe_point``
             return False
-        if {SAFE_POINT, UNCONFIRMED_TS} & (op.ext or {}).keys():  # see ``checkers.old_reads``
+        if {SAFE_POINT, UNCONFIRMED_TS} & (op.ext or {}).keys():  # see ``checkers.store.old_reads``
             return False
         if op.f == READBACK and not self.spec.cluster_choice.owned:  # older versions did not ask for the safe point
             return True

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.upgrade_steps import upgrade_steps
+from quorumquake.checkers.run.upgrade_steps import upgrade_steps
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.verdict import Anomaly, Verdict

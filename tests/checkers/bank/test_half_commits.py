@@ -13,7 +13,7 @@ from quorumquake.checkers.bank.columns import BANK_ENCODER
 from quorumquake.checkers.bank.half_commits import HalfCommits
 from quorumquake.checkers.bank.readback import read_back
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability
-from quorumquake.checkers.client_blame import note_origin
+from quorumquake.checkers.client_library import note_origin
 from quorumquake.checkers.evidence import merge
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.history.history import History

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from quorumquake.checkers.bank.columns import BANK_ENCODER
-from quorumquake.checkers.server_exits import ServerExits
+from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.check import whole_run
 from quorumquake.harness.check.stored_run import read_spec

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.checkers.reads import find_reads, measure_reads, quantile
+from quorumquake.checkers.run.reads import find_reads, measure_reads, quantile
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.sim.cluster import SimCluster
 from quorumquake.harness.campaigns.batch import run_one

@@ -6,7 +6,7 @@ import shutil
 import msgspec
 import pytest
 
-from quorumquake.checkers.stats import outages
+from quorumquake.checkers.run.stats import outages
 from quorumquake.harness.check.files import judge_file
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_spec

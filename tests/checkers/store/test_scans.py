@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.checkers.scans import find_wrong_scans
+from quorumquake.checkers.store.scans import find_wrong_scans
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from tests.checkers.collections.writing import Writer

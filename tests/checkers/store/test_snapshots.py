@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.checkers.snapshots import Snapshots
+from quorumquake.checkers.store.snapshots import Snapshots
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.history.history import History

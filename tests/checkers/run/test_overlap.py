@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorumquake.checkers.coverage import operations_overlapped, transactions_overlapped
+from quorumquake.checkers.run.coverage import operations_overlapped, transactions_overlapped
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History

@@ -17,9 +17,9 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, grouped
-from quorumquake.checkers.coverage import Coverage, Shown
-from quorumquake.checkers.reads import Reads, find_reads
-from quorumquake.checkers.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
+from quorumquake.checkers.run.coverage import Coverage, Shown
+from quorumquake.checkers.run.reads import Reads, find_reads
+from quorumquake.checkers.run.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import AT, PART, READBACK, Op
 from quorumquake.harness.core.verdict import Results
@@ -44,7 +44,7 @@ class Summary(msgspec.Struct):
         end_ns: its time.
         counts: the number of operations by their name and outcome.
         latencies: likewise, of those that were completed.
-        errors: see ``checkers.stats``.
+        errors: see ``checkers.run.stats``.
         longest_gap: the two successes that are furthest apart while it was the current epoch.
         kept: of some operations the time of the invocation and of the completion (-1: none), the outcome, the process.
         reads: those of each way, if the run compares them; None in the files of older versions.
@@ -225,7 +225,7 @@ class Outline:
         )
 
     def outcomes(self) -> dict[str, Any]:
-        """Return the same as ``checkers.stats.outcomes`` of the whole."""
+        """Return the same as ``checkers.run.stats.outcomes`` of the whole."""
         return _with_share(_total(self._counts))
 
     def latency(self, share: float) -> int:
@@ -233,7 +233,7 @@ class Outline:
         return quantile(_total({f: each["ok"] for f, each in self._latencies.items()}), share)
 
     def by_kind(self) -> dict[str, dict[str, Any]]:
-        """Return the same as ``checkers.stats.by_kind`` of the whole."""
+        """Return the same as ``checkers.run.stats.by_kind`` of the whole."""
 
         def quantiles(f: str) -> dict[str, dict[str, int]]:
             found = {outcome: each for outcome, each in self._latencies[f].items() if each}

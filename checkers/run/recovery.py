@@ -9,7 +9,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.invariants import Finding, Undecided
-from quorumquake.checkers.stats import clients_work
+from quorumquake.checkers.run.stats import clients_work
 from quorumquake.harness.core.op import AWAIT_REPLICAS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.upgrade_steps import UPGRADE
+from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict

@@ -17,7 +17,7 @@ from typing import Any, Final, get_args
 import msgspec
 import numpy as np
 
-from quorumquake.checkers.stats import clients_work
+from quorumquake.checkers.run.stats import clients_work
 from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import OK_CODE

@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from quorumquake.checkers.stats import NOTABLE_NS, clients_work, measure_recovery, outages
+from quorumquake.checkers.run.stats import NOTABLE_NS, clients_work, measure_recovery, outages
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.time import SECOND
@@ -78,7 +78,7 @@ def upgrade_steps(history: History, threads: int = 0) -> list[Step]:
 
     Args:
         history: the history.
-        threads: the number of client threads, see ``checkers.stats.measure_recovery``.
+        threads: the number of client threads, see ``checkers.run.stats.measure_recovery``.
     """
     faults = faults_of(history)
     found = [fault for fault in faults if fault.kind == UPGRADE]

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from quorumquake.checkers.known import accept
-from quorumquake.checkers.server_exits import ServerExits
+from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.cluster.hosts.exits import Event, ExitWatch, OrderedStops, explain_exit
 from quorumquake.cluster.tikv.readiness import TikvProfile
 from quorumquake.harness.check.known_file import general_text, read_known

@@ -18,7 +18,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of
-from quorumquake.checkers.stats import clients_work, outcomes
+from quorumquake.checkers.run.stats import clients_work, outcomes
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.op import NEMESIS, OPEN_US, READ, WORKLOAD_ERROR, transactions_in

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorumquake.checkers.coverage import Coverage
 from quorumquake.checkers.evidence import merge, run_checks
-from quorumquake.checkers.stats import Stats
+from quorumquake.checkers.run.coverage import Coverage
+from quorumquake.checkers.run.stats import Stats
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import PlainEncoder

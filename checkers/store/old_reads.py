@@ -14,7 +14,7 @@ from typing import Final
 import numpy as np
 from msgspec.structs import replace
 
-from quorumquake.checkers.client_blame import CLIENT_ANOMALY
+from quorumquake.checkers.client_library import CLIENT_ANOMALY
 from quorumquake.checkers.readings import in_words, withheld
 from quorumquake.harness.core.op import BELOW_SAFE_POINT, OK, SAFE_POINT, UNCONFIRMED_TS, Op, transactions_in
 from quorumquake.harness.core.verdict import Verdict

@@ -15,7 +15,7 @@ import msgspec
 from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.kinds import BANK, LIST_APPEND, REGISTER
-from quorumquake.checkers.outline import closing_reads
+from quorumquake.checkers.run.outline import closing_reads
 from quorumquake.harness.core.op import AGAIN, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import INFO_CODE

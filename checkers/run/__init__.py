@@ -1,0 +1,1 @@
+"""What is judged and measured of a run as a whole: its coverage, figures, epochs and servers."""

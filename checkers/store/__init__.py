@@ -1,0 +1,1 @@
+"""Checks what a store with timestamps promises: snapshots, scans, long values, old versions and old epochs."""
