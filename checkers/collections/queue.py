@@ -189,10 +189,6 @@ class _Elements:
     def _dequeues(self, element: int) -> list[int]:
         return self._took.invoked[self._owner[self.taken == element]].tolist()
 
-    def _describe_acknowledged(self, add: int, element: int) -> str:
-        at = self._history.number(int(self.acknowledged[element]))
-        return f"{describe(self._history, add)} was acknowledged at index {at}"
-
     def _explain_unexpected(self, row: int) -> Explained:
         invoked, completed = (int(column[self._owner[row]]) for column in self._took[:2])
         value = self._history.op(completed).value
@@ -215,8 +211,10 @@ class _Elements:
         (first, *_), (second, *_) = map(self._enqueues, pair)
         late, (early, *_) = map(self._dequeues, pair)
         then = f"was dequeued only from index {self._history.number(late[0])} on" if late else "was never dequeued"
+        at = self._history.number(int(self.acknowledged[pair[0]]))
+        acknowledged = f"{describe(self._history, first)} was acknowledged at index {at}"
         text = (
-            f"{self._describe_acknowledged(first, pair[0])}, before {describe(self._history, second)} began. But the "
+            f"{acknowledged}, before {describe(self._history, second)} began. But the "
             f"second element was dequeued first (index {self._history.number(early)}), and the first one {then}."
         )
         return [first, second, early, *late[:1]], text

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 Pair = tuple[int, int]  # an edge
@@ -128,13 +129,13 @@ def _bits(word: int) -> Iterator[int]:
         word ^= lowest
 
 
+@dataclass
 class _State:
     """A state of the search: the graph, the chosen alternatives (0 or 1), and the open choices."""
 
-    def __init__(self, closure: TransitiveClosure, taken: list[int], left: list[int]) -> None:
-        self.closure = closure
-        self.taken = taken
-        self.left = left
+    closure: TransitiveClosure
+    taken: list[int]
+    left: list[int]
 
     def copy(self) -> _State:
         return _State(self.closure.copy(), self.taken.copy(), self.left.copy())

@@ -122,12 +122,9 @@ def _members(case: Case, groups: Sequence[Longs]) -> Longs | None:
     return np.flatnonzero(inside)
 
 
-def explain_broken(broken: Broken, narrator: Narrator) -> Explained:
-    """Explain a broken model by one write that a transaction missed."""
-    return _Explanation(broken, narrator).explained()
+class MissedWrite:
+    """Explains a broken model by one write that a transaction missed."""
 
-
-class _Explanation:
     def __init__(self, broken: Broken, narrator: Narrator) -> None:
         self._broken, self._scope, self._found = broken, broken.scope, broken.found
         self._narrator = narrator

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
-from quorumquake.checkers.graph.atomicity import Broken, decide_visibility, explain_broken
+from quorumquake.checkers.graph.atomicity import Broken, MissedWrite, decide_visibility
 from quorumquake.checkers.graph.cycles import find_cycles
 from quorumquake.checkers.graph.dsg import RW, Case, Dependencies, edges_of_pairs, with_orders
 from quorumquake.checkers.graph.explain import Narrator, explain_cycle, explain_refutation
@@ -43,7 +43,6 @@ class Decision(NamedTuple):
         groups: the transactions of each component of these graphs, with real time.
         models: whether some order of the versions satisfies each model of ``GRID``.
         refuted: models that the certain dependencies allow, but no order of the versions satisfies.
-        note: a sentence about undecided models.
     """
 
     known: Dependencies
@@ -51,7 +50,6 @@ class Decision(NamedTuple):
     groups: list[Longs]
     models: dict[str, Validity]
     refuted: list[Refutation]
-    note: str = ""
 
 
 def decide(
@@ -82,10 +80,8 @@ def decide(
         return Decision(known, isolated, groups, _named(cells), [])
     cells |= {cell: False for cell in cells if _name(cell) in ruled_out}
     refuted = _search(Orders(case, chains, isolated, moments), cells, asked, deadline, report)
-    decided: dict[Cell, Validity] = {
-        cell: valid for cell, valid in cells.items() if valid != "unknown" or _is_wanted(cell, asked)
-    }
-    return Decision(known, isolated, groups, _named(decided), refuted, _note(decided))
+    cells = {cell: valid for cell, valid in cells.items() if valid != "unknown" or _is_wanted(cell, asked)}
+    return Decision(known, isolated, groups, _named(cells), refuted)
 
 
 def certain_dependencies(case: Case, chains: Chains | None) -> tuple[Dependencies, Dependencies]:
@@ -115,7 +111,11 @@ def _detect_cycles(
         groups = groups_in_time(case, isolated, moments, REALTIME, HIGHEST)
     lowest = broken(known, intervals, process, groups, by_networkx=is_usual)
     from_isolation = lowest if known is isolated else broken(isolated, intervals, process, groups, by_networkx=is_usual)
-    return groups, _cells(lowest, from_isolation)
+    return groups, {
+        (level, order): level < (lowest if level < NONADJACENT else from_isolation)[order]
+        for level in range(HIGHEST + 1)
+        for order in range(len(ORDERS))
+    }
 
 
 def _search(
@@ -160,24 +160,8 @@ def _is_wanted(cell: Cell, asked: Collection[str]) -> bool:
     return not asked or is_below(_name(cell), asked)
 
 
-def _cells(lowest: list[int], from_isolation: list[int]) -> dict[Cell, Validity]:
-    """The verdicts of the two graphs."""
-    return {
-        (level, order): level < (lowest if level < NONADJACENT else from_isolation)[order]
-        for level in range(HIGHEST + 1)
-        for order in range(len(ORDERS))
-    }
-
-
 def _named(cells: dict[Cell, Validity]) -> dict[str, Validity]:
     return {_name(cell): valid for cell, valid in cells.items()}
-
-
-def _note(cells: dict[Cell, Validity]) -> str:
-    left = [model for model, valid in _named(cells).items() if valid == "unknown"]
-    if not left:
-        return ""
-    return f"the search ran out of time for {', '.join(left)}"
 
 
 def judge_graph(name: str, case: Case, found: FoundAnomalies, narrator: Narrator, context: CheckContext) -> Verdict:
@@ -202,7 +186,8 @@ def judge_graph(name: str, case: Case, found: FoundAnomalies, narrator: Narrator
     cycles, more = find_cycles(decision.known, decision.isolated, case.intervals, case.process, groups)
     for cycle in cycles:
         found.add(cycle.name, explain_cycle, cycle.name, cycle.steps, narrator)
-    notes = [decision.note] if decision.note else []
+    left = [model for model, valid in decision.models.items() if valid == "unknown"]
+    notes = [f"the search ran out of time for {', '.join(left)}"] if left else []
     if more:
         notes.append(f"there are more than the {len(cycles)} cycles that were counted")
     for refutation in _weakest(decision.refuted):
@@ -210,7 +195,7 @@ def judge_graph(name: str, case: Case, found: FoundAnomalies, narrator: Narrator
         counts[anomalies[-1].name] += 1
     models, broken = _decide_visible(case, decision, _models(decision.models, anomalies), context)
     for each in broken:
-        found.add(each.name, explain_broken, each, narrator)
+        found.add(each.name, MissedWrite(each, narrator).explained)
     sort_anomalies(anomalies, context.asked)
     return Verdict(
         name,

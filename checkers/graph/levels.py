@@ -16,7 +16,7 @@ each vertex. An rw edge leads to the second copy, and no rw edge leaves that.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -29,6 +29,7 @@ from quorumquake.checkers.graph.dsg import (
     RW,
     WR,
     WW,
+    Dependencies,
     Edges,
     Intervals,
     cyclic,
@@ -56,13 +57,13 @@ class Ordered(NamedTuple):
 
     n: int
     nodes: int
-    dependencies: Mapping[str, Edges]
+    dependencies: Dependencies
     order: Edges
     by_networkx: bool = False
 
 
 def ordered(
-    dependencies: Mapping[str, Edges], intervals: Intervals, process: Integers, order: int, *, by_networkx: bool = False
+    dependencies: Dependencies, intervals: Intervals, process: Integers, order: int, *, by_networkx: bool = False
 ) -> Ordered:
     """Add the edges of an order, given by its position in ``checkers.models.ORDERS``."""
     edges, nodes = edges_of_order(intervals, process, order)
@@ -149,16 +150,8 @@ def is_cyclic(graph: Ordered, level: int) -> bool:
     return len(labels) > 0 and int(labels.max()) + 1 < size
 
 
-def lowest_level(graph: Ordered, below: int = HIGHEST + 1) -> int:
-    """Return the lowest broken level below ``below``, or ``below`` if there is none."""
-    level = below
-    while level > 0 and is_cyclic(graph, level - 1):
-        level -= 1
-    return level
-
-
 def broken(
-    dependencies: Mapping[str, Edges],
+    dependencies: Dependencies,
     intervals: Intervals,
     process: Integers,
     groups: Sequence[Longs],
@@ -180,15 +173,16 @@ def broken(
     members = np.sort(np.concatenate(groups))
     inner, own = within(dependencies, intervals, members)
     found: list[int] = []
+    level = HIGHEST + 1  # a stronger order breaks all that a weaker one does
     for order in range(len(ORDERS)):
-        below = found[-1] if found else HIGHEST + 1
-        found.append(lowest_level(ordered(inner, own, process[members], order, by_networkx=by_networkx), below))
+        graph = ordered(inner, own, process[members], order, by_networkx=by_networkx)
+        while level > 0 and is_cyclic(graph, level - 1):
+            level -= 1
+        found.append(level)
     return found
 
 
-def within(
-    dependencies: Mapping[str, Edges], intervals: Intervals, members: Integers
-) -> tuple[dict[str, Edges], Intervals]:
+def within(dependencies: Dependencies, intervals: Intervals, members: Integers) -> tuple[dict[str, Edges], Intervals]:
     """Select the dependencies and times of some transactions (sorted), and renumber these from 0."""
     n = len(intervals.invoked)
     inner = {label: split(edges, [members], n)[0] for label, edges in dependencies.items()}

@@ -1,10 +1,11 @@
 """Searches for an order of the versions that satisfies a model, or proves that there is none.
 
 1. Start with the likely order (``checkers.graph.version_orders``). If its graph has no forbidden cycle, the model
-holds. 2. Otherwise exchange the closest two versions on each cycle, a few times. 3. Decide the remaining cycles
-exactly: take their transactions, and the writers of all versions that are open among these,
-   and solve this small problem. If it has no solution, the whole history has none, and the model is broken. If it has
-   one, change the order accordingly and check again. A new cycle must contain other transactions, which join the
+   holds.
+2. Otherwise exchange the closest two versions on each cycle, a few times.
+3. Decide the remaining cycles exactly: take their transactions, and the writers of all versions that are open among
+   these, and solve this small problem. If it has no solution, the whole history has none, and the model is broken. If
+   it has one, change the order accordingly and check again. A new cycle must contain other transactions, which join the
    problem.
 
 So the search ends, at the latest when the problem contains all transactions; usually after a few rounds. Solvers modulo
@@ -166,13 +167,12 @@ class SmallOrders:
         cell: tuple[int, int],
     ) -> None:
         """Take the transactions (sorted), and the certain edges, times and processes between them."""
-        self._members = members
+        self.members = members
         self._inner = inner
         self._intervals = intervals
         self._process = process
         self._touching = touching
         self._level, self._order = self._cell = cell
-        self._pairs: list[tuple[int, int]] = []
 
     def solve(self, deadline: float) -> list[list[int]] | None:
         """Order the chains of each key so that there is no forbidden cycle; return None if that is impossible.
@@ -180,7 +180,7 @@ class SmallOrders:
         Raises:
             OutOfTime: the deadline has passed, or the problem is too large.
         """
-        n, edges, choices = self._problem()
+        n, edges, choices, pairs = self._problem()
         if n > _MAX_VERTICES:
             raise OutOfTime
         answer = solve(n, edges, choices, deadline)
@@ -188,7 +188,7 @@ class SmallOrders:
             return None
         # The number of chains before a chain is its position.
         before: dict[int, int] = {}
-        for (one, two), way in zip(self._pairs, answer, strict=True):
+        for (one, two), way in zip(pairs, answer, strict=True):
             before[one] = before.get(one, 0) + (way == 1)
             before[two] = before.get(two, 0) + (way == 0)
         keys: dict[int, list[int]] = {}
@@ -196,13 +196,14 @@ class SmallOrders:
             keys.setdefault(int(self._touching.chains.key[chain]), []).append(chain)
         return list(keys.values())
 
-    def _problem(self) -> tuple[int, list[Pair], list[Choice]]:
+    def _problem(self) -> tuple[int, list[Pair], list[Choice], list[Pair]]:
+        """Return the arguments of ``solve``, and the two chains of each choice."""
         graph = ordered(self._inner, self._intervals, self._process, self._order)
         size, parts = edges_of(graph, self._level)
         edges = [pair for part in parts for pair in zip(part.source.tolist(), part.target.tolist(), strict=True)]
-        place = {txn: at for at, txn in enumerate(self._members.tolist())}
+        place = {txn: at for at, txn in enumerate(self.members.tolist())}
         ends = _Ends(self._touching, place, graph.n + graph.nodes if self._level == NONADJACENT else None)
-        self._pairs = []
+        pairs: list[Pair] = []
         choices = []
         rank, is_first = self._touching.rank, self._touching.chains.is_first
         for chains in self._touching.whole(place):
@@ -215,18 +216,13 @@ class SmallOrders:
                     edges += [edge for fan in ends.fans(one, two) for edge in fan.edges()]
                     continue
                 pair = (two, one) if rank[one] > rank[two] else (one, two)
-                self._pairs.append(pair)
+                pairs.append(pair)
                 choices.append(Choice(ends.fans(*pair), ends.fans(pair[1], pair[0])))
-        return size, edges, choices
-
-    @property
-    def members(self) -> list[int]:
-        """The transactions, sorted."""
-        return self._members.tolist()
+        return size, edges, choices, pairs
 
     def certain(self) -> list[Dependency]:
         """Return the certain edges with their labels, including all edges of the order."""
-        own = self._members.tolist()
+        own = self.members.tolist()
         found = [
             (own[a], own[b], label)
             for label, edges in self._inner.items()
@@ -255,20 +251,20 @@ class SmallOrders:
                 self._labelled(one, two),
                 self._labelled(two, one),
             )
-            for chains in touching.whole(self._members.tolist())
+            for chains in touching.whole(self.members.tolist())
             for one, two in combinations(chains, 2)
             if not touching.chains.is_first[one]
         ]
 
     def _labelled(self, earlier: int, later: int) -> list[Dependency]:
-        own = set(self._members.tolist())
+        own = set(self.members.tolist())
         head, tail = int(self._touching.head_writer[later]), int(self._touching.tail_writer[earlier])
         edges = [(tail, head, WW)] if tail in own else []
         return edges + [(txn, head, RW) for txn in self._touching.readers(earlier) if txn in own and txn != head]
 
     def shrunk(self, deadline: float) -> SmallOrders:
         """Leave out transactions that the contradiction does not need, as far as time allows."""
-        left = np.arange(len(self._members))
+        left = np.arange(len(self.members))
         size = max(len(left) // 2, 1)
         try:
             while size:
@@ -286,7 +282,7 @@ class SmallOrders:
 
     def _only(self, some: Longs) -> SmallOrders:
         inner, intervals = within(self._inner, self._intervals, some)
-        return SmallOrders(self._members[some], inner, intervals, self._process[some], self._touching, self._cell)
+        return SmallOrders(self.members[some], inner, intervals, self._process[some], self._touching, self._cell)
 
 
 def taken_out(
@@ -438,7 +434,9 @@ class Orders:
                 answer = small.solve(deadline)
                 if answer is None:
                     few = small.shrunk(deadline)
-                    return Refutation(level, order, few.members, argue(few.certain(), few.alternatives(), level))
+                    return Refutation(
+                        level, order, few.members.tolist(), argue(few.certain(), few.alternatives(), level)
+                    )
                 for chains in answer:
                     rank[chains] = np.sort(rank[chains])
 

@@ -33,18 +33,7 @@ from quorumquake.checkers.arrays import (
     running_maximum,
     sorted_with_order,
 )
-from quorumquake.checkers.graph.dsg import (
-    NONE,
-    Case,
-    Dependencies,
-    Edges,
-    Versions,
-    children_of,
-    dependencies,
-    edges_of_pairs,
-    joined,
-    with_orders,
-)
+from quorumquake.checkers.graph.dsg import NONE, Case, Dependencies, Edges, Versions, children_of, joined
 from quorumquake.harness.core.arrays import Integers, Ints, Longs, Mask
 
 _STEPS: Final = 1_000  # edges that a move follows at most
@@ -337,8 +326,7 @@ def guessed(case: Case, chains: Chains, order: Longs) -> Dependencies:
     before, after = neighbours(chains, order)
     parent = case.versions.parent.copy()
     parent[chains.head[after]] = chains.tail[before]
-    graph = dependencies(Versions(case.versions.writer, parent), case.read_txn, case.read_version)
-    return graph if case.before is None else with_orders(graph, edges_of_pairs(case, *case.before))
+    return case._replace(versions=Versions(case.versions.writer, parent), graph=None).dependencies()
 
 
 class Touching:

@@ -22,7 +22,7 @@ from quorumquake.checkers.register.explain import Narrator
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import HEAL_ALL
-from quorumquake.harness.core.verdict import Validity
+from quorumquake.harness.core.verdict import Validity, worst
 from quorumquake.harness.history.columns import NEMESIS_CODE
 from quorumquake.harness.history.foreign_faults import meanings
 
@@ -61,11 +61,8 @@ def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) ->
             verdicts.add(False)
         else:
             verdicts.add(True)
-    if False in verdicts:
-        return False, ""
-    if "unknown" in verdicts:
-        return "unknown", "the final reads returned values of writes with an unknown outcome"
-    return True, ""
+    valid = worst(verdicts)
+    return valid, "the final reads returned values of writes with an unknown outcome" if valid == "unknown" else ""
 
 
 def end_of_faults(history: HistoryLike) -> int | None:

@@ -1,16 +1,23 @@
-"""Describes operations on registers in words."""
+"""Describes operations on registers in words, and how they break the models that are weaker than linearizability."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Any, Final
 
+from quorumquake.checkers.evidence import Explained
+from quorumquake.checkers.graph.dsg import RW, WR, WW, Step
+from quorumquake.checkers.models import MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES
+from quorumquake.checkers.register.causal import Place
 from quorumquake.checkers.register.columns import Operations
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import Op
 
 _SHOWN: Final = 60  # characters of a value
 _LISTED: Final = 6  # operations of a list
+_SEARCHED: Final = 200_000  # operations, for a path from one to another
+_STEPS: Final = 12  # of a path that are shown
 
 
 def _is_read(op: Op) -> bool:
@@ -77,19 +84,101 @@ class Narrator:
         return f"index {self._history.number(position)}"
 
     def _who(self, number: int) -> str:
-        return f"process {int(self.ops.process[number])} ({self.place(int(self.ops.invoked[number]))})"
+        return f"{self._process(number)} ({self.place(int(self.ops.invoked[number]))})"
+
+    def _process(self, number: int) -> str:
+        return f"process {int(self.ops.process[number])}"
 
     def _keyed(self, op: Op) -> bool:
-        value = op.value
-        if not isinstance(value, list):
-            return False
-        return op.f != "cas" or isinstance(value[1], list)
+        return isinstance(op.value, list) and (op.f != "cas" or isinstance(op.value[1], list))
 
     def _without_key(self, op: Op) -> Any:
         return op.value[1] if self._keyed(op) else op.value
 
     def _of(self, op: Op, preposition: str) -> str:
         return f" {preposition} key {_text(op.value[0])}" if self._keyed(op) else ""
+
+
+class CausalNarrator(Narrator):
+    """Explains anomalies of causal and sequential consistency, and of the session guarantees."""
+
+    def cycle(self, numbers: list[int]) -> Explained:
+        """Explain a cycle in the causal order."""
+        text = "each of these comes before the next in the causal order, and the last before the first"
+        return self.indices(numbers[:_STEPS]), f"{text}: {self.listed(numbers, _STEPS)}."
+
+    def missed(self, place: Place, miss: list[int]) -> Explained:
+        """Explain why an operation saw an old value, from a row of ``causal.Misses``."""
+        observer, written, write = miss
+        operations = [observer, write, *([written] if written >= 0 else [])]
+        text = f"{self._saw(observer, written)}, but {self.op(write)} comes before it: "
+        text += self._path(place, write, observer)
+        if written >= 0:
+            text += f"; and the value that it saw comes before that write: {self._path(place, written, write)}"
+        return self.indices(operations), f"{text}."
+
+    def session(self, model: str, miss: list[int]) -> Explained:
+        """Explain how an operation broke a session guarantee, from a row of ``causal.Misses``."""
+        observer, written, by = miss
+        if model == READ_YOUR_WRITES:
+            why = f"its process had already done {self.op(by)}, which is newer"
+        elif model == MONOTONIC_READS:
+            why = f"its process had already seen a newer value: {self.op(by)}"
+        else:
+            why = f"{self._process(observer)} had read a value that {self._process(by)} wrote after {self.op(by)}"
+            why += ", which is newer" if model == MONOTONIC_WRITES else ", which saw a newer value"
+        return self.indices([by, observer]), f"{self._saw(observer, written)}, but {why}."
+
+    def no_order(self, cycle: list[Step], members: list[int]) -> Explained:
+        """Explain why the operations on all keys together have no order, from a ``sequential.Contradiction``."""
+        text = "no order of all operations keeps the order of each process and fits what was read"
+        if cycle:
+            steps = [self._step(*step) for step in cycle[:_STEPS]]
+            more = len(cycle) - len(steps)
+            steps += [f"{more} more steps lead back to the first"] if more else []
+            text += ", because each of these must come before the next: "
+            return self.indices([source for source, _, _ in cycle[:_STEPS]]), f"{text}{'; '.join(steps)}."
+        if members:
+            return self.indices(members), f"{text}. Even these have none: {self.listed(members, len(members))}."
+        return [], f"{text}. The search tried all of them."
+
+    def _step(self, source: int, target: int, label: str) -> str:
+        first, second = self.op(source), self.op(target)
+        if label == RW:
+            return f"{first} did not see {second}"
+        if label == WR:
+            return f"{second} saw the value of {first}"
+        if label == WW:
+            return f"{second} replaced the value of {first}, or a newer one"
+        return f"{self._process(source)} did {first} before {second}"
+
+    def _saw(self, observer: int, written: int) -> str:
+        return f"{self.op(observer)} saw the initial value" if written < 0 else self._step(written, observer, WR)
+
+    def _path(self, place: Place, first: int, last: int) -> str:
+        """The steps by which one operation comes causally before another."""
+        came: dict[int, int] = {last: -1}
+        rim = [last]
+        for at in rim:
+            if at == first or len(rim) > _SEARCHED:
+                break
+            for before in (int(place.writer[at]), int(place.previous[at])):
+                if before >= 0 and before not in came:
+                    came[before] = at
+                    rim.append(before)
+        path, at = [first], first
+        while at in came and came[at] >= 0:
+            at = came[at]
+            path.append(at)
+        # Join steps within one process.
+        own = [int(place.process[each]) for each in path]
+        turns = [at for at in range(len(path)) if at in (0, len(path) - 1) or not own[at - 1] == own[at] == own[at + 1]]
+        steps = [
+            self._step(path[a], path[b], "process" if own[a] == own[b] or place.previous[path[b]] == path[a] else WR)
+            for a, b in pairwise(turns)
+        ]
+        more = len(steps) - _STEPS
+        return ", ".join(steps[:_STEPS]) + (f", and {more} more steps" if more > 0 else "")
 
 
 def _text(value: Any) -> str:

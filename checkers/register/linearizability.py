@@ -32,7 +32,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.anomalies import rank
-from quorumquake.checkers.arrays import distinct, first_of_each, last_where, running_maximum
+from quorumquake.checkers.arrays import first_of_each, grouped, last_where, running_maximum
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
 from quorumquake.checkers.models import LINEARIZABLE, OF_REGISTERS, answer, closed
 from quorumquake.checkers.register.columns import (
@@ -47,16 +47,7 @@ from quorumquake.checkers.register.columns import (
     sources,
 )
 from quorumquake.checkers.register.explain import Narrator
-from quorumquake.checkers.register.search import (
-    STORE,
-    Call,
-    Found,
-    explain_stuck,
-    linearize,
-    numbers_by_key,
-    register,
-    search_keys,
-)
+from quorumquake.checkers.register.search import STORE, Call, Found, explain_stuck, linearize, register, search_keys
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Validity, Verdict, worst
@@ -262,23 +253,28 @@ def linearizability(
     by_zones = zones(ops, found, history.n)
     evidence = FoundAnomalies()
     explain = _Explanations(Narrator(history, ops), Narrator(history, failed), by_zones)
-    _add_contradictions(by_zones, evidence, explain)
-    searched = np.flatnonzero(found.ambiguous).tolist()
-    if searched and evidence.counts:
+    blocks = by_zones.blocks
+    evidence.add_all("ThinAirRead", blocks.thin_air, explain.thin_air)
+    evidence.add_all("double-cas", blocks.rivals.reshape(-1, 2), explain.rivals)
+    if len(blocks.circular):
+        evidence.add("CyclicCO", explain.circular, blocks.circular.tolist())
+    evidence.add_all("non-linearizable", by_zones.disorders, explain.disorder)
+    evidence.add_all("non-linearizable", by_zones.conflicts, explain.conflict)
+    parts = grouped(np.flatnonzero(found.ambiguous[ops.key]), ops.key)
+    if parts and evidence.counts:
         report(evidence)
 
     def search(own: Longs, until: float) -> Found:
         initial = int(ops.initial[ops.key[own[0]]])
         return linearize(search_calls(ops, own, history.n), register(initial), until)
 
-    parts = numbers_by_key(ops, searched)
     verdicts, note = search_keys(
         parts, search, explain.stuck, evidence, report, narrator=explain.narrator, deadline=deadline
     )
     details = {
         "operations": len(ops.access),
         "keys": int(np.count_nonzero(np.bincount(ops.key))),
-        "keys_searched": len(searched),
+        "keys_searched": len(parts),
         "keys_broken": int(by_zones.broken.sum()) + sum(valid is False for valid in verdicts),
     }
     return Judgement(worst([not by_zones.broken.any(), *verdicts]), evidence, details, note)
@@ -298,16 +294,6 @@ def verdict_on(
         models=models,
         note="; ".join(left),
     )
-
-
-def _add_contradictions(by_zones: Zones, evidence: FoundAnomalies, explain: _Explanations) -> None:
-    blocks = by_zones.blocks
-    evidence.add_all("ThinAirRead", blocks.thin_air, explain.thin_air)
-    evidence.add_all("double-cas", blocks.rivals.reshape(-1, 2), explain.rivals)
-    if len(blocks.circular):
-        evidence.add("CyclicCO", explain.circular, blocks.circular.tolist())
-    evidence.add_all("non-linearizable", by_zones.disorders, explain.disorder)
-    evidence.add_all("non-linearizable", by_zones.conflicts, explain.conflict)
 
 
 def search_calls(ops: Operations, own: Any, n: int) -> list[Call]:
@@ -406,15 +392,12 @@ class _Explanations:
         return _Block(first_done, last_begun, text, indices, members.tolist())
 
     def stuck(self, own: Longs, found: Found) -> Explained:
-        return explain_stuck(self.narrator, own.tolist(), found, self._values(found.states))
-
-    def _values(self, slots: list[int]) -> str:
         ops = self.narrator.ops
         values = []
-        for slot in slots:
+        for slot in found.states:
             holders = np.flatnonzero(ops.slot == slot)
             values.append(self.narrator.value(int(holders[0])) if len(holders) else "the initial value")
-        return " or ".join(sorted(values))
+        return explain_stuck(self.narrator, own.tolist(), found, " or ".join(sorted(values)))
 
 
 class KvLinearizability:
@@ -430,7 +413,7 @@ class KvLinearizability:
         ops, _ = operations_of(history, KV_F)
         narrator = Narrator(history, ops)
         evidence = FoundAnomalies()
-        parts = numbers_by_key(ops, distinct(ops.key).tolist())
+        parts = grouped(np.arange(len(ops.key)), ops.key)
 
         def search(own: Longs, until: float) -> Found:
             return linearize(_calls(history, ops, own.tolist())[1], STORE, until)

@@ -27,10 +27,8 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
-import numpy as np
-
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
-from quorumquake.checkers.register.columns import CAS, READ, WRITE, Operations
+from quorumquake.checkers.register.columns import CAS, READ, WRITE
 from quorumquake.checkers.register.explain import Narrator
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.verdict import Validity
@@ -59,10 +57,11 @@ class Machine(NamedTuple):
 
 def register(initial: Any) -> Machine:
     """A register with read, write and successful cas."""
-    return Machine(initial, _step_register, _leads_register, _shows_register)
+    return Machine(initial, step_register, _leads_register, _shows_register)
 
 
-def _step_register(state: Any, action: Action) -> Any:
+def step_register(state: Any, action: Action) -> Any:
+    """Return the value of a register after an action, or ``IMPOSSIBLE``."""
     access, value, old = action
     if access == READ:
         return state if state == value else IMPOSSIBLE
@@ -343,15 +342,6 @@ class _Search:
 
 
 _SHOWN_BEFORE: Final = 5  # operations of the longest partial order that an explanation lists
-
-
-def numbers_by_key(ops: Operations, keys: Sequence[int]) -> list[Longs]:
-    """The numbers of the operations on each of these keys."""
-    if not keys:
-        return []
-    order = np.argsort(ops.key, kind="stable")
-    bounds = np.searchsorted(ops.key[order], np.arange(len(ops.initial) + 1))
-    return [order[bounds[key] : bounds[key + 1]] for key in keys]
 
 
 def search_keys(

@@ -22,7 +22,7 @@ from quorumquake.checkers.graph.version_orders import chains_of, prefix_pairs
 from quorumquake.checkers.models import LEVELS, ORDERS, SERIALIZABLE
 from quorumquake.checkers.register.causal import observers, places
 from quorumquake.checkers.register.columns import CAS, READ, Operations, Sources
-from quorumquake.checkers.register.search import IMPOSSIBLE, Action, Machine, register
+from quorumquake.checkers.register.search import IMPOSSIBLE, Action, step_register
 
 _STEPS_BETWEEN_CLOCK_READS: Final = 256
 _MEMO: Final = 2_000_000  # combinations; more would be gigabytes
@@ -32,23 +32,23 @@ _State = tuple[tuple[int, ...], tuple[int, ...]]
 
 
 def interleave(
-    processes: list[list[Step]], machines: list[Machine], deadline: float, roots: Mapping[int, tuple[int, int]]
+    processes: list[list[Step]], initial: list[int], deadline: float, roots: Mapping[int, tuple[int, int]]
 ) -> bool:
-    """Whether the steps of all processes can be interleaved so that the model of every key allows them.
+    """Whether the steps of all processes can be interleaved so that every register allows them.
 
     This is a depth-first search. Its state is the number of steps that each process has done, and the values of all
     keys. A read that is next in its process and fits takes effect at once: it changes nothing.
 
     Args:
         processes: the steps of each process, in order. Only the last one may be uncertain to have happened.
-        machines: the model of each key.
+        initial: the initial value of each key.
         deadline: when to give up, in seconds of ``time.process_time()``.
         roots: for some processes, another one and the number of its steps that must be done first.
 
     Raises:
         OutOfTime: the deadline has passed, or there are too many states.
     """
-    start = _with_reads(processes, machines, (0,) * len(processes), tuple(machine.initial for machine in machines))
+    start = _with_reads(processes, (0,) * len(processes), tuple(initial))
     stack, seen = [start], {start}
     rounds = 0
     while stack:
@@ -66,11 +66,11 @@ def interleave(
             if process in roots and places[roots[process][0]] < roots[process][1]:
                 continue
             key, action, _, invoked = own[at]
-            after = machines[key].step(values[key], action)
+            after = step_register(values[key], action)
             if after is IMPOSSIBLE:
                 continue
             reached = (*places[:process], at + 1, *places[process + 1 :])
-            state = _with_reads(processes, machines, reached, (*values[:key], after, *values[key + 1 :]))
+            state = _with_reads(processes, reached, (*values[:key], after, *values[key + 1 :]))
             if state not in seen:
                 seen.add(state)
                 further.append((invoked, state))
@@ -79,15 +79,13 @@ def interleave(
     return False
 
 
-def _with_reads(
-    processes: list[list[Step]], machines: list[Machine], places: tuple[int, ...], values: tuple[int, ...]
-) -> _State:
+def _with_reads(processes: list[list[Step]], places: tuple[int, ...], values: tuple[int, ...]) -> _State:
     reached = list(places)
     for process, own in enumerate(processes):
         at = reached[process]
         while at < len(own) and own[at][1][0] == READ:
             key, action, _, _ = own[at]
-            if machines[key].step(values[key], action) is IMPOSSIBLE:
+            if step_register(values[key], action) is IMPOSSIBLE:
                 break
             at += 1
         reached[process] = at
@@ -148,7 +146,7 @@ def _interleaves(ops: Operations, found: Sources, n: int, deadline: float) -> bo
         processes[process].append((key, (access, slot, old), completed < n, invoked))
     branches = np.flatnonzero(place.branches).tolist()
     roots = {int(place.process[at]): (int(place.session[at]), int(place.earlier[at])) for at in branches}
-    return interleave(processes, [register(slot) for slot in ops.initial.tolist()], deadline, roots)
+    return interleave(processes, ops.initial.tolist(), deadline, roots)
 
 
 def _case(ops: Operations, found: Sources, n: int) -> Case:

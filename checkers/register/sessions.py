@@ -28,19 +28,9 @@ from quorumquake.checkers.register.columns import READ, Operations, Sources
 from quorumquake.harness.core.arrays import Ints, Longs, Mask
 
 
-def session_misses(ops: Operations, found: Sources, clocks: Clocks, deadline: float) -> dict[str, Misses]:
-    """Find the operations that break each guarantee.
+class SessionCheck:
+    """Finds the operations that break each guarantee. It raises ``OutOfTime`` after the deadline."""
 
-    For monotonic reads and writes follow reads, ``missed`` is not the write that had to be reflected but an operation
-    that observed it.
-
-    Raises:
-        OutOfTime: the deadline has passed.
-    """
-    return _SessionCheck(ops, found, clocks, deadline).all()
-
-
-class _SessionCheck:
     def __init__(self, ops: Operations, found: Sources, clocks: Clocks, deadline: float) -> None:
         self._ops, self._clocks, self._deadline = ops, clocks, deadline
         self._place = place = clocks.place
@@ -51,10 +41,16 @@ class _SessionCheck:
         self._writer = place.writer[self._observers]
         self._reflected = self._reflected_so_far()
 
-    def all(self) -> dict[str, Misses]:
+    def misses(self) -> dict[str, Misses]:
+        """Return the misses by guarantee.
+
+        For monotonic reads and writes follow reads, ``missed`` is not the write that had to be reflected but an
+        operation that observed it.
+        """
+        session, earlier = self._place.session[self._observers], self._place.earlier[self._observers]
         return {
-            READ_YOUR_WRITES: self._own_writes(),
-            MONOTONIC_READS: self._own_reads(),
+            READ_YOUR_WRITES: self._misses(*self._writes_before(session, earlier)),
+            MONOTONIC_READS: self._misses(*self._reads_before(session, earlier)),
             MONOTONIC_WRITES: self._of_others(self._writes_before, with_writer=False),
             WRITES_FOLLOW_READS: self._of_others(self._reads_before, with_writer=True),
         }
@@ -87,19 +83,6 @@ class _SessionCheck:
         needed = np.where(self._writer >= 0, self._place.turn[written], 1)
         return (at >= 0) & (self._reflected[np.maximum(at, 0), column] >= needed)
 
-    def _own_writes(self) -> Misses:
-        place, own = self._place, self._observers
-        at = self._writes.find(place.session[own], self._ops.key[own], place.earlier[own])
-        write = self._writes.operation(at)
-        wrong = np.flatnonzero((at >= 0) & older(self._clocks, self._writer, write))
-        return self._misses(wrong, write[wrong])
-
-    def _own_reads(self) -> Misses:
-        place, own = self._place, self._observers
-        at = self._reads.find(place.session[own], self._ops.key[own], place.earlier[own])
-        wrong = np.flatnonzero(self._stands_before(at))
-        return self._misses(wrong, own[at[wrong]])
-
     def _of_others(self, missed_by: Callable[[int, Longs], tuple[Longs, Longs]], *, with_writer: bool) -> Misses:
         """For each process, find how far its writes had been read, and what the observer had to reflect therefore.
 
@@ -125,13 +108,13 @@ class _SessionCheck:
         wrong = np.flatnonzero(missed >= 0)
         return self._misses(wrong, missed[wrong])
 
-    def _writes_before(self, process: int, until: Longs) -> tuple[Longs, Longs]:
+    def _writes_before(self, process: int | Longs, until: Longs) -> tuple[Longs, Longs]:
         at = self._writes.find(process, self._ops.key[self._observers], until)
         write = self._writes.operation(at)
         wrong = np.flatnonzero((at >= 0) & older(self._clocks, self._writer, write))
         return wrong, write[wrong]
 
-    def _reads_before(self, process: int, until: Longs) -> tuple[Longs, Longs]:
+    def _reads_before(self, process: int | Longs, until: Longs) -> tuple[Longs, Longs]:
         at = self._reads.find(process, self._ops.key[self._observers], until)
         wrong = np.flatnonzero(self._stands_before(at))
         return wrong, self._observers[at[wrong]]

@@ -16,7 +16,6 @@ from typing import Final
 
 import numpy as np
 
-from quorumquake.checkers.anomalies import rules_out
 from quorumquake.checkers.bank.columns import BankEncoder
 from quorumquake.checkers.bank.strict_serializability import StrictSerializability, intervals_of
 from quorumquake.checkers.bank.timestamps import contradictions
@@ -39,6 +38,7 @@ from quorumquake.checkers.streaming.compaction import (
     Floors,
     Past,
     Window,
+    anomaly_of,
     foldable,
     latest_cut,
     owned_by,
@@ -186,13 +186,8 @@ class StreamingBank:
         for row in np.concatenate((odd.garbage, odd.aborted))[:, 0].tolist():
             named = [int(each) for each in window.raw[row, WRITER:] if int(each) in self._failed]
             if named:
-                reader = int(table[facts.row_txn[row], ID])
-                return Anomaly(
-                    "G1a",
-                    [int(table[facts.row_txn[row], INVOKED])],
-                    f"G1a: T{reader} saw what T{named[0]} wrote, which had failed.",
-                    rules_out=rules_out("G1a"),
-                )
+                reader = table[facts.row_txn[row]]
+                return anomaly_of("G1a", reader, f"T{reader[ID]} saw what T{named[0]} wrote, which had failed.")
         misread = self._past.contradicted(window, facts)
         if misread is not None:
             return misread

@@ -208,6 +208,11 @@ def who(one: Any) -> str:
     return f"T{one[ID]} (index {one[INVOKED]}, process {one[PROCESS]}, {F_NAMES[one[F]]})"
 
 
+def anomaly_of(name: str, one: Any, text: str) -> Anomaly:
+    """Return the anomaly of an operation of a table."""
+    return Anomaly(name, [int(one[INVOKED])], f"{name}: {text}", rules_out=rules_out(name))
+
+
 class Admitted(NamedTuple):
     """The new operations and rows that agree with the floors.
 
@@ -323,8 +328,7 @@ class Past:
         ):
             if len(txn):
                 one = table[txn[0]]
-                text = f"{name}: {who(one)} contradicts the commit timestamps of what was done before."
-                return Anomaly(name, [int(one[INVOKED])], text, rules_out=rules_out(name))
+                return anomaly_of(name, one, f"{who(one)} contradicts the commit timestamps of what was done before.")
         return None
 
     def take(self, window: Window, facts: BankFacts, folded: Mask) -> None:
@@ -370,10 +374,10 @@ def _accounts(facts: BankFacts) -> Longs:
 def _below(name: str, one: Any, row: Any, floor: int) -> Anomaly:
     did = "wrote" if row[KIND] == WRITE else "read"
     text = (
-        f"{name}: {who(one)} {did} version {row[VERSION]} of account {row[ACCOUNT]} (by operation {row[WRITER]}), "
+        f"{who(one)} {did} version {row[VERSION]} of account {row[ACCOUNT]} (by operation {row[WRITER]}), "
         f"but another operation had brought about version {floor} before it began."
     )
-    return Anomaly(name, [int(one[INVOKED])], text, rules_out=rules_out(name))
+    return anomaly_of(name, one, text)
 
 
 def foldable(window: Window, facts: BankFacts, graph: Dependencies, intervals: Intervals, cut: int) -> Mask:

@@ -67,11 +67,10 @@ def folded(table: Longs, is_open: Mask, known: Mask, decided: Zones, low: Longs)
         low: L of each key.
     """
     keys, total = len(low), len(table)
-    key, invoked, completed = table[:, KEY], table[:, INVOKED], table[:, COMPLETED]
     head, part = decided.blocks.head, decided.blocks.part
     known = known & (head >= 0)
-    table, is_open = table[known], is_open[known]
-    key, invoked, completed, head, part = (each[known] for each in (key, invoked, completed, head, part))
+    table, is_open, head, part = (each[known] for each in (table, is_open, head, part))
+    key, invoked, completed = table[:, KEY], table[:, INVOKED], table[:, COMPLETED]
     first, last = np.full(total + keys, NEVER), np.full(total + keys, -2)
     first[total:] = -1
     np.minimum.at(first, head, completed)
@@ -233,8 +232,7 @@ class StreamingRegisters:
                 self._unseen.setdefault((call.key, call.value), []).append(call)
         table, is_open, ops = table[happened], is_open[happened], ops.where(happened)
         found = sources(ops)
-        if found.ambiguous.any():
-            self._repeated |= set(np.flatnonzero(found.ambiguous).tolist())
+        self._repeated |= set(np.flatnonzero(found.ambiguous).tolist())
         # ``zones`` ignores keys that are ambiguous now; operations on earlier ones were dropped above.
         decided = zones(ops, found, end)
         self.violation = _anomaly(decided, table)

@@ -122,7 +122,7 @@ class RwRegister(_TxnChecker):
         case, evidence = found.facts.case(history.n), rw_register.anomalies(found, narrator)
         if self._sequential or self._linearizable:
             before, backwards = rw_register.orders_of(found.facts, case, linearizable=self._linearizable)
-            rw_register.anomalies_backwards(evidence, backwards, found, narrator)
+            evidence.add_all("cyclic-versions", np.stack(backwards, axis=1), narrator.backwards)
             case = case._replace(before=before)
         return case, evidence, narrator
 

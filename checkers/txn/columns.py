@@ -19,7 +19,6 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of, first_of_each, numbered, places_in, sorted_with_order
-from quorumquake.checkers.graph.dsg import NEVER, Intervals
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -191,10 +190,7 @@ class ListAppendEncoder(_TxnEncoder):
         if recorded:
             rows += (RECORDED, key, len(given))
             _add_elements(rows, key, given, self.names.code)
-        else:
-            self._add_read(rows, key, given)
-
-    def _add_read(self, rows: Rows, key: int, given: list[Any]) -> None:
+            return
         longest = self._longest.get(key)
         if longest is None:
             longest = self._longest[key] = []
@@ -245,17 +241,6 @@ class Transactions(NamedTuple):
     completion: Ints
     status: Codes
     process: Integers
-
-    def intervals(self, committed: Mask, length: int) -> Intervals:
-        """Return when each transaction ran. One of unknown outcome may take effect at any later time.
-
-        Args:
-            committed: whether each transaction is committed; the others constrain nothing.
-            length: the length of the history.
-        """
-        invoked = np.where(committed, self.invocation, NEVER).astype(np.int32)
-        ended = np.where(committed & (self.status == OK_CODE), self.completion, NEVER).astype(np.int32)
-        return Intervals(invoked, ended, length)
 
 
 class MicroOps(NamedTuple):

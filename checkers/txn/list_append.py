@@ -6,7 +6,6 @@ that no read shows come after those that were seen, in an unknown order.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
@@ -337,8 +336,9 @@ class AppendNarrator(TxnNarrator):
 
     def future(self, row: int) -> Explained:
         """A list with an element that its reader appended later."""
-        value = next(self._contradictions(row, "future-read"))[0]
         ops = self.facts.ops
+        found = contradictions(self._beside(row), ops, self._lists)
+        value = next(values[0] for name, at, values in found if name == "future-read" and at == row)
         later = next(each for each in self._beside(row) if ops.what[each] == WRITE and ops.value[each] == value)
         return [self._txn(row)], f"{self._read(row)}, which contains {self.value(later)}, but it appended that later."
 
@@ -358,10 +358,6 @@ class AppendNarrator(TxnNarrator):
         ops = self.facts.ops
         mine = np.flatnonzero((ops.txn == ops.txn[row]) & (ops.key == ops.key[row]))
         return mine[np.isin(self._lists.what[mine], (WRITE, READ, DIVERGING))].tolist()
-
-    def _contradictions(self, row: int, name: str) -> Iterator[list[int]]:
-        found = contradictions(self._beside(row), self.facts.ops, self._lists)
-        return (values for each, at, values in found if each == name and at == row)
 
 
 def anomalies(found: AppendFacts, narrator: AppendNarrator) -> FoundAnomalies:

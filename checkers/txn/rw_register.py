@@ -132,7 +132,7 @@ def _reads(  # noqa: PLR0917 (a part of register_facts)
         "G1b": np.sort(row[strange[~is_aborted]]),
         "garbage-read": np.sort(row[garbage]),
         "future-read": np.sort(row[own[wrote.row[seen[own]] > row[own]]]),
-        "internal": _pairs(groups.row, at[internal]),
+        "internal": np.stack((row[internal], groups.row[at[internal] - 1]), axis=1),
     }
     first = np.full(len(groups.row), NONE, np.int32)
     first[at] = version
@@ -140,11 +140,6 @@ def _reads(  # noqa: PLR0917 (a part of register_facts)
     is_first[internal] = True  # a read that contradicts the one before it is external, too
     external = is_first & (version >= 0)
     return _Reads(row[external], version[external], first, odd)
-
-
-def _pairs(row: Integers, at: Integers) -> Integers:
-    """Pair each of these rows with the one before it."""
-    return np.stack((row[at], row[at - 1]), axis=1)
 
 
 _END: Final = 1 << 62
@@ -230,6 +225,14 @@ class RegisterNarrator(TxnNarrator):
         )
         return txns, f"versions of one key replaced each other in a cycle. {steps}"
 
+    def backwards(self, pair: list[int]) -> Explained:
+        """A version that would have to precede the initial one, because a later read returned that."""
+        facts, (version, initial) = self.facts, pair
+        row, writer = self.row_of(version), int(facts.versions.writer[version])
+        read = int(facts.read_row[np.flatnonzero(facts.read_version == initial)[0]])
+        wrote = f"{self.value(row)} to {self.key(row)}"
+        return [writer], f"{self.describe(writer)} had written {wrote} when it was read as {self.value(read)}."
+
     def lost_update(self, versions: list[int]) -> Explained:
         """Transactions that read the same version and replaced it."""
         facts = self.facts
@@ -283,20 +286,3 @@ def anomalies(found: RegisterFacts, narrator: RegisterNarrator) -> FoundAnomalie
     evidence.add_all("future-read", odd["future-read"], narrator.future)
     evidence.add_all("internal", odd["internal"], narrator.internal)
     return evidence
-
-
-def anomalies_backwards(
-    evidence: FoundAnomalies, pairs: tuple[Ints, Ints], found: RegisterFacts, narrator: RegisterNarrator
-) -> None:
-    """Explain the versions that would have to precede the initial one, because a later read returned that."""
-    facts = found.facts
-
-    def sentence(pair: tuple[int, int]) -> Explained:
-        row = narrator.row_of(pair[0])
-        writer = int(facts.versions.writer[pair[0]])
-        wrote = f"{narrator.value(row)} to {narrator.key(row)}"
-        read = int(facts.read_row[np.flatnonzero(facts.read_version == pair[1])[0]])
-        text = f"{narrator.describe(writer)} had written {wrote} when it was read as {narrator.value(read)}."
-        return [writer], text
-
-    evidence.add_all("cyclic-versions", list(zip(*(part.tolist() for part in pairs), strict=True)), sentence)
