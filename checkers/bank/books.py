@@ -92,7 +92,6 @@ class Books:
     With ``from_one``, the first balance in a list is that of the account 1.
 
     Attributes:
-        history: the history.
         reads: the reads, in the order of their invocations.
         balances: a row for each read and a column for each account; 0 where the read does not have the account.
         shown: whether any read has the account.

@@ -166,13 +166,7 @@ class Effects(NamedTuple):
 
 
 def effects_of(history: HistoryLike, txns: Transactions, missing: list[int]) -> Effects:
-    """Find out what took effect, in time linear in the history.
-
-    Args:
-        history: with the columns of ``checkers.bank.columns``.
-        txns: its transactions.
-        missing: the rows with writes that never happened.
-    """
+    """Find out what took effect, in time linear in the history. The writes in the rows ``missing`` never happened."""
     rows = history.rows
     named = Named(txns.of_rows(history), txns.number_of(rows["writer"]), txns.number_of(rows["previous"]))
     doubtful = txns.doing(history, "transfer") & (txns.status == INFO_CODE)

@@ -73,11 +73,7 @@ class KeyEncoder:
 
 
 class ByKey:
-    """Judges each key of a history by itself.
-
-    Args:
-        inner: the checker for one key. It reads only what ``HistoryLike`` has.
-    """
+    """Judges each key of a history by itself, with an ``inner`` checker that reads only what ``HistoryLike`` has."""
 
     def __init__(self, inner: Checker) -> None:
         self.name = inner.name

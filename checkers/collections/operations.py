@@ -169,12 +169,7 @@ def describe(history: HistoryLike, invoked: int) -> str:
 
 
 def describe_absence(history: HistoryLike, adds: Calls, verb: str) -> tuple[list[int], str]:
-    """Explain why an element cannot have been there.
-
-    Args:
-        history: for the words.
-        adds: the operations that tried to add the element; all of them failed or began too late.
-        verb: what these do: ``add`` or ``enqueue``.
+    """Explain why an element cannot have been there: all ``adds`` that tried to ``verb`` it failed or began too late.
 
     Returns:
         The position of the first of them, if any, and the end of a sentence.

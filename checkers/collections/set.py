@@ -159,13 +159,7 @@ class _Explanations:
 
 
 class _Found(NamedTuple):
-    """What the reads found, each element once in each read.
-
-    Attributes:
-        read: which read, by number.
-        element: which element, by number.
-        row: the row of the history.
-    """
+    """What the reads found, each element once in each read: the numbers of the read, the element and the row."""
 
     read: Longs
     element: Longs

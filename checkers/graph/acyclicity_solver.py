@@ -142,19 +142,13 @@ class _State:
 
 
 def solve(n: int, edges: Sequence[Pair], choices: Sequence[Choice], deadline: float) -> list[int] | None:
-    """Choose alternatives so that the graph has no cycle.
-
-    Args:
-        n: the number of vertices.
-        edges: the certain edges.
-        choices: the choices.
-        deadline: when to give up, in seconds of ``time.process_time()``.
+    """Choose alternatives so that the graph of ``n`` vertices with these certain edges has no cycle.
 
     Returns:
         For each choice 0 or 1, for the first or the second alternative; None if every selection leaves a cycle.
 
     Raises:
-        OutOfTime: the deadline has passed.
+        OutOfTime: the deadline has passed, see ``check_deadline``.
     """
     closure = TransitiveClosure.of(n, edges)
     if closure is None:

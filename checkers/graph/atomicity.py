@@ -48,13 +48,7 @@ _NAMES: Final = {  # of the anomalies that break each model
 class Broken(NamedTuple):
     """A broken model, with the constraints that contradict each other.
 
-    Attributes:
-        model: the model.
-        name: of the anomaly.
-        order: the position of its order in ``checkers.models.ORDERS``.
-        causal: whether it is causal consistency.
-        scope: the transactions.
-        found: their constraints.
+    ``name`` is that of the anomaly, and ``order`` a position in ``checkers.models.ORDERS``.
     """
 
     model: str

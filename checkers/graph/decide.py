@@ -165,14 +165,9 @@ def _named(cells: dict[Cell, Validity]) -> dict[str, Validity]:
 
 
 def judge_graph(name: str, case: Case, found: FoundAnomalies, narrator: Narrator, context: CheckContext) -> Verdict:
-    """Decide the models, and explain the cycles that break them.
+    """Decide the models, and explain the cycles that break them, for the checker with this name.
 
-    Args:
-        name: the name of the checker.
-        case: the history.
-        found: the anomalies without a cycle. The cycles are added to them.
-        narrator: describes the transactions.
-        context: the requested models and the deadline.
+    ``found`` has the anomalies without a cycle. The cycles are added to them.
     """
     counts, anomalies = found.counts, found.anomalies
 

@@ -28,12 +28,9 @@ SMALL: Final = 2_000  # vertices and edges; searches ask about many graphs, and 
 
 
 def components(size: int, parts: Sequence[Edges], *, by_networkx: bool = False) -> Ints:
-    """Return the number of the strongly connected component of each vertex.
+    """Return the number of the strongly connected component of each of ``size`` vertices.
 
-    Args:
-        size: the number of vertices.
-        parts: the edges.
-        by_networkx: whether networkx also takes a graph that is not small.
+    With ``by_networkx``, networkx also takes a graph that is not small.
     """
     return Digraph.of(size, parts, by_networkx=by_networkx).components()
 

@@ -92,16 +92,11 @@ def children_of(versions: Versions) -> Children:
 
 
 def dependencies(versions: Versions, read_txn: Ints, read_version: Ints) -> Dependencies:
-    """Derive the dependencies between different transactions.
+    """Derive the dependencies between different transactions, given the transaction and the version of each read.
 
     If a transaction replaced a version that it had read, this read adds no edges. Its ``wr`` edge exists as ``ww``, and
     its ``rw`` edges would lead to transactions that replaced the same version: a lost update, which has a name of its
     own.
-
-    Args:
-        versions: the versions.
-        read_txn: the transaction of each read.
-        read_version: the version that it read.
     """
     children = children_of(versions)
     child = np.flatnonzero(versions.parent >= 0)
@@ -174,11 +169,7 @@ class Intervals(NamedTuple):
 
 
 def realtime_edges(intervals: Intervals) -> tuple[Edges, int]:
-    """Build the chain of time nodes, which are numbered from n, after the transactions.
-
-    Returns:
-        The edges, and the number of time nodes.
-    """
+    """Return the edges of the chain of time nodes, and the number of these. They are numbered after the transactions."""
     invoked, completed, length = intervals
     n = len(invoked)
     begins = np.flatnonzero(invoked >= 0).astype(np.int32)
@@ -211,7 +202,6 @@ class Case(NamedTuple):
     Attributes:
         intervals: the times of the transactions.
         process: the process of each transaction. Those of one process are numbered in their order.
-        versions: the versions.
         read_txn: the transaction of each external read.
         read_version: the version that it read.
         key: the key of each version, from 0; None if the order of all versions is known. Each key has one initial
@@ -255,12 +245,7 @@ def lost_updates(case: Case) -> Edges:
 
 
 def edges_of_pairs(case: Case, earlier: Ints, later: Ints) -> tuple[Edges, Edges]:
-    """Return the dependencies that follow from the order of pairs of versions.
-
-    Args:
-        case: the history.
-        earlier: the earlier version of each pair.
-        later: the later version of each pair.
+    """Return the dependencies that follow if each version of ``earlier`` precedes its counterpart in ``later``.
 
     Returns:
         The edges to the writer of the later version: from the writer of the earlier one, and from its readers.
@@ -308,10 +293,7 @@ def cyclic(labels: Ints, vertices: int | None = None) -> list[Longs]:
 def split(edges: Edges, groups: Sequence[Integers], size: int) -> list[Edges]:
     """Select the edges inside each group, and renumber their vertices by the positions in the group.
 
-    Args:
-        edges: the edges.
-        groups: disjoint groups of vertices, each sorted.
-        size: the number of all vertices.
+    The groups are disjoint, and each is sorted. ``size`` is the number of all vertices.
     """
     if not groups:
         return []

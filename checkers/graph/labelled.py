@@ -24,11 +24,7 @@ _, PROCESS, REALTIME = ORDERS
 def labelled_graph(history: History, case: Case, invocation: Integers, *, is_timed: bool) -> nx.MultiDiGraph:
     """Build the graph that ``quorumquake.dependency_graph`` describes.
 
-    Args:
-        history: the history.
-        case: its transactions.
-        invocation: the position of the invocation of each transaction.
-        is_timed: whether the history shows real time.
+    ``invocation`` has the position of each transaction's invocation; ``is_timed`` says that the history shows real time.
     """
     edges = dict(certain_dependencies(case, chains_of(case))[0])
     edges[RW] = joined([edges[RW], lost_updates(case)])

@@ -160,12 +160,7 @@ def broken(
 ) -> list[int]:
     """Return the lowest broken level for each order; ``HIGHEST + 1`` for none.
 
-    Args:
-        dependencies: the dependencies.
-        intervals: the times of the transactions.
-        process: the process of each transaction.
-        groups: the components at the highest level with real time, from ``groups_at``.
-        by_networkx: see ``Ordered``.
+    ``groups`` are the components at the highest level with real time, from ``groups_at``.
     """
     if not groups:
         return [HIGHEST + 1] * len(ORDERS)

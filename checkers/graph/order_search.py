@@ -327,11 +327,7 @@ class Refutation(NamedTuple):
 class Orders:
     """Orders the versions of a history, for one model after the other.
 
-    Args:
-        case: the history.
-        chains: the chains whose order is open.
-        known: the certain dependencies.
-        moments: the moments for these; None if the history certainly contradicts real time.
+    ``known`` are the certain dependencies. ``moments`` are theirs; None if the history certainly contradicts real time.
     """
 
     def __init__(self, case: Case, chains: Chains, known: Dependencies, moments: Moments | None = None) -> None:

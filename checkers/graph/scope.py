@@ -152,11 +152,7 @@ class Scope:
         return path if causal else [path[0], path[-1]]
 
     def _missed(self, pairs: Iterable[tuple[Longs, Longs]]) -> Missed:
-        """Return what readers missed of writers that they saw: each read of another version of a key.
-
-        Args:
-            pairs: the writers and their readers, in parts.
-        """
+        """Given writers and their readers in parts, return what the readers missed: reads of another version."""
         writer, reader = self._with_common_keys(pairs)
         begin, wrote = starts_of(self.reader, self.n), starts_of(self.writer, self.n)
         reads = np.diff(begin)[reader]

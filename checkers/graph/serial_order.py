@@ -90,10 +90,7 @@ def _spanned(moments: Moments) -> Longs:
 def is_serial(case: Case, chains: Chains, moments: Moments) -> bool:
     """Whether the versions of all keys can follow the moments of their writers, so that every model holds.
 
-    Args:
-        case: the history.
-        chains: the chains whose order is open.
-        moments: the moments for the certain dependencies.
+    The moments are those for the certain dependencies.
     """
     if len(moments.back.source):
         return False

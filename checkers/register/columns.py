@@ -171,7 +171,6 @@ class Operations(NamedTuple):
         old_slot: the same for the value that a cas expects; for other operations that of nil.
         invoked: the position of the invocation in the history.
         completed: the position of the completion; the length of the history if the outcome is unknown.
-        process: the process.
         initial: the slot of the initial value of each key.
     """
 

@@ -103,13 +103,7 @@ class Zones(NamedTuple):
 
 
 def zones(ops: Operations, found: Sources, n: int) -> Zones:
-    """Decide all keys on which each observed value has one writer.
-
-    Args:
-        ops: the operations that happened.
-        found: the writers of the observed values.
-        n: the length of the history.
-    """
+    """Decide all keys on which each observed value has one writer. ``n`` is the length of the history."""
     keys = len(ops.initial)
     blocks = _blocks(ops, found)
     broken = np.zeros(keys, bool)
@@ -218,14 +212,7 @@ _VALUES_SHOWN: Final = 5  # of a chain of cas
 
 
 class Judgement(NamedTuple):
-    """The verdict on a model.
-
-    Attributes:
-        valid: whether the model holds.
-        evidence: the anomalies that break it.
-        details: figures.
-        note: why the verdict is unknown.
-    """
+    """The verdict on a model, the anomalies that break it, figures, and why it is unknown."""
 
     valid: Validity
     evidence: FoundAnomalies

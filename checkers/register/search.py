@@ -163,13 +163,7 @@ class _Memo:
 
 
 def linearize(calls: Sequence[Call], machine: Machine, deadline: float) -> Found:
-    """Search for an order of the calls to one object that its model allows.
-
-    Args:
-        calls: the calls.
-        machine: the model.
-        deadline: when to give up, in seconds of ``time.process_time()``.
-    """
+    """Search for an order of calls to one object that its model allows, until a ``time.process_time()``."""
     return _Search(calls, machine).run(deadline)
 
 
@@ -383,14 +377,7 @@ def search_keys(
 
 
 def explain_stuck(narrator: Narrator, numbers: Sequence[int], found: Found, states: str) -> Explained:
-    """Explain why the operations on a key have no order.
-
-    Args:
-        narrator: describes the operations.
-        numbers: the numbers of the searched operations.
-        found: the result of the search.
-        states: the possible values at the end, in words.
-    """
+    """Explain why the searched operations have no order. ``states`` has the possible values at the end, in words."""
     assert found.stuck is not None
     number = int(numbers[found.stuck])
     last = [int(numbers[each]) for each in found.prefix[-_SHOWN_BEFORE:]]

@@ -21,12 +21,8 @@ TURNED_AWAY: Final = (0, 401, 403, 429)  # statuses of requests that the gateway
 def find_forged(history: History, *, may_decline_later: bool = False) -> Iterator[Finding]:
     """Find transfers that the service acknowledged although their credentials were forged.
 
-    Args:
-        history: a ``harness.history.history.History``.
-        may_decline_later: an answer 202 promises nothing.
-
     Raises:
-        Undecided: the only answer to one was 202, which promises nothing.
+        Undecided: the only answer to one was 202, which promises nothing if the service ``may_decline_later``.
     """
     later, unclear = outcomes(history), []
     for op in history.ops():
@@ -51,14 +47,10 @@ class _Change(NamedTuple):
 
 
 def find_overload(history: History, limit: int) -> Iterator[Finding]:
-    """Find seconds in which the gateway accepted more requests than its limit.
+    """Find seconds in which the gateway accepted more requests than its limit, which is ``limit`` at the beginning.
 
     Only requests count that began and ended within the second. The limit is the largest that may have been in force
     then. Seconds in which the service was killed do not count: a new process has not seen the earlier requests.
-
-    Args:
-        history: a ``harness.history.history.History``.
-        limit: the limit at the beginning.
     """
     requests, changes, kills = _collect(history)
     if not len(requests):

@@ -63,10 +63,7 @@ def describe_some(history: HistoryLike, ops: Sequence[Op]) -> str:
 def transfers_between(history: History, right: Op, wrong: Op) -> str:
     """Return sentences about the accounts that changed between two reads as no transfer explains, and their transfers.
 
-    Args:
-        history: a ``harness.history.history.History``.
-        right: the last read with the right total.
-        wrong: the first one with another.
+    ``right`` is the last read with the right total, ``wrong`` the first one with another.
     """
     sure, possible = _split(history, right, wrong)
     texts = []

@@ -43,8 +43,6 @@ _Read = tuple[Case, FoundAnomalies, TxnNarrator]
 
 
 class _TxnChecker(ABC):
-    """What both have in common."""
-
     name: str
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:

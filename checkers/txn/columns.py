@@ -234,7 +234,6 @@ class Transactions(NamedTuple):
         invocation: the position of the invocation in the history.
         completion: the position of the completion, or -1 for none.
         status: ``OK_CODE``, ``FAIL_CODE`` or ``INFO_CODE``.
-        process: the process.
     """
 
     invocation: Ints
@@ -309,15 +308,10 @@ class Written(NamedTuple):
 
 
 def written(ops: MicroOps, status: Codes, showing: Mask) -> Written:
-    """Find the write whose value each row shows.
+    """Find the write whose value each row of ``showing`` shows. ``status`` is that of each transaction.
 
     If a value was written to a key several times, a write of an ``ok`` transaction has priority over ``info``, and
     ``info`` over ``fail``.
-
-    Args:
-        ops: the micro-operations.
-        status: the status of each transaction.
-        showing: the rows to look up.
     """
     row = np.flatnonzero(ops.what == WRITE)
     outcome = status.take(ops.txn[row])

@@ -17,9 +17,6 @@ class Facts(NamedTuple):
     """The facts of a history.
 
     Attributes:
-        txns: the transactions.
-        ops: their micro-operations.
-        written: all writes.
         committed: whether each transaction is committed.
         versions: the versions, beginning with the initial version of each key.
         version_key: the key of each version.

@@ -40,7 +40,6 @@ class _Reads(ABC):
     """The reads of acknowledged transactions, and the writes that they must not miss.
 
     Attributes:
-        facts: the facts of the history.
         never: a position after the end of the history.
         acknowledged: the position at which each transaction was acknowledged, or ``never``.
         rows: the rows of the reads.

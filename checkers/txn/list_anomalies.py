@@ -54,7 +54,6 @@ class Lists(NamedTuple):
         common: for each ``DIVERGING`` row the length of the prefix that it shares with the timeline.
         tail: for each ``DIVERGING`` row the first row of its other elements,
         tail_end: and the row after the last one.
-        timelines: the timelines.
     """
 
     what: Codes
@@ -138,11 +137,6 @@ class ListReads(NamedTuple):
     """Everything that the search for anomalies needs.
 
     Attributes:
-        txns: the transactions.
-        ops: their micro-operations.
-        wrote: all appends.
-        committed: which transactions are committed.
-        lists: the lists that were read.
         groups: the micro-operations of committed transactions, by transaction and key.
         first: the position of each append in the timelines, or ``NONE``.
         kept: whether each position in the timelines is part of a version.

@@ -23,12 +23,9 @@ from quorumquake.harness.history.columns import FAIL_CODE
 
 
 class AppendFacts(NamedTuple):
-    """The facts of a list-append history.
+    """The facts that registers have, too, and those of lists alone.
 
-    Attributes:
-        facts: the facts that registers have, too.
-        lists: the lists that were read.
-        lost: for each lost update, the reads of the transactions that read the same list and appended to it.
+    ``lost`` has for each lost update the reads of the transactions that read the same list and appended to it.
     """
 
     facts: Facts

@@ -63,10 +63,7 @@ class Read(NamedTuple):
 class RepeatedValues:
     """The ambiguous reads, and the history with a choice of their writers.
 
-    Args:
-        facts: the facts of the history.
-        of_lists: whether its keys are lists.
-        initial: the initial value of all keys. A transaction that writes it, too, repeats it.
+    ``initial`` is the initial value of all keys. A transaction that writes it, too, repeats it.
     """
 
     def __init__(self, facts: Facts, *, of_lists: bool, initial: int = NIL) -> None:
@@ -166,9 +163,7 @@ class RepeatedValues:
     def supposing(self, choice: Choice, *, others: bool) -> MicroOps:
         """Return the micro-operations for a choice of writers.
 
-        Args:
-            choice: the chosen writes.
-            others: whether the other reads show their likely writes; otherwise their results count as unknown.
+        With ``others``, the other reads show their likely writes; otherwise their results count as unknown.
         """
         ops = self._ops
         shown = np.array([choice.get(number, read.likely) for number, read in enumerate(self.reads)], np.int64)
@@ -194,10 +189,7 @@ class RepeatedValues:
 def decide_repeated(repeated: RepeatedValues, check: Check, context: CheckContext) -> Verdict:
     """Decide the requested models and weaker ones for a history with ambiguous reads.
 
-    Args:
-        repeated: the ambiguous reads.
-        check: checks the history with other micro-operations.
-        context: the context of the whole check.
+    ``check`` checks the history with other micro-operations.
     """
     quiet = replace(context, report=lambda _: None)
     now = time.process_time()

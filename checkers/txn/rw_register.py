@@ -150,12 +150,7 @@ Pairs = tuple[Ints, Ints]
 def orders_of(facts: Facts, case: Case, *, linearizable: bool) -> tuple[Pairs, Pairs]:
     """Derive the order of versions from the order of the transactions that read or wrote them, for ``--key-order``.
 
-    This holds for stores in which each key is linearizable, or sequentially consistent.
-
-    Args:
-        facts: the facts of the history.
-        case: the times of the transactions.
-        linearizable: use real time; otherwise the order of each process.
+    This holds for stores in which each key is ``linearizable`` (by real time), or sequentially consistent (by process).
 
     Returns:
         Pairs of an earlier and a later version, without those that follow from others; and the impossible pairs, in
