@@ -18,7 +18,7 @@ from quorumquake.checkers.models import (
     strongest_surviving,
     weakest_broken,
 )
-from quorumquake.checkers.register.levels import MODELS
+from quorumquake.checkers.register.checker import MODELS
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, Validity
 

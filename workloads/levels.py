@@ -8,8 +8,8 @@ from typing import Any, ClassVar, Final
 import msgspec
 
 from quorumquake.checkers.models import CAUSAL, LINEARIZABLE
+from quorumquake.checkers.register.checker import ReadLevel
 from quorumquake.checkers.register.columns import READ, REGISTER_F, RegisterEncoder
-from quorumquake.checkers.register.levels import ReadLevel
 from quorumquake.cluster.api import READ_REPLICAS, Store
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.rng import Stream

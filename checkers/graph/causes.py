@@ -22,9 +22,8 @@ from quorumquake.checkers.arrays import (
     starts_of,
 )
 from quorumquake.checkers.graph.acyclicity_solver import check_deadline
-from quorumquake.checkers.graph.digraph import components
+from quorumquake.checkers.graph.digraph import Reachability, components
 from quorumquake.checkers.graph.dsg import NEVER, Edges, joined
-from quorumquake.checkers.graph.reachability import Reachability
 from quorumquake.checkers.graph.scope import Missed, Scope
 from quorumquake.harness.core.arrays import Integers, Longs
 

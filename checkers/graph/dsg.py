@@ -169,7 +169,7 @@ class Intervals(NamedTuple):
 
 
 def realtime_edges(intervals: Intervals) -> tuple[Edges, int]:
-    """Return the edges of the chain of time nodes, and the number of these. They are numbered after the transactions."""
+    """Return the edges of the chain of time nodes, and the number of nodes. These follow the transactions."""
     invoked, completed, length = intervals
     n = len(invoked)
     begins = np.flatnonzero(invoked >= 0).astype(np.int32)

@@ -24,7 +24,7 @@ _, PROCESS, REALTIME = ORDERS
 def labelled_graph(history: History, case: Case, invocation: Integers, *, is_timed: bool) -> nx.MultiDiGraph:
     """Build the graph that ``quorumquake.dependency_graph`` describes.
 
-    ``invocation`` has the position of each transaction's invocation; ``is_timed`` says that the history shows real time.
+    ``invocation`` has the position at which each transaction began. ``is_timed`` says that the history shows real time.
     """
     edges = dict(certain_dependencies(case, chains_of(case))[0])
     edges[RW] = joined([edges[RW], lost_updates(case)])

@@ -31,7 +31,7 @@ from quorumquake.checkers.arrays import (
     starts_of,
 )
 from quorumquake.checkers.graph.causes import missed_causes
-from quorumquake.checkers.graph.digraph import components
+from quorumquake.checkers.graph.digraph import components, greatest_before
 from quorumquake.checkers.graph.dsg import (
     NEVER,
     NOTHING,
@@ -40,7 +40,6 @@ from quorumquake.checkers.graph.dsg import (
     joined,
 )
 from quorumquake.checkers.graph.levels import REALTIME, edges_of_order
-from quorumquake.checkers.graph.reachability import greatest_before
 from quorumquake.checkers.graph.scope import Missed, Scope
 from quorumquake.checkers.graph.serial_order import moments_of
 from quorumquake.harness.core.arrays import Integers, Longs, Mask

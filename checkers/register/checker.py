@@ -1,7 +1,7 @@
 """Checks registers for all their consistency models.
 
 A linearizable history satisfies all of the other models. So the checker decides these, which cost more time, only for
-histories that are not linearizable.
+histories that are not linearizable. Registers need not begin with nil: ``checkers.initial_values`` derives their value.
 """
 
 from __future__ import annotations
@@ -9,14 +9,26 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from msgspec import UNSET
+from msgspec.structs import replace
 
+from quorumquake.checkers.anomalies import rules_out
+from quorumquake.checkers.arrays import calls_of
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
-from quorumquake.checkers.initial_values import Beginning, judge_from
+from quorumquake.checkers.initial_values import (
+    NEVER,
+    Accesses,
+    Beginning,
+    Observed,
+    Start,
+    code_of,
+    derive_beginning,
+    judge_from,
+)
 from quorumquake.checkers.models import (
     CAUSAL,
     EVENTUAL,
@@ -31,7 +43,9 @@ from quorumquake.checkers.models import (
 from quorumquake.checkers.register.causal import Clocks, causal_misses, in_order, places
 from quorumquake.checkers.register.columns import (
     NO_WRITER,
+    READ,
     REGISTER_F,
+    WRITE,
     Operations,
     Sources,
     operations_of,
@@ -39,12 +53,13 @@ from quorumquake.checkers.register.columns import (
     sources,
 )
 from quorumquake.checkers.register.eventual import eventual
-from quorumquake.checkers.register.explain import CausalNarrator
-from quorumquake.checkers.register.initial import begin_with, beginning_of, code_in
+from quorumquake.checkers.register.explain import CausalNarrator, Narrator
 from quorumquake.checkers.register.linearizability import linearizability, verdict_on
 from quorumquake.checkers.register.sessions import SessionCheck
+from quorumquake.harness.core.arrays import Integers, Longs
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Validity, Verdict
+from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.interning import NIL
 
 SESSIONS: Final = {
@@ -53,6 +68,7 @@ SESSIONS: Final = {
     READ_YOUR_WRITES: "own-write-missed",
     WRITES_FOLLOW_READS: "cause-missed",
 }
+MODELS: Final = "models"  # the key of ``Verdict.details`` with the models that the reads satisfy
 _UNKNOWN: Final = "consistency is unknown:"
 
 # Limits of the search for sequential consistency if the user did not ask for it.
@@ -71,12 +87,12 @@ class RegisterConsistency:
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Judge a ``harness.history.history.History``."""
-        code = NIL if context.initial in (None, UNSET) else code_in(history, context.initial)
+        code = NIL if context.initial in (None, UNSET) else _code_in(history, context.initial)
         possible, failed = operations_of(history, self._codes, code)
         ops = possible.where(seen(possible, history.n))
-        begin = beginning_of(history, ops, possible, failed) if context.initial is UNSET else Beginning()
+        begin = _beginning_of(history, ops, possible, failed) if context.initial is UNSET else Beginning()
         del possible
-        return judge_from(begin, lambda start, own: self._judge(history, begin_with(ops, start), failed, own), context)
+        return judge_from(begin, lambda start, own: self._judge(history, _begin_with(ops, start), failed, own), context)
 
     def _judge(self, history: HistoryLike, ops: Operations, failed: Operations, context: CheckContext) -> Verdict:
         def report(found: FoundAnomalies) -> None:
@@ -92,6 +108,34 @@ class RegisterConsistency:
             _WeakerModels(history, ops, evidence, decided, notes).decide(context)
         verdict = verdict_on(self.name, evidence, decided, notes, context)
         verdict.details = first.details
+        return verdict
+
+
+class ReadLevel(RegisterConsistency):
+    """Judges the reads of one kind together with all writes, apart from the other ways to read.
+
+    Args:
+        f: the name of these reads.
+        claim: the consistency model that they promise; None if they promise none, and only their level is of interest.
+    """
+
+    def __init__(self, f: str, claim: str | None) -> None:
+        super().__init__(codes={"write": WRITE, f: READ})
+        self.name = f
+        self._claim = claim
+
+    def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
+        """Judge a ``harness.history.history.History``. Its models go to the details: not all reads have them."""
+        asked = () if self._claim is None else (self._claim,)
+        verdict = super().check(history, replace(context, models=asked))
+        verdict.details, verdict.models = {MODELS: verdict.models}, {}
+        if self._claim is None:
+            verdict.valid = True
+        if verdict.valid is True:
+            verdict.note = ""
+        # Anomalies that the claim allows would hide the others.
+        verdict.anomalies = [each for each in verdict.anomalies if self._claim in rules_out(each.name)]
+        verdict.counts = {name: count for name, count in verdict.counts.items() if self._claim in rules_out(name)}
         return verdict
 
 
@@ -176,3 +220,45 @@ class _WeakerModels:
         self._decided[SEQUENTIAL] = answered is None
         if answered is not None:
             self._evidence.add("non-sequential", self._explain.no_order, *answered)
+
+
+def _beginning_of(history: HistoryLike, ops: Operations, possible: Operations, failed: Operations) -> Beginning:
+    """Derive the initial value from the operations that happened, that may have happened, and that failed."""
+
+    def accesses(of: Operations, slot: Longs) -> Accesses:
+        value = slot - of.initial[of.key]  # the difference to the slot of nil is the same on all keys
+        ended = np.where(of.completed < history.n, of.completed, NEVER)
+        return Accesses(of.key, np.where(value == 0, NIL, value), slot, of.invoked, ended)
+
+    def unsuccessful() -> tuple[Integers, Integers]:
+        invoked, _, outcome = calls_of(history)
+        codes, first = np.unique(history.fields["key"][ops.invoked], return_index=True)
+        invoked = invoked[(outcome != OK_CODE) & np.isin(history.fields["key"][invoked], codes)]
+        return ops.key[first[np.searchsorted(codes, history.fields["key"][invoked])]], invoked
+
+    reads, tried = ops.where(ops.access != WRITE), possible.where(possible.access != READ)
+    writes = Accesses._make(map(np.concatenate, zip(*(accesses(of, of.slot) for of in (tried, failed)), strict=True)))
+    is_failed = np.arange(len(writes.key)) >= len(tried.key)
+    text = Narrator(history, reads).expected
+    observed = Observed(accesses(reads, reads.observed), writes, is_failed, len(ops.initial), text, unsuccessful)
+    return derive_beginning(history, observed)
+
+
+def _begin_with(ops: Operations, start: Start) -> Operations:
+    """Return the operations on registers that begin with a value of ``_beginning_of``."""
+    if start.read is None:
+        return ops
+    shown = np.flatnonzero(ops.access != WRITE)[start.read]
+    return ops._replace(initial=ops.initial + ops.observed[shown] - ops.initial[ops.key[shown]])
+
+
+def _code_in(history: HistoryLike, value: Any) -> int:
+    """Return the code of a value in the columns of ``RegisterEncoder``."""
+    codes = np.concatenate((history.fields["value"], history.fields["old"]))
+
+    def read(place: int) -> Any:
+        op = history.op(place % history.n)
+        found = op.value if history.fields["key"][place % history.n] == NIL else op.value[1]
+        return found if op.f != "cas" else found[0 if place >= history.n else 1]
+
+    return code_of(value, codes, read)

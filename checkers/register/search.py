@@ -163,7 +163,7 @@ class _Memo:
 
 
 def linearize(calls: Sequence[Call], machine: Machine, deadline: float) -> Found:
-    """Search for an order of calls to one object that its model allows, until a ``time.process_time()``."""
+    """Search for an order of the calls to one object that its model allows. ``deadline`` is in ``process_time()``."""
     return _Search(calls, machine).run(deadline)
 
 

@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 
 from quorumquake.checkers.graph import causes, visibility
+from quorumquake.checkers.graph.digraph import Reachability, greatest_before
 from quorumquake.checkers.graph.dsg import Edges, Intervals
 from quorumquake.checkers.graph.levels import process_edges
-from quorumquake.checkers.graph.reachability import Reachability, greatest_before
 from quorumquake.checkers.models import (
     READ_ATOMIC,
     SESSION_READ_ATOMIC,
