@@ -69,7 +69,7 @@ def folded(table: Longs, is_open: Mask, known: Mask, decided: Zones, low: Longs)
     keys, total = len(low), len(table)
     head, part = decided.blocks.head, decided.blocks.part
     known = known & (head >= 0)
-    table, is_open, head, part = (each[known] for each in (table, is_open, head, part))
+    table, is_open, head, part = table[known], is_open[known], head[known], part[known]
     key, invoked, completed = table[:, KEY], table[:, INVOKED], table[:, COMPLETED]
     first, last = np.full(total + keys, NEVER), np.full(total + keys, -2)
     first[total:] = -1

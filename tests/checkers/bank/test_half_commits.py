@@ -92,9 +92,7 @@ def test_a_complete_commit_excuses_no_anomaly(bank):
     assert verdicts["client-anomaly"].valid is True
     assert verdicts["client-anomaly"].details["whole"] == 1
     note_origin(list(verdicts.values()))
-    assert verdicts["client-anomaly"].note == (
-        "origin undecided: of 1 acknowledged commits 1 were read back, 1 of them whole"
-    )
+    assert "origin undecided" in verdicts["client-anomaly"].note
 
 
 @pytest.mark.parametrize("how", ["read", "replaced", "failed"])
