@@ -16,10 +16,10 @@ from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, OK_CODE
 from quorumquake.harness.history.history import History
+from quorumquake.workloads.parts.background import Transfers
 from quorumquake.workloads.parts.base import read_share
 from quorumquake.workloads.parts.client import Keyspace, Reads, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_lost_keys
-from quorumquake.workloads.parts.transfers import Transfers
 
 PAGE: Final = 16  # keys that a backup reads, or a restore writes, at once
 
@@ -42,10 +42,6 @@ class Backup(Transfers):
         WorkloadOption("accounts", 64, "how many accounts there are", minimum=2),
         read_share(10),
     )
-
-    def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
-        super().__init__(options, run_id)
-        self._run_id = run_id
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
         """Carry out an operation. A backup has many reads and writes."""

@@ -177,11 +177,8 @@ def _wrong_payments(
     found = {payment["id"] for payment in read.value["payments"]}
     for number, (index, state) in outcomes.items():
         if index < began and number not in found:
-            yield (
-                "lost-payment",
-                [index, read.index],
-                f"payment {number} was {state}, but a later read does not have it",
-            )
+            text = f"payment {number} was {state}, but a later read does not have it"
+            yield "lost-payment", [index, read.index], text
     for number in sorted(found & failed.keys()):
         yield "refused-but-executed", [failed[number], read.index], f"payment {number} failed, but a read has it"
 

@@ -127,16 +127,13 @@ class Http(TxnWorkload):
             overdraft=service.overdraft,
             may_decline_later=is_open,
         )
-        return (
+        invariants = [
             Invariant("money", money, finds_all=False),
             Invariant("credentials", partial(find_forged, may_decline_later=is_open)),
-            *(
-                [Invariant("limit", partial(find_overload, limit=service.limit.requests), finds_all=False)]
-                if service.limit
-                else ()
-            ),
-            Stats(),
-        )
+        ]
+        if service.limit:
+            invariants.append(Invariant("limit", partial(find_overload, limit=service.limit.requests), finds_all=False))
+        return (*invariants, Stats())
 
 
 def _percent(service: PaymentService, percent: int) -> int:

@@ -135,11 +135,8 @@ def find_wrong_payments(history: History) -> Iterator[Finding]:
             began = int(history.pair[op.index])
             for number, (index, _) in answers.items():
                 if index < began and number not in orders:
-                    yield (
-                        "lost-payment",
-                        [index, op.index],
-                        f"order {number} was paid, but a later read does not have it",
-                    )
+                    text = f"order {number} was paid, but a later read does not have it"
+                    yield "lost-payment", [index, op.index], text
 
 
 def _failed_orders(history: History) -> set[int]:

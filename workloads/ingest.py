@@ -114,11 +114,8 @@ def find_wrong_rows(history: History) -> Iterator[Finding]:
             began = int(history.pair[op.index])
             for row, index in acknowledged.items():
                 if index < began and row not in found:
-                    yield (
-                        "lost-row",
-                        [index, op.index],
-                        f"row {row} was acknowledged, but a later read does not have it",
-                    )
+                    text = f"row {row} was acknowledged, but a later read does not have it"
+                    yield "lost-row", [index, op.index], text
             for row, count in found.items():
                 if count > 1:
                     yield "doubled-row", [op.index], f"row {row} is there {count} times"

@@ -26,9 +26,9 @@ from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
+from quorumquake.workloads.parts.background import SingleKeys
 from quorumquake.workloads.parts.base import KEYS, read_share
 from quorumquake.workloads.parts.client import TxnClient
-from quorumquake.workloads.parts.single_keys import SingleKeys
 
 LOCATE: Final = "locate"
 ORDERS: Final = {"remove-rules": remove_rules, "move-by-hand": move_to_other_zone}  # to PD

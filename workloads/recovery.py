@@ -26,9 +26,9 @@ from quorumquake.harness.core.op import AWAIT_REPLICAS, OK, Op
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
+from quorumquake.workloads.parts.background import SingleKeys
 from quorumquake.workloads.parts.base import KEYS, read_share
 from quorumquake.workloads.parts.client import TxnClient
-from quorumquake.workloads.parts.single_keys import SingleKeys
 
 ENOUGH: Final = 0.9  # the share of the best throughput of all at which the run ends
 FIRST_PAUSE_S: Final = 0.1  # with the planted mistake

@@ -13,6 +13,7 @@ from quorumquake.harness.core.generators import (
     deferred,
     limit,
     marked_final,
+    observed,
     on_nemesis,
     phases,
     repeat,
@@ -27,9 +28,9 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import FINAL_NS, RETRY_NS, Observed, read_share
+from quorumquake.workloads.parts.background import SingleKeys
+from quorumquake.workloads.parts.base import FINAL_NS, RETRY_NS, read_share
 from quorumquake.workloads.parts.client import Reads, Transaction, TxnClient
-from quorumquake.workloads.parts.single_keys import SingleKeys
 from quorumquake.workloads.parts.values import decode
 
 REPLICAS: Final = 3  # of each region
@@ -101,7 +102,8 @@ class Replicas(SingleKeys):
     def inspection(self, _: Generator) -> Generator:
         """Read all keys from each replica."""
         complete = on_nemesis(limit(repeat(AWAIT_REPLICAS, {"limit_s": COMPLETE_S}), 1))
-        return Observed(self, phases(complete, *(part for each in range(REPLICAS) for part in self._compare(each))))
+        comparisons = [part for each in range(REPLICAS) for part in self._compare(each)]
+        return observed(phases(complete, *comparisons), self.observe)
 
     def _compare(self, replica: int) -> tuple[Generator, Generator]:
         lead = on_nemesis(limit(repeat(LEAD_FROM, {"replica": replica}), 1))

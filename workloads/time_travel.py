@@ -13,15 +13,15 @@ from quorumquake.checkers.invariants import Finding, Invariant, Undecided
 from quorumquake.cluster.api import COLLECT_GARBAGE, LOGICAL_BITS, Evidence, Snapshot
 from quorumquake.cluster.api.errors import RefusedByServer, StoreError
 from quorumquake.cluster.api.store import Compacts
-from quorumquake.harness.core.generators import deferred, limit, phases, repeat, sequence
+from quorumquake.harness.core.generators import deferred, limit, observed, phases, repeat, sequence
 from quorumquake.harness.core.interfaces import Checker, Generator, WorkloadOption
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.parts.base import Observed, read_share
+from quorumquake.workloads.parts.background import PossibleBalances, Transfers
+from quorumquake.workloads.parts.base import read_share
 from quorumquake.workloads.parts.client import Reads, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_lost_keys
-from quorumquake.workloads.parts.transfers import PossibleBalances, Transfers
 
 REMEMBERED: Final = 512  # timestamps that are read again
 AHEAD_MS: Final = 50  # the clock of the application, with the planted mistake
@@ -142,7 +142,7 @@ class TimeTravel(Transfers):
         def attempt() -> Generator:
             return sequence() if self._collected else limit(repeat("collect", self._collection()), 1)
 
-        collection = Observed(self, phases(*(deferred(attempt) for _ in range(ATTEMPTS))))
+        collection = observed(phases(*(deferred(attempt) for _ in range(ATTEMPTS))), self.observe)
         return phases(collection, deferred(super()._final_phase))
 
     def first_readable_ts(self, history: History) -> int:

@@ -29,16 +29,7 @@ from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.store.snapshots import Snapshots
 from quorumquake.cluster.api import LOGICAL_BITS, Locks, ReadFrom, Snapshot, Store, Txn
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.generators import (
-    NextOp,
-    Wrapper,
-    deferred,
-    repeat,
-    sequence,
-    stagger,
-    time_limit,
-    until_ok,
-)
+from quorumquake.harness.core.generators import deferred, repeat, sequence, stagger, time_limit, until_ok
 from quorumquake.harness.core.interfaces import (
     PENDING,
     Checker,
@@ -57,20 +48,20 @@ from quorumquake.harness.core.verdict import Anomaly
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.class_checks import check_operation, check_returned
-from quorumquake.workloads.parts.client import (
-    Keyspace,
-    NeedsSnapshot,
-    Perform,
-    Reads,
-    Transaction,
-    TxnClient,
-)
+from quorumquake.workloads.parts.client import Keyspace, NeedsSnapshot, Perform, Reads, Transaction, TxnClient
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.readback import ReadbackGenerator
 from quorumquake.workloads.parts.setup import write_initial
 from quorumquake.workloads.parts.values import encode
 
 KEYS: Final = WorkloadOption("keys", 8, "how many keys are in use at a time", minimum=1)
+MISTAKE: Final = "mistake"
+NO_MISTAKE: Final = "none"
+TARGETS: Final = 16  # keys that faults are aimed at
+READER_EVERY: Final = 5
+EXTRA_READS: Final = (1, 10)  # the share of operations that read in addition until all requested replicas have answered
+FINAL_NS: Final = 60 * SECOND
+RETRY_NS: Final = 100 * MILLISECOND
 
 
 def read_share(default: int = 30) -> WorkloadOption:
@@ -78,20 +69,9 @@ def read_share(default: int = 30) -> WorkloadOption:
     return WorkloadOption("read_share", default, "operations that only read, in percent")
 
 
-MISTAKE: Final = "mistake"
-NO_MISTAKE: Final = "none"
-
-
 def _name_of(workload: type) -> str:
     """Return ``ticket-sales`` for ``TicketSales``."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|_+", "-", workload.__name__).strip("-").lower()
-
-
-TARGETS: Final = 16  # keys that faults are aimed at
-READER_EVERY: Final = 5
-EXTRA_READS: Final = (1, 10)  # the share of operations that read in addition until all requested replicas have answered
-FINAL_NS: Final = 60 * SECOND
-RETRY_NS: Final = 100 * MILLISECOND
 
 
 class TxnWorkload:
@@ -157,6 +137,7 @@ class TxnWorkload:
         self.mistake: str = options.get(MISTAKE, NO_MISTAKE)
         self.unique: Iterator[int] = itertools.count(1)
         self.oldest_ts: Callable[[], int] = int
+        self._run_id = run_id
         self._keyspace = Keyspace(self.name, run_id)
 
     # A workload replaces what it needs of these.
@@ -306,23 +287,6 @@ class TxnWorkload:
             value["missing"] += [
                 key for data, key in keys.items() if after.get(data) == before.get(data) and data not in absent
             ]
-
-
-class Observed(Wrapper):
-    """Let the workload observe the operations of a phase after the main one, too."""
-
-    def __init__(self, workload: TxnWorkload, inner: Generator) -> None:
-        super().__init__(inner)
-        self._workload = workload
-
-    def next(self, ctx: Context) -> NextOp:
-        """Return the next operation."""
-        return self.inner.next(ctx)
-
-    def update(self, op: Op) -> None:
-        """Notify the workload first: the next operation may depend on it."""
-        self._workload.observe(op)
-        super().update(op)
 
 
 class MainOperations:

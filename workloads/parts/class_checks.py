@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from types import FunctionType
 from typing import Any, Final
 
@@ -53,17 +54,14 @@ def _is_claim(value: Any) -> bool:
     return is_model(value) or not similar_name(value, ALL_MODELS, 0.8)
 
 
-def _is_list_of(kind: type) -> Callable[[Any], bool]:
-    return lambda value: isinstance(value, list | tuple) and all(isinstance(each, kind) for each in value)
+def _is_list_of(kind: type, value: Any) -> bool:
+    return isinstance(value, list | tuple) and all(isinstance(each, kind) for each in value)
 
 
-def _is_table_of(kind: type) -> Callable[[Any], bool]:
-    def is_right(value: Any) -> bool:
-        return isinstance(value, Mapping) and all(
-            isinstance(name, str) and isinstance(each, kind) for name, each in value.items()
-        )
-
-    return is_right
+def _is_table_of(kind: type, value: Any) -> bool:
+    return isinstance(value, Mapping) and all(
+        isinstance(name, str) and isinstance(each, kind) for name, each in value.items()
+    )
 
 
 _ATTRIBUTES: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = {
@@ -73,14 +71,14 @@ _ATTRIBUTES: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = {
         f"the name of a kind of history ({', '.join(KINDS)}) or None",
         lambda value: value is None or isinstance(value, Kind),
     ),
-    "OPTIONS": ("a tuple of quorumquake.WorkloadOption, such as (option,)", _is_list_of(WorkloadOption)),
+    "OPTIONS": ("a tuple of quorumquake.WorkloadOption, such as (option,)", partial(_is_list_of, WorkloadOption)),
     "MINIMUMS": (
         "a dict such as {'main': 50, 'final': 1}",
-        lambda value: _is_table_of(int)(value) and {"main"} <= set(value) <= {"main", "final"},
+        lambda value: _is_table_of(int, value) and {"main"} <= set(value) <= {"main", "final"},
     ),
-    "MISTAKES": ("a dict with a sentence for the name of each mistake", _is_table_of(str)),
+    "MISTAKES": ("a dict with a sentence for the name of each mistake", partial(_is_table_of, str)),
     "has_transactions": ("True or False", lambda value: isinstance(value, bool)),
-    "needs": ("a tuple of capabilities, such as ('kill',)", _is_list_of(str)),
+    "needs": ("a tuple of capabilities, such as ('kill',)", partial(_is_list_of, str)),
 }
 
 
@@ -114,15 +112,11 @@ def _check_method(found: type, name: str, replaced: FunctionType) -> None:
     if not isinstance(method, FunctionType):
         return
     waits = inspect.iscoroutinefunction(method) and not inspect.iscoroutinefunction(replaced)
-    if waits or not _takes(method, len(inspect.signature(replaced).parameters)):
-        written = _written(name, replaced)
+    parameters = inspect.signature(replaced).parameters
+    if waits or not _takes(method, len(parameters)):
+        keyword = "async def" if inspect.iscoroutinefunction(replaced) else "def"
         hint = "" if name == "__init__" else ": it replaces a method of quorumquake.TxnWorkload"
-        raise UsageError(f"{method_of(found, name)} must begin with `{written}`{hint}")
-
-
-def _written(name: str, method: FunctionType) -> str:
-    keyword = "async def" if inspect.iscoroutinefunction(method) else "def"
-    return f"{keyword} {name}({', '.join(inspect.signature(method).parameters)})"
+        raise UsageError(f"{method_of(found, name)} must begin with `{keyword} {name}({', '.join(parameters)})`{hint}")
 
 
 def _takes(method: Callable[..., Any], arguments: int) -> bool:

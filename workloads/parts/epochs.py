@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Mapping
 from typing import Any, Self
 
 from quorumquake.workloads.parts.base import TxnWorkload
@@ -14,10 +13,6 @@ class InEpochs(TxnWorkload):
 
     ``checkers.store.old_data`` must know the kind of its histories.
     """
-
-    def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
-        super().__init__(options, run_id)
-        self._run_id = run_id
 
     @property
     def kind_name(self) -> str:

@@ -191,7 +191,6 @@ class HttpClient:
         return (OK, value, None) if state in status.done else (FAIL, value, [DECLINED, str(state)])
 
     async def _read(self, _: None) -> Result:
-        """Read the balances."""
         try:
             answer = await self._send(self._service.read.fill({}, self._service.headers))
         except NoAnswer as error:
@@ -205,7 +204,6 @@ class HttpClient:
         return OK, {account: balances.get(account) for account in self._service.accounts}, None
 
     async def _limit(self, value: dict[str, int]) -> Result:
-        """Change the limit of requests."""
         limit = self._service.limit
         assert limit
         assert limit.change

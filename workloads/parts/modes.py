@@ -25,7 +25,7 @@ class Modes(msgspec.Struct, frozen=True):
         staleness_ms: the age of the snapshots that stale reads use.
         reads_replicas: whether clients can read from a replica of their choice.
         has_reader: only transactions that do not write use replicas, which may be far behind: ``--reader``.
-        varies: whether ``workloads.parts.variation`` applies.
+        varies: whether ``workloads.append.Varied`` applies.
     """
 
     locks: tuple[Locks, ...] = ("optimistic",)

@@ -63,13 +63,11 @@ async def _write(store: Store, values: Mapping[bytes, bytes]) -> None:
     items = list(values.items())
     for start in range(0, len(items), BATCH):
         txn = await store.begin("optimistic")
-        settled = False
         try:
             for key, data in items[start : start + BATCH]:
                 await txn.put(key, data)
-            settled = True
-            await txn.commit()
-        finally:
-            if not settled:
-                with contextlib.suppress(StoreError):
-                    await txn.rollback()
+        except BaseException:
+            with contextlib.suppress(StoreError):
+                await txn.rollback()
+            raise
+        await txn.commit()

@@ -1,4 +1,4 @@
-"""Transfers between accounts, for workloads that need money to move but test something else."""
+"""The bases of workloads that need some load on the cluster, but test something else."""
 
 from __future__ import annotations
 
@@ -11,15 +11,37 @@ from quorumquake.harness.core.op import FAIL, INVOKE, OK, Op
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload
-from quorumquake.workloads.parts.client import Transaction
+from quorumquake.workloads.parts.client import Reads, Transaction
 from quorumquake.workloads.parts.lost_keys import get_existing
 
 BALANCE: Final = 100  # of each account at the beginning
 MOST: Final = 20  # the largest amount of a transfer
 
 
+class SingleKeys(TxnWorkload):
+    """Reads and writes of single keys. The workload needs the option ``KEYS``."""
+
+    async def write(self, txn: Transaction, order: list[int]) -> None:
+        """Replace the value of a key."""
+        key, value = order
+        await txn.get(key)
+        await txn.put(key, value)
+
+    async def read(self, txn: Reads, key: int) -> Any:
+        """Read a key."""
+        return await txn.get(key)
+
+    def next_read(self, draw: Stream) -> tuple[str, Any]:
+        """Read any key."""
+        return "read", draw.below(self.options["keys"])
+
+    def next_write(self, draw: Stream) -> tuple[str, Any]:
+        """Write any key."""
+        return "write", [draw.below(self.options["keys"]), next(self.unique)]
+
+
 class Transfers(TxnWorkload):
-    """The base of such a workload, which needs the option ``accounts``."""
+    """Transfers between accounts. The workload needs the option ``accounts``."""
 
     @property
     def total(self) -> int:
