@@ -1,15 +1,17 @@
-"""Carries out many runs, several at a time.
+"""Carries out many runs, several at a time, and publishes their outcomes.
 
 The runs go to a ``concurrent.futures.Executor``: processes on this machine, or whatever else has its interface.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import time
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from concurrent.futures import BrokenExecutor, CancelledError, Executor, Future, as_completed
 from contextlib import closing
+from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
@@ -17,14 +19,24 @@ import msgspec
 from quorumquake.checkers.run.outline import compared_reads
 from quorumquake.checkers.run.reads import measure_reads
 from quorumquake.checkers.run.stats import Stats
+from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import ExitCode, describe
+from quorumquake.harness.core.errors import ExitCode, describe, worst_code
 from quorumquake.harness.history.columns import INFO_CODE
-from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.history.run_folder import write_whole
+from quorumquake.harness.run.plan import plan_run, used_client
 from quorumquake.harness.run.run import Finished, run
-from quorumquake.reports.many_runs import RunOutcome
+from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
 from quorumquake.reports.statistics import measure, overview
-from quorumquake.reports.wording import first_finding, headline, incident_summary, incident_words, summary
+from quorumquake.reports.wording import (
+    first_finding,
+    headline,
+    incident_summary,
+    incident_words,
+    summary,
+    tested_cluster,
+)
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -123,3 +135,41 @@ def outcome_of(future: Future[RunOutcome]) -> RunOutcome:
 def _failed(error: Exception) -> RunOutcome:
     text, code = describe(error)
     return RunOutcome(code, "", "The run did not begin", text)
+
+
+def run_many(
+    spec: RunSpec, seeds: Sequence[int] | None, times: int, form: str | None, junit_file: Path | None
+) -> ExitCode:
+    """Carry out a run for each seed, or else so many times. Print what they found; return the worst exit code.
+
+    Raises:
+        UsageError: the options do not fit together.
+    """
+    plan_run(spec)  # a mistake in the options is reported once, not by every run
+    if seeds:
+        specs = {f"{spec.workload}, seed {seed}": dataclasses.replace(spec, seed=seed) for seed in seeds}
+    else:
+        specs = {f"{spec.workload}, run {number + 1}": _repetition(spec, number) for number in range(times)}
+    if client := used_client(spec):
+        say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{client}")
+    with LiveRuns(len(specs)) as live, processes(simulated=spec.simulated) as executor:
+        outcomes = run_all(specs, executor, live.end)
+    return publish(outcomes, form, junit_file)
+
+
+def _repetition(spec: RunSpec, number: int) -> RunSpec:
+    """A simulated run would be the same each time, so its network gets another timing."""
+    return dataclasses.replace(spec, timing=spec.timing + number) if spec.simulated else spec
+
+
+def publish(outcomes: Mapping[str, RunOutcome], form: str | None, junit_file: Path | None) -> ExitCode:
+    """Print the results of many runs, write them for CI systems, and return the exit code of the worst run."""
+    code = worst_code([outcome.code for outcome in outcomes.values()])
+    if junit_file is not None:
+        write_whole(junit_file, junit(outcomes))
+    annotate_github(outcomes)
+    if form == "json":
+        show(as_json([{"name": name, **msgspec.to_builtins(outcome)} for name, outcome in outcomes.items()]))
+    else:
+        show(runs_text(outcomes, code))
+    return code

@@ -6,7 +6,7 @@ import itertools
 import operator
 import re
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -14,19 +14,19 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from quorumquake.checkers.run.reads import READ_MEASURES
-from quorumquake.harness.campaigns.batch import run_all
+from quorumquake.harness.campaigns.batch import publish, run_all
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.requirements import Requirement, unmet
-from quorumquake.harness.campaigns.seeds import publish
 from quorumquake.harness.config.given_options import read_options
 from quorumquake.harness.config.option_types import DURATION, SEEDS
 from quorumquake.harness.config.options import ACCESS, KNOWN, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
-from quorumquake.harness.core.text import count
+from quorumquake.harness.core.reach import ROWS, Reach, total_reach
+from quorumquake.harness.core.text import count, upper_first
 from quorumquake.harness.run.plan import plan_run, spec_of, used_client
 from quorumquake.reports.console import say
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
+from quorumquake.reports.reach import row_name
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
 _ADDED_BY_OPTION: Final = {"deep": "scans"}  # the workload that every gate with the option has
@@ -86,6 +86,31 @@ class Limit(NamedTuple):
             raise UsageError(f"{text!r}: the limit of throughput is a number of operations in a second") from None
 
 
+class Requirement(NamedTuple):
+    """A row, and how often the runs must have seen it. Otherwise the gate proves too little, so it is unknown."""
+
+    row: str
+    least: int
+
+    @staticmethod
+    def read(text: str) -> Requirement:
+        """Read ``flushes`` or ``flushes >= 10``; raise a UsageError if it is neither."""
+        match = re.fullmatch(r"([\w -]+?) *(?:>= *([1-9][0-9]{0,17}))?", text.strip())
+        if match is None:
+            raise UsageError(f"require has {text!r}: write a row such as 'flushes', or 'flushes >= 10'")
+        row = match[1].replace(" ", "-")
+        if row not in ROWS:
+            raise unknown_name("row", row, ROWS)
+        return Requirement(row, int(match[2] or 1))
+
+    def shortfall(self, reach: Reach) -> str:
+        """Say what is missing; empty if nothing is."""
+        found = reach.counts.get(self.row)
+        if found is None:
+            return f"{row_name(self.row)}: not measured ({reach.why or 'the cluster has no metrics'})"
+        return f"{row_name(self.row)}: {found:,} seen, {self.least:,} required" if found < self.least else ""
+
+
 def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
     """Carry out the runs of a gate file. Return the exit code of the worst run.
 
@@ -134,6 +159,22 @@ def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutc
     for name, outcome in outcomes.items():
         groups.setdefault("-to-".join(specs[name].releases), []).append(outcome)
     return groups
+
+
+def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutcome]]) -> dict[str, RunOutcome]:
+    """Return an unknown outcome for each group of runs, by its release, that together fall short."""
+    found: dict[str, RunOutcome] = {}
+    for release, outcomes in groups.items():
+        reach = total_reach(each.reach for each in outcomes if each.reach)
+        if missing := [words for each in required if (words := each.shortfall(reach))]:
+            found[", ".join(filter(None, ("require", release)))] = RunOutcome(
+                ExitCode.UNKNOWN,
+                "",
+                "Unknown: the runs did not reach what the gate requires",
+                f"{upper_first('; '.join(missing))}.",
+                missing=missing,
+            )
+    return found
 
 
 def read_gate(path: Path) -> GateFile:

@@ -12,7 +12,7 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.seeds import run_many
+from quorumquake.harness.campaigns.batch import run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.memory_estimate import forecast

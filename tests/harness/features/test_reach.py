@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorumquake.harness.campaigns.requirements import Requirement, unmet
+from quorumquake.harness.campaigns.gate import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.reach import ROWS, Reach
 from quorumquake.harness.core.verdict import Results
