@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Generator, Iterator, Mapping
 from concurrent.futures import BrokenExecutor, CancelledError, Executor
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -49,8 +49,9 @@ def explore(workload: str, typed: Mapping[str, Any]) -> ExitCode:
     base = spec_of(workload, {"nemesis": (ALL,), **given}, {})
     plan_run(base)  # a mistake in the options is reported once, not by every run
     fixed = {RUN[name].field for name in given} | {f"option.{name}" for name in given.get("workload-opt", {})}
+    workers = _scheduled(options.scheduler) if options.scheduler else processes(simulated=True, patience_s=0)
     # The findings have a process of their own, because their folders belong on this machine.
-    with processes(simulated=True) as reporter, _workers(options.scheduler) as executor:
+    with processes(simulated=True) as reporter, workers as executor:
         exploration = Exploration(Search(base, frozenset(fixed)), options, reporter)
         say(f"exploring {workload}, seed {base.seed}, faults: {', '.join(base.nemesis) or 'none'}")
         with LiveSearch(exploration.summary) as live:
@@ -187,10 +188,6 @@ class Exploration:
 def _shortest(found: tuple[str, RunSpec]) -> RunSpec:
     name, spec = found
     return shrink(spec, [name]).spec
-
-
-def _workers(scheduler: str) -> AbstractContextManager[Executor]:
-    return _scheduled(scheduler) if scheduler else processes(simulated=True, patience_s=0)
 
 
 @contextmanager

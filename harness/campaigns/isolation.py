@@ -20,15 +20,9 @@ from quorumquake.cluster.sql.predicate_table import try_predicates
 from quorumquake.cluster.sql.predicates import Trial
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import ISOLATION, RUN, IsolationOptions
-from quorumquake.harness.core.errors import (
-    EnvironmentFailure,
-    ExitCode,
-    describe,
-    require_names,
-    worst_code,
-)
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, require_names, worst_code
 from quorumquake.harness.core.text import count
-from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
+from quorumquake.harness.history.run_folder import RunFolder, write_whole
 from quorumquake.harness.run.plan import plan_run, spec_of
 from quorumquake.harness.run.run import run
 from quorumquake.harness.run.stored import judge
@@ -90,7 +84,7 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     code = worst_code([*codes, *(CODES[row.verdict] for row in rows)])
     survey = Survey(url, server, default_level, seed, int(code), str(folder.report), rows)
     write_whole(folder.path / "isolation.json", msgspec.json.encode(survey))
-    write_whole(folder.path / REPORT, render_survey(survey, run_facts(folder)).encode())
+    write_whole(folder.report, render_survey(survey, run_facts(folder)).encode())
     show(as_json(survey) if options.format == "json" else survey_text(survey).rstrip("\n"))
     return code
 

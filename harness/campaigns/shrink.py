@@ -63,9 +63,9 @@ def shrink(spec: RunSpec, wanted: Collection[str] = (), say: Say = lambda _: Non
     if not spec.simulated:
         raise UsageError("only runs of the simulated cluster can shrink, since others never repeat exactly")
     results, history = simulate_and_judge(spec)
-    names = {anomaly.name for anomaly in results.anomalies()}
-    wanted = frozenset(wanted or [anomaly.name for anomaly in results.anomalies()][:1])
-    if not wanted & names:
+    names = [anomaly.name for anomaly in results.anomalies()]
+    wanted = frozenset(wanted or names[:1])
+    if wanted.isdisjoint(names):
         raise UsageError(f"the run has no anomaly{' ' + ' or '.join(sorted(wanted)) if wanted else ''}")
     return _Shrinker(spec, wanted, (results, history), say).run()
 
@@ -125,7 +125,9 @@ class _Shrinker:
         spec = dataclasses.replace(self.best, **changes)
         spec = dataclasses.replace(spec, nemesis=names_of(fault.kind for fault in spec.faults or ()))
         results, history = self._try(spec)
-        if not self._has_anomaly(results) or (spec.bug and self._has_anomaly(self._try(_without_bug(spec))[0])):
+        if not self._has_anomaly(results):
+            return False
+        if spec.bug and self._has_anomaly(self._try(dataclasses.replace(spec, bug=None))[0]):
             return False
         self.best, self._results, self._history = spec, results, history
         return True
@@ -318,10 +320,6 @@ def operations_of(history: History, concurrency: int) -> dict[int, PlannedOp]:
             modes = {name: mode for name, mode in (op.ext or {}).items() if name != FINAL}
             operations[index] = PlannedOp(op.time, int(op.process) % concurrency, op.f, op.value, modes)
     return operations
-
-
-def _without_bug(spec: RunSpec) -> RunSpec:
-    return dataclasses.replace(spec, bug=None)
 
 
 def _cut_off(fault: PlannedFault, limit: int) -> PlannedFault:

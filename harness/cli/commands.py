@@ -18,15 +18,14 @@ from quorumquake.harness.check.known_file import draft_entries, read_known, rene
 from quorumquake.harness.check.memory_estimate import forecast
 from quorumquake.harness.check.parts import Checked, history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
-from quorumquake.harness.cli.check_command import (
+from quorumquake.harness.cli.history_commands import (
     announce_run,
     check_file,
+    history_options,
     in_run_folder,
     is_bare_history,
-    run_output,
 )
-from quorumquake.harness.cli.history_commands import history_options
-from quorumquake.harness.cli.run_checks import check_again, check_one_epoch
+from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, HistoryOptions, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code

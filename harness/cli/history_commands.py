@@ -1,29 +1,71 @@
-"""The commands for recorded histories. They import little, so that ``check`` starts at once."""
+"""The commands for recorded histories. They import little, so that ``check`` starts at once.
+
+``check`` judges run folders and history files, each in a child process with limits, and prints the verdicts.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import os
+import signal
+import sys
+import time
+import traceback
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
+import msgspec
+from msgspec import UNSET
+
 from quorumquake.checkers.kinds import kind_of
 from quorumquake.checkers.models import require_known
-from quorumquake.harness.check.memory_estimate import need_of_conversion, notice
-from quorumquake.harness.cli import check_command as checking
+from quorumquake.checkers.run.stats import outcomes
+from quorumquake.harness.check.files import Report, ignore, judge_file, search_deadline
+from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.check.memory_estimate import REPORT, need_of_conversion, need_of_file, need_of_run, notice
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import CheckOptions, HistoryOptions, options_of
-from quorumquake.harness.core.errors import ExitCode, harmless
+from quorumquake.harness.core.errors import (
+    ENDED_EARLY,
+    GAVE_UP,
+    EnvironmentFailure,
+    ExitCode,
+    UsageError,
+    describe,
+    harmless,
+    worst_code,
+)
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.verdict import Results, exit_code
 from quorumquake.harness.history.convert import convert as convert_history
 from quorumquake.harness.history.convert import convert_run
-from quorumquake.harness.history.epoch_folder import long_run_at, open_history
-from quorumquake.reports.console import say
+from quorumquake.harness.history.epoch_folder import EpochFolder, epochs_of, long_run_at, open_history
+from quorumquake.harness.history.history import History
+from quorumquake.harness.history.run_folder import SPEC, RunFolder, history_file, is_in_run
+from quorumquake.harness.history.source import Source
+from quorumquake.harness.system.memory import Memory
+from quorumquake.harness.system.subprocess_limits import PATIENCE, Ended, Limits, interrupt_on, run_limited
+from quorumquake.harness.system.tuning import keep_freed_memory
+from quorumquake.reports.console import say, show
+from quorumquake.reports.terminal import file_text, results_json
 
 Options = TypeVar("Options", bound=HistoryOptions)
 
 
-def check(targets: Sequence[str], typed: dict[str, Any]) -> ExitCode:
-    """Judge run folders and history files."""
-    return checking.check(targets, history_options(CheckOptions, typed))
+class _Message(msgspec.Struct):
+    """A message from the child process: intermediate results, or the outcome.
+
+    Attributes:
+        results: the results so far.
+        output: text for standard output.
+        error: text for standard error.
+        code: the exit code of the outcome; -1: intermediate results.
+    """
+
+    results: Results | None = None
+    output: str = ""
+    error: str = ""
+    code: int = -1
 
 
 def history_options(table: type[Options], typed: dict[str, Any]) -> Options:
@@ -33,6 +75,189 @@ def history_options(table: type[Options], typed: dict[str, Any]) -> Options:
     if options.kind is not None:
         kind_of(options.kind)
     return options
+
+
+def check(targets: Sequence[str], typed: dict[str, Any]) -> ExitCode:
+    """Judge the targets one after the other; return the worst exit code. An interruption ends it."""
+    options = history_options(CheckOptions, typed)
+    codes: list[ExitCode] = []
+    with interrupt_on(signal.SIGTERM):
+        for number, target in enumerate(targets, start=1):
+            outcome, ended = _check_limited(target, options)
+            if outcome.error:
+                say(outcome.error)
+            if outcome.output:
+                separator = "\n" if options.format != "json" and number < len(targets) else ""
+                show(outcome.output.rstrip("\n") + separator)
+                sys.stdout.flush()  # the next child process would inherit the text, and print it again
+            codes.append(ExitCode(outcome.code))
+            if ended == "interrupted":
+                codes.append(ExitCode.INTERRUPTED)
+                break
+    return worst_code(codes)
+
+
+def _check_limited(target: str, options: CheckOptions) -> tuple[_Message, Ended]:
+    """Judge one target in a child process. If that does not finish, its last results count."""
+    started, cpu = time.monotonic(), _cpu_of_children()
+    run = long_run_at(Path(target))
+    limits = Limits(options.check_timeout_s * (len(epochs_of(run)) if run else 1), options.check_memory)
+    child = run_limited(
+        limits, lambda send: _check(target, options, lambda message: send(msgspec.json.encode(message)))
+    )
+    messages = [msgspec.json.decode(report, type=_Message) for report in child.reports]
+    for message in messages:
+        if message.code >= 0:
+            return message, child.ended
+    results = next((message.results for message in reversed(messages) if message.results), Results())
+    results.interrupted = child.ended == "interrupted"
+    results.took_s = _cpu_of_children() - cpu
+    results.warnings.append(_why_unfinished(child.ended, limits, time.monotonic() - started))
+    results.exit_code = int(exit_code(results.valid, interrupted=results.interrupted))
+    text = results_json(results, target) if options.format == "json" else file_text(target, results)
+    return _Message(output=text, code=results.exit_code), child.ended
+
+
+def _cpu_of_children() -> float:
+    times = os.times()
+    return times.children_user + times.children_system
+
+
+def _why_unfinished(ended: Ended, limits: Limits, seconds: float) -> str:
+    room = Memory().shared()
+    where = "" if room is None else f" {room.where}"
+    reasons = {
+        "cpu time": f"stopped after {limits.seconds:g} s of CPU time, the limit of --check-timeout",
+        "wall time": f"stopped after {seconds:.3g} s, {PATIENCE} times the CPU time that --check-timeout allows",
+        "memory": f"stopped at {(limits.memory or 0) / 2**20:,.0f} MiB, the limit of --check-memory",
+        "no memory left": f"stopped after {seconds:.0f} s, because almost no memory was left{where}",
+        "interrupted": f"interrupted after {seconds:.0f} s",
+        "done": f"stopped after {seconds:.0f} s, because the memory was exhausted",
+        "crash": f"killed from outside after {seconds:.0f} s, perhaps because the memory was exhausted",
+    }
+    return f"The check was {reasons[ended]}. The verdict is about what was known by then."
+
+
+def _check(target: str, options: CheckOptions, send: Callable[[_Message], None]) -> None:
+    """Judge one target in this process, and send the outcome, whatever happens."""
+    try:
+        send(_outcome(target, options, lambda results: send(_Message(results=results))))
+    except MemoryError:
+        return  # the parent process reports it
+    except Exception as error:  # noqa: BLE001 (the parent process prints it)
+        sentence, code = describe(error)
+        details = f"\n{traceback.format_exc()}" if code == ExitCode.INTERNAL else ""
+        text = results_json(Results(exit_code=int(code)), target, error=sentence) if options.format == "json" else ""
+        send(_Message(output=text, error=f"quorumquake: {sentence}{details}", code=int(code)))
+
+
+def _outcome(target: str, options: CheckOptions, report: Report) -> _Message:
+    path = Path(target)
+    if not path.exists():
+        raise UsageError(f"there is no run or history at {target}")
+    if in_run_folder(path) or EpochFolder.at(path):
+        return _outcome_of_run(target, options, report)
+    keep_freed_memory()
+    is_json = options.format == "json"  # the text does not show the SHA-256
+    results, history = check_file(path, options, report, _read_known(options), sha256=is_json)
+    return _outcome_of_file(target, options, results, history)
+
+
+def _outcome_of_file(target: str, options: CheckOptions, results: Results, history: History) -> _Message:
+    if options.format == "json":
+        return _Message(output=results_json(results, target), code=results.exit_code)
+    found = outcomes(history)
+    counts = (found["ok"], found["fail"], found["info"])
+    return _Message(output=file_text(target, results, counts), code=results.exit_code)
+
+
+def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Message:
+    own: dict[str, object] = {"--kind": options.kind, "--key-order": options.key_order, "--total": options.total}
+    own |= {"--initial": options.initial, "--columns": options.columns}
+    for name, value in {**own, "--order": options.order, "--ignore-fields": options.ignore_fields}.items():
+        if value not in (None, ()):
+            raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
+    from quorumquake.harness.check.stored_run import read_results  # noqa: PLC0415 (only needed for runs, and slow)
+    from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output  # noqa: PLC0415 (the same)
+
+    known = None if options.known is None else _read_known(options)
+    if epoch := EpochFolder.at(Path(target)):
+        results, history = check_one_epoch(epoch, options, known)
+        return _outcome_of_file(target, options, results, history)
+    folder = RunFolder.open(Path(target))
+    announce_run(folder, options)
+    before = read_results(folder)
+    results, history = check_again(folder, options, before.interrupted, report, known)
+    results.failure = before.failure  # the history does not show it
+    error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP)) else ""
+    if error:  # valid says less than the user has asked
+        results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
+    try:
+        folder.write_json(folder.results, results)
+    except EnvironmentFailure as failure:  # the folder may be read-only; the verdict is still printed
+        error = str(failure)
+    output = run_output(results, history, options.format, folder, target)
+    return _Message(output=output, error=error, code=results.exit_code)
+
+
+def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:
+    return read_known(Path(options.known)) if options.known else ()
+
+
+def check_file(
+    path: Path,
+    options: HistoryOptions,
+    report: Report = ignore,
+    known: Sequence[KnownAnomaly] = (),
+    *,
+    sha256: bool = True,
+) -> tuple[Results, History]:
+    """Judge a history without a run folder: for ``check`` with its options, otherwise for a report."""
+    return judge_file(
+        path,
+        options.kind,
+        options.model,
+        key_order=options.key_order,
+        total=options.total,
+        initial=options.initial[0] if options.initial else UNSET,
+        columns=options.columns,
+        order=options.order,
+        ignore_fields=options.ignore_fields,
+        deadline=search_deadline(options),
+        report=report,
+        known=known,
+        sha256=sha256,
+        opened=lambda source: _announce(path, need_of_file(source, options.kind, options.columns), options),
+    )
+
+
+def announce_run(folder: RunFolder, options: CheckOptions | None = None) -> None:
+    """Say how much memory the check of a run needs, if that is notable; without options, its report."""
+    from quorumquake.harness.check.stored_run import read_spec  # noqa: PLC0415 (as in _outcome_of_run)
+
+    if folder.history.is_file():
+        _announce(folder.path, need_of_run(Source.open(folder.history), read_spec(folder).workload), options)
+
+
+def _announce(path: Path, need: float, options: HistoryOptions | None) -> None:
+    if isinstance(options, CheckOptions):
+        sentence = notice(f"the check of {path}", need, options.check_memory)
+    else:
+        sentence = notice(f"the report on {path}", need and need + REPORT)
+    if sentence:
+        say(harmless(sentence))
+
+
+def in_run_folder(path: Path) -> bool:
+    """Whether it is a run folder, or the history in one."""
+    if path.is_dir():
+        return (path / SPEC).exists()
+    return is_in_run(path)
+
+
+def is_bare_history(path: Path) -> bool:
+    """Whether it is a history without a run folder: a file, or a folder of Jepsen."""
+    return path.exists() and not in_run_folder(path) and not history_file(path).is_dir()
 
 
 def convert(source: str, target: str, typed: dict[str, Any]) -> ExitCode:

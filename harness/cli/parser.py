@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import importlib
 import os
 from dataclasses import replace
@@ -163,7 +162,7 @@ def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Pat
     ACCESS,
     HOSTS,
     KUBERNETES,
-    {"nemesis": dataclasses.replace(RUN["nemesis"], help="With --hosts or k8s://: the faults that you allow.")},
+    {"nemesis": replace(RUN["nemesis"], help="With --hosts or k8s://: the faults that you allow.")},
     GUARANTEES,
     SERVERS,
 )

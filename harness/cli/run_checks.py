@@ -22,6 +22,9 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.stored import check_of
 from quorumquake.reports.console import say
+from quorumquake.reports.leaders import read_leaders
+from quorumquake.reports.statistics import overview
+from quorumquake.reports.terminal import results_json, run_text
 
 _PROGRESS_S: Final = 10.0
 
@@ -58,3 +61,12 @@ def check_one_epoch(
     if history is None:
         raise UsageError(f"{epoch.path} has no operations")
     return check.diagnose(check.history(history, epoch.run, is_whole=False), history, epoch.run), history
+
+
+def run_output(results: Results, history: History, form: str | None, folder: RunFolder, target: str = "") -> str:
+    """The outcome of a run as text or JSON. ``target`` is the path that the user gave, if any."""
+    report = folder.report if folder.report.exists() else None
+    if form == "json":
+        return results_json(results, target, run=folder.path, report=report)
+    seen = overview(history, read_spec(folder).concurrency)
+    return run_text(results, seen, leaders=read_leaders(folder.leaders), report=report, run=folder.path)
