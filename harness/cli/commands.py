@@ -173,13 +173,8 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
     if (is_bare or runs) and "trace-url" in typed:
         raise UsageError(f"--trace-url is for the folder of one run, which {path} is not")
     if epoch:
-        show(
-            str(
-                write_epoch_report(
-                    epoch, *check_one_epoch(epoch, history_options(HistoryOptions, typed)), sections_of(FEATURES)
-                )
-            )
-        )
+        results, history = check_one_epoch(epoch, history_options(HistoryOptions, typed))
+        show(str(write_epoch_report(epoch, results, history, sections_of(FEATURES))))
         return ExitCode.VALID
     if is_bare:
         results, history = check_file(path, history_options(HistoryOptions, typed))
