@@ -105,7 +105,8 @@ def find_differences(history: History) -> Iterator[Finding]:
 
 def _differences(read: int, accounts: list[list[int]], log: list[list[int]]) -> Iterator[Finding]:
     """Compare the log with the balances of the same snapshot."""
-    last = dict.fromkeys(range(len(accounts)), (0, 0))  # the number and the balance of the last record
+    # For each account, the number and the balance of its last record.
+    last: dict[int, tuple[int, int]] = dict.fromkeys(range(len(accounts)), (0, 0))
     sides: dict[int, list[int]] = {}  # the amounts of each order
     for account, number, order, amount, balance in log:
         before, balance_before = last[account]
