@@ -25,7 +25,8 @@ def test_workloads_are_named_after_their_modules():
 
 
 def test_starting_a_run_imports_one_workload():
-    code = "import sys; from quorumquake.harness import registry; registry.workload_class('set'); print(*sys.modules)"
+    lookup = "from quorumquake.workloads.parts.registry import workload_class; workload_class('set')"
+    code = f"{lookup}; import sys; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert "quorumquake.workloads.set" in done.stdout.split()
     assert "quorumquake.workloads.bank" not in done.stdout.split()

@@ -93,7 +93,7 @@ def planned(tmp_path, monkeypatch, capsys):
         return {row["name"]: row for row in json.loads(output)}, specs, messages
 
     monkeypatch.setattr(docker_cluster, "Engine", Engine)
-    monkeypatch.setattr(docker_cluster.distance, "shares_machine", lambda _: True)
+    monkeypatch.setattr(docker_cluster.locality, "shares_machine", lambda _: True)
     monkeypatch.setattr(NodeNetworks, "capabilities", lambda _: {})  # which would need root
     monkeypatch.setattr(command, "run_all", fail_all)
     return call

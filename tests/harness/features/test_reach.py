@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorumquake.cluster.facilities import Facilities
 from quorumquake.harness.campaigns.gate import Requirement, unmet
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.reach import ROWS, Reach
@@ -49,7 +50,8 @@ def watch(folder: RunFolder, read, verified=None) -> list[str]:
 
     async def main():
         meter = SimpleNamespace(every_s=60.0, begin=nothing, close=nothing, read=read)
-        cluster, nemesis = SimpleNamespace(meter=meter), SimpleNamespace(verified=verified or {})
+        cluster = SimpleNamespace(facilities=lambda: Facilities(meter=meter))
+        nemesis = SimpleNamespace(verified=verified or {})
         async with beside(alone(ReachWatch, cluster=cluster, folder=folder, nemesis=nemesis, warnings=warnings)):
             pass
 
