@@ -39,7 +39,7 @@ faults = [
 def test_each_fault_is_verified_and_no_operation_gets_past_a_partition(shell, standin_images):
     pd, kv, version = standin_images
     (shell.folder / "faults.toml").write_text(SCENARIO.format(pd=pd, kv=kv, version=version, subnet=SUBNET))
-    ran = shell.run_until_known("run", "--scenario", "faults.toml")
+    ran = shell.run_with_retries("run", "--scenario", "faults.toml")
     assert ran.returncode == ExitCode.VALID, ran.stdout + ran.stderr  # so each nemesis has a verified fault
     history = History.load(shell.newest().path)
     ops = list(history.ops())

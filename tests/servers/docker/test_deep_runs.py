@@ -16,7 +16,7 @@ pytestmark = pytest.mark.long
 
 def test_a_deep_run_collects_garbage_and_names_what_the_stand_in_lacks(shell):
     """One store has no elections, and the operations of the set never wait for each other."""
-    done = shell.run_until_known(
+    done = shell.run_with_retries(
         "run", "set", "--deep", "--cluster", "docker", "--client", "client-go", "--kv", "1", "--nemesis", "none",
         "--time-limit", "30", *SMALLEST, *shell.images,
     )  # fmt: skip

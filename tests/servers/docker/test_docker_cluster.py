@@ -32,7 +32,7 @@ LATE_S = 15  # on a busy machine, a reading of another process may be this old; 
 def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
     # Without --time-limit, the run ends as soon as it has shown enough, after a minute at the earliest.
     # tikv-client could drop a part of a commit of unknown outcome. Such commits are not read back.
-    done = shell.run_until_known(
+    done = shell.run_with_retries(
         "run", "bank", "--cluster", "docker", "--client", "client-go", "--nemesis", "partition,kill,pause,clock",
         "--seed", "4", *SMALL, *shell.images,
     )  # fmt: skip
@@ -58,7 +58,7 @@ def test_the_bank_survives_partitions_kills_pauses_and_skewed_clocks(shell):
 
 
 def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
-    done = shell.run_until_known(
+    done = shell.run_with_retries(
         "run", "bank", "--cluster", "docker", "--nemesis", "membership,client-kill,network,stop,pd",
         "--time-limit", "120", "--seed", "5", "--client-anomalies", "ignore", *SMALL[:2], *shell.images,
     )  # fmt: skip
@@ -72,7 +72,7 @@ def test_the_bank_survives_restarts_new_stores_loss_and_killed_clients(shell):
 
 @pytest.mark.parametrize("bug", ["none", "application:move-by-hand"])
 def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, bug):
-    done = shell.run_until_known(
+    done = shell.run_with_retries(
         "run", "placement", "--cluster", "docker", "--kv", "4", "--time-limit", "25", "--nemesis", "none",
         *(() if bug == "none" else ("--bug", bug)), "--client-anomalies", "ignore", *SMALLEST, *shell.images,
     )  # fmt: skip
@@ -183,7 +183,7 @@ def test_heal_undoes_everything_that_a_killed_harness_leaves(shell):
         checked = shell.run("check", str(folder.path))
         expected = {ExitCode.VALID, ExitCode.UNKNOWN} if begun else {ExitCode.USAGE}
         assert checked.returncode in expected, (checked.stdout, checked.stderr)
-    sound = shell.run_until_known(
+    sound = shell.run_with_retries(
         "run", "bank", "--cluster", "docker:kept", "--nemesis", "none", "--time-limit", "20", *SMALL[2:]
     )
     assert sound.returncode == 0, sound.stdout + sound.stderr

@@ -15,7 +15,7 @@ UPGRADE = ("--version", "v1", "--upgrade-to", "v2-mistake", "--pd", "1", "--time
 
 
 def test_the_upgrade_shows_the_mistake_and_the_report_where(shell):
-    done = shell.run_until_known(
+    done = shell.run_with_retries(
         "run", "bank", "--cluster", "docker", *UPGRADE, "--client", "client-go", "--fail-fast", "--seed", "1",
         *SMALL, *shell.images[:4],
     )  # fmt: skip

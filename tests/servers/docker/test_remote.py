@@ -94,7 +94,7 @@ def test_the_engine_is_remote_and_the_local_one_is_not(engine, monkeypatch):
 @pytest.mark.usefixtures("refusing_proxy")
 def test_the_bank_is_valid_under_verified_faults(engine, shell):
     (shell.folder / "faults.toml").write_text(SCENARIO)
-    done = shell.run_until_known("run", "--scenario", "faults.toml", "--cluster", "docker", *SMALLEST, *shell.images)
+    done = shell.run_with_retries("run", "--scenario", "faults.toml", "--cluster", "docker", *SMALLEST, *shell.images)
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     assert "3 verified faults" in " ".join(done.stdout.split())
     logs = list((shell.folder / "runs" / "latest").glob("*/kv?.log"))

@@ -36,7 +36,8 @@ from tests.support.standin.processes import StandIn
 
 OPTIONS = DockerOptions(pd=1, kv=3, pd_image="pd", kv_image="kv", version="1", subnet=SUBNET)
 TINY = ("--pd", "1", "--kv", "1", "--subnet", SUBNET)
-SHORT = ("--nemesis", "none", "--time-limit", "5", "--rate", "40", "--concurrency", "4")
+# A valid run needs 50 operations, and a busy machine has managed only 6 in a second.
+SHORT = ("--nemesis", "none", "--time-limit", "10", "--rate", "40", "--concurrency", "4")
 GIB = 1 << 30
 CONNECT = """
 import asyncio, sys, quorumquake
@@ -62,7 +63,7 @@ def test_servers_get_no_proxy_from_the_configuration_of_docker_or_from_their_ima
     try:
         api.commit(container, image, version)
         images = ("--pd-image", pd, "--kv-image", image, "--version", version)
-        done = shell.run_until_known("run", "bank", "--cluster", "docker", *TINY, *SHORT, *images)
+        done = shell.run_with_retries("run", "bank", "--cluster", "docker", *TINY, *SHORT, *images)
     finally:
         api.remove_container(container)
         api.remove_image(f"{image}:{version}", force=True)
@@ -76,7 +77,7 @@ def test_clients_do_not_use_the_proxy_of_the_shell(shell, use_refusing_proxy):
     assert up.returncode == 0, up.stderr
     use_refusing_proxy()
     url = f"pd://{SUBNET.replace('0/24', '2')}:2379"
-    done = shell.run_until_known("run", "bank", "--cluster", url, *SHORT)
+    done = shell.run_with_retries("run", "bank", "--cluster", url, *SHORT)
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     clients = ["client-go", *["tikv-client"] * (tikv_client.client_version() == tikv_client.PINNED)]
     subprocess.run([sys.executable, "-c", CONNECT, url, *clients], cwd=ROOT, check=True, timeout=120)

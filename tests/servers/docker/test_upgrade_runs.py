@@ -35,7 +35,7 @@ def upgrade(shell, docker_engine):
 
 
 def test_all_nodes_are_upgraded_while_the_workload_runs(shell, upgrade):
-    done = upgrade("--pd", "3", "--time-limit", "140", "--nemesis", "partition,pause", by=shell.run_until_known)
+    done = upgrade("--pd", "3", "--time-limit", "140", "--nemesis", "partition,pause", by=shell.run_with_retries)
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     folder = shell.newest()
     history = History.load(folder.path)

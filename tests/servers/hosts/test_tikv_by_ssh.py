@@ -37,7 +37,7 @@ def test_the_bank_is_valid_under_verified_faults_and_other_clusters_are_refused(
     )
 
     file.write_text(drafted)
-    done = shell.run_until_known(*run)
+    done = shell.run_with_retries(*run)
     assert done.returncode == ExitCode.VALID, done.stdout + done.stderr
     folder = shell.newest()
     assert verified_kinds(folder) == {"partition", "kill", "pause"}

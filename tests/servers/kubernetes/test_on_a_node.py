@@ -20,7 +20,7 @@ def test_the_bank_is_valid_under_verified_faults_and_other_pods_are_untouched(no
         node.kubectl("--namespace", space, "wait", "--for=condition=Ready", "--timeout=300s", f"pod/{pod}")
     before = others()
 
-    code = site.run_until_known("--nemesis", "partition,kill,pause,stop", "--time-limit", "75", "--seed", "1")
+    code = site.run_with_retries("--nemesis", "partition,kill,pause,stop", "--time-limit", "75", "--seed", "1")
     assert code == ExitCode.VALID, site.output
     servers = [f"basic-{role}-{number}" for role in ("pd", "tikv") for number in range(3)]
     assert site.output.splitlines()[0] == f"context node, namespace {site.space}, pods {', '.join(servers)}"

@@ -7,7 +7,6 @@ import os
 import subprocess
 import sys
 import time
-import warnings
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +17,7 @@ from quorumquake.cluster.hosts.docker.objects import find_clusters
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.history.run_folder import RunFolder
 from tests.support.forked import quorumquake
+from tests.support.outside_reasons import RETRIES, require_outside_reason
 
 ROOT = Path(__file__).parents[3]
 LANE = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
@@ -52,17 +52,13 @@ class Shell:
     def run(self, *words: str, limit_s: float = 300) -> subprocess.CompletedProcess[str]:
         return quorumquake(*words, cwd=self.folder, timeout=limit_s, PYTHONPATH=str(ROOT))
 
-    def run_until_known(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """Run, and repeat a run that proves nothing, at most twice. An anomaly or an error is never repeated.
-
-        The seed does not determine what real servers do under faults. On a busy machine too few operations may succeed,
-        and the stand-in's PD has stayed without a leader for minutes. A defect that makes each run unknown still fails.
-        """
-        for _ in range(2):
+    def run_with_retries(self, *words: str) -> subprocess.CompletedProcess[str]:
+        """Run, and repeat an unknown run for one of the ``outside_reasons``. Any other unknown run fails the test."""
+        for _ in range(RETRIES):
             done = self.run(*words, limit_s=600)
             if done.returncode != ExitCode.UNKNOWN:
                 return done
-            warnings.warn(f"a run is repeated: {done.stdout}", stacklevel=2)
+            require_outside_reason(self.newest(), done.stdout + done.stderr)
         return self.run(*words, limit_s=600)
 
     def newest(self) -> RunFolder:

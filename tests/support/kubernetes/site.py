@@ -4,7 +4,6 @@ import contextlib
 import json
 import subprocess
 import sys
-import warnings
 
 import pytest
 
@@ -14,6 +13,7 @@ from tests.support.forked import quorumquake
 from tests.support.hosts.bed import wait_for
 from tests.support.kubernetes.node import IMAGE, ROOT, USER, Node
 from tests.support.kubernetes.tikv import namespace, tikv_cluster
+from tests.support.outside_reasons import RETRIES, require_outside_reason, trouble_without_faults, warn_of_retry
 
 
 @pytest.fixture(scope="module")
@@ -89,15 +89,23 @@ class Site:
     def run(self, *words):
         return self.start(*words).wait(900)
 
-    def run_until_known(self, *words):
-        """As ``Shell.run_until_known``. On a busy machine, PD may also be without a leader when a run begins."""
-        for _ in range(2):
+    def run_with_retries(self, *words):
+        """As ``Shell.run_with_retries``. On a busy machine, PD may also be without a leader when a run begins."""
+        for _ in range(RETRIES):
             code = self.run(*words)
-            is_early = "PD does not answer" in self.output or "is degraded" in self.output
-            if code != ExitCode.UNKNOWN and not (code == ExitCode.ENVIRONMENT and is_early):
+            is_refused = "PD does not answer" in self.output or "is degraded" in self.output
+            if code == ExitCode.UNKNOWN:
+                require_outside_reason(self.newest(), self.output)
+            elif code == ExitCode.ENVIRONMENT and is_refused and (reason := trouble_without_faults(self._pd_logs())):
+                warn_of_retry(reason, self.output)
+            else:
                 return code
-            warnings.warn(f"a run is repeated: {self.output}", stacklevel=2)
         return self.run(*words)
+
+    def _pd_logs(self):
+        """A run that is refused leaves no folder, so the evidence is in the pods."""
+        names = [name for name in self.pods() if name.startswith("basic-pd-")]
+        return "\n".join(self.kubectl("logs", name, "-c", "pd") for name in names)
 
     def newest(self):
         return RunFolder.open(self.folder / "runs" / "latest")
