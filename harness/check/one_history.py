@@ -36,16 +36,13 @@ class Check:
         features: those of the run, with its spec.
         models: the consistency models that decide whether the run is valid. Empty: those of the spec, or its claim.
         deadline: when searches give up, in seconds of ``time.process_time()``. Each epoch gets as much time.
-        report: receives intermediate results, which count if the check does not finish.
 
     Raises:
         UsageError: the spec has unknown names.
     """
 
-    def __init__(
-        self, features: Features, models: Sequence[str] = (), deadline: float = math.inf, report: Report = ignore
-    ) -> None:
-        self.features, self.spec, self.report = features, features.spec, report
+    def __init__(self, features: Features, models: Sequence[str] = (), deadline: float = math.inf) -> None:
+        self.features, self.spec = features, features.spec
         self.workload = make_workload(self.spec.workload, self.spec.workload_options, "check")
         self.models = tuple(models or self.spec.model or ())
         self._deadline, self._seconds = deadline, deadline - time.process_time()
@@ -101,8 +98,11 @@ class Check:
         is_whole: bool = True,
         interrupted: bool = False,
         exits: Sequence[ServerExit] | None = None,
+        report: Report = ignore,
     ) -> Results:
         """Check a history with the operations of the workload; ``Case`` explains the arguments.
+
+        ``report`` receives intermediate results, which count if the check does not finish.
 
         Raises:
             UsageError: the history is malformed.
@@ -113,13 +113,12 @@ class Check:
 
         def run_all(checkers: Sequence[Checker]) -> list[Verdict]:
             about.warnings = [*history.warnings, *missing_checks(history, checkers)]
-            return run_checkers(checkers, history, context, about, report)
+            return run_checkers(checkers, history, context, about, report_amended)
 
-        def report(results: Results) -> None:
+        def report_amended(results: Results) -> None:
             for feature in self.features.each:
                 results = feature.amend(results, case) if feature.amends_early else results
-            if is_whole:  # what is known of an epoch so far is not what is known of its run
-                self.report(results)
+            report(results)
 
         def run_one(checker: Checker) -> Verdict:
             return run_checkers([checker], history, context, about, ignore)[0]

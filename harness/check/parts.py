@@ -18,7 +18,7 @@ from quorumquake.harness.core.input_limits import RECORD_SIZE
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of, sha256_of
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.run_folder import RunFolder, open_regular, read_regular, write_whole
+from quorumquake.harness.history.run_folder import RunFolder, open_regular, read_if_sound, write_whole
 from quorumquake.harness.history.source import Source
 
 T = TypeVar("T")
@@ -90,7 +90,6 @@ def read_state(epoch: EpochFolder) -> LastState | None:
 
 
 def _read(path: Path, type_: type[T]) -> T | None:
-    try:
-        return msgspec.json.decode(read_regular(path), type=type_)
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError, UsageError):
-        return None
+    with contextlib.suppress(UsageError):
+        return read_if_sound(path, type_)
+    return None

@@ -13,6 +13,7 @@ from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.store.old_data import NAME, LastState, OldEpoch
 from quorumquake.cluster.sql.claims import READ_UNCOMMITTED, level_claim
+from quorumquake.harness.check.files import Report, ignore
 from quorumquake.harness.check.merge import Merger
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import Checked, check_epoch, history_of, load_common, read_state
@@ -42,6 +43,7 @@ def check_run(
     folder: RunFolder,
     *,
     interrupted: bool = False,
+    report: Report = ignore,
     reuse: bool = False,
     on_epoch: OnEpoch = lambda *_: None,
 ) -> tuple[Results, History]:
@@ -51,6 +53,7 @@ def check_run(
         check: how to check it.
         folder: that of the run.
         interrupted: whether the user stopped the run.
+        report: receives intermediate results, which count if the check does not finish.
         reuse: take what the run has saved of its epochs, instead of checking them again.
         on_epoch: receives each epoch that was checked here.
 
@@ -59,11 +62,11 @@ def check_run(
     """
     if not folder.is_long:  # its one part is the whole, so there is nothing to add up
         history = history_of(check, folder)
-        results = check.history(history, folder, interrupted=interrupted)
+        results = check.history(history, folder, interrupted=interrupted, report=report)
         if results.valid is False:
-            check.report(results)  # the verdict stands if the check is stopped now
+            report(results)  # the verdict stands if the check is stopped now
         return check.diagnose(results, history, folder), history
-    total = _Total(check, folder, check.about(interrupted=interrupted))
+    total = _Total(check, folder, check.about(interrupted=interrupted), report)
     for epoch in epochs_of(folder):
         try:
             total.add(epoch, Checked.saved(epoch) if reuse else None, on_epoch)
@@ -88,9 +91,9 @@ def has_certain_anomaly(check: Check, folder: RunFolder) -> bool:
 class _Total:
     """Adds up the epochs of a run, and checks the whole."""
 
-    def __init__(self, check: Check, folder: RunFolder, about: Results) -> None:
-        check.report(about)
-        self._check, self._folder, self._merger = check, folder, Merger(about)
+    def __init__(self, check: Check, folder: RunFolder, about: Results, report: Report) -> None:
+        report(about)
+        self._check, self._folder, self._merger, self._report = check, folder, Merger(about), report
         self._common = load_common(folder)
         self._old_data = _OldData(self._common)
         self._digests: list[str] = []
@@ -118,7 +121,7 @@ class _Total:
         if False in verdicts or "unknown" in verdicts:
             self._not_valid["invalid" if False in verdicts else "unknown"].append(epoch.number)
         if self._not_valid["invalid"] == [epoch.number]:
-            self._check.report(self._merger.results(is_final=False))
+            self._report(self._merger.results(is_final=False))
 
     def finish(self) -> Results:
         check, outline, context = self._check, self.outline, self._check.context()

@@ -48,8 +48,8 @@ def check_again(
             say(f"{epoch.number + 1:,} of {count(len(epochs_of(folder)), 'epoch')} judged")
 
     models, deadline = (options.model, search_deadline(options)) if options else ((), math.inf)
-    check = check_of(read_spec(folder), models, deadline, report, known)
-    return check_run(check, folder, interrupted=interrupted, on_epoch=on_epoch)
+    check = check_of(read_spec(folder), models, deadline, known)
+    return check_run(check, folder, interrupted=interrupted, report=report, on_epoch=on_epoch)
 
 
 def check_one_epoch(

@@ -11,13 +11,13 @@ from typing import Final
 import msgspec
 
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.harness.core.errors import UsageError, describe
+from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import Case, Feature
 from quorumquake.harness.history.leaders import LeaderChange
-from quorumquake.harness.history.run_folder import RunFolder, read_regular
+from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.reports.reach import reach_section
 
 _SECTION: Final = """\
@@ -60,7 +60,7 @@ class ReachWatch(Feature):
             run.warnings.append(f"{folder.reach.name} may be incomplete: {errors[0]}")
 
     def amend(self, results: Results, case: Case) -> Results:
-        if case.is_whole and case.folder is not None and (reach := read_reach(case.folder.reach)):
+        if case.is_whole and case.folder and (reach := read_reach(case.folder.reach)):
             results.reach = reach
         return results
 
@@ -103,14 +103,5 @@ class _Elections:
 
 
 def read_reach(path: Path) -> Reach | None:
-    """Return the table of a run; None if it has none.
-
-    Raises:
-        UsageError: the file is damaged.
-    """
-    try:
-        return msgspec.json.decode(read_regular(path), type=Reach)
-    except FileNotFoundError:
-        return None
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise UsageError(f"{path} is not a table of what a run reached: {error}") from None
+    """Return the table of a run; None if it has none. Raises UsageError."""
+    return read_json(path, Reach, "a table of what a run reached")

@@ -33,15 +33,11 @@ def features_of(spec: RunSpec) -> Features:
 
 
 def check_of(
-    spec: RunSpec,
-    models: Sequence[str] = (),
-    deadline: float = math.inf,
-    report: Report = ignore,
-    known: Sequence[KnownAnomaly] | None = None,
+    spec: RunSpec, models: Sequence[str] = (), deadline: float = math.inf, known: Sequence[KnownAnomaly] | None = None
 ) -> Check:
     """Return how to check a run; the arguments are those of ``judge_run``."""
     spec = spec if known is None else dataclasses.replace(spec, accepted=tuple(known))
-    return Check(features_of(spec), models, deadline, report)
+    return Check(features_of(spec), models, deadline)
 
 
 @replaces(tell="report")
@@ -59,7 +55,8 @@ def judge_run(
     The arguments are those of ``judge``. If ``known`` is None, the run says which anomalies are accepted.
     Each epoch of a long run gets the time until ``deadline``.
     """
-    return check_run(check_of(read_spec(folder), models, deadline, report, known), folder, interrupted=interrupted)
+    check = check_of(read_spec(folder), models, deadline, known)
+    return check_run(check, folder, interrupted=interrupted, report=report)
 
 
 def _takes_names(judge: Callable[P, Results]) -> Callable[P, Results]:
@@ -112,8 +109,8 @@ def judge(
     Raises:
         UsageError: the history is malformed, or the spec has unknown names.
     """
-    check = check_of(spec, models, deadline, report, known)
-    return check.history(history, is_whole=not is_part, interrupted=interrupted, exits=exits)
+    check = check_of(spec, models, deadline, known)
+    return check.history(history, is_whole=not is_part, interrupted=interrupted, exits=exits, report=report)
 
 
 def write_report(folder: RunFolder, history: History, *, trace_url: str = "") -> Path:
