@@ -37,11 +37,11 @@ AGAIN: Final = "again"  # in ``ext`` of a read of an old epoch: the number of th
 AT: Final = "at"  # in ``ext``: the index of the entry in the history of all epochs together
 SET_UP: Final = "set-up"  # the operation that writes the initial values of an epoch
 HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all faults
+UPGRADE: Final = "upgrade"  # the operation of the nemesis that replaces a node
 
-# What the nemesis does for workloads after that; see ``nemesis.requests``.
+# What the nemesis does for workloads after that.
 LEAD_FROM: Final = "lead-from"
 AWAIT_REPLICAS: Final = "await-replicas"
-UPGRADE: Final = "upgrade"  # the operation of the nemesis that replaces a node
 COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.features.deep.safe_point``
 REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLLECT)
 

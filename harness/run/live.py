@@ -58,13 +58,8 @@ class LiveRun:
 
     def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher) -> None:
         spec, cluster, workload = plan.spec, plan.cluster, plan.workload
-        self._spec, self._cluster, self._workload, self._folder, self._watcher = (
-            spec,
-            cluster,
-            workload,
-            folder,
-            watcher,
-        )
+        self._spec, self._cluster, self._workload = spec, cluster, workload
+        self._folder, self._watcher = folder, watcher
         self._hosts = facilities_of(cluster).hosts
         self.interrupted = False
         self.failure: Exception | None = None
