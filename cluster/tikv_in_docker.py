@@ -373,7 +373,7 @@ class DockerCluster(TikvCluster):
             "images": self.layout.images(),
             "configuration": {"pd": options.pd_config or "small", "kv": kv_config},
             "client": common["client"],
-            "engine": self._engine.version + ("" if self.shares_machine else " (distant)"),
+            "engine": self._engine.version + ("" if self.shares_machine else " (remote)"),
             **self.facts,
         }
 

@@ -129,7 +129,7 @@ class _Total:
         added_up = [
             Verdict(Stats.name, valid=True, details=outline.stats(check.spec.concurrency)),
             check.coverage(check.workload.MINIMUMS).judge(outline.shown, faults_of(outline.skeleton)),
-            self._judge_chain(),
+            self._chain_verdict(),
             old_data,
         ]
 
@@ -148,7 +148,7 @@ class _Total:
         results.history_sha256 = joint_sha256(Source.open(common_history(self._folder)).sha256(), self._digests)
         return results
 
-    def _judge_chain(self) -> Verdict:
+    def _chain_verdict(self) -> Verdict:
         """Judge whether the folder has all that was recorded, and whether each epoch was closed."""
         outline = self.outline
         if not self.problems and (missing := outline.last_at + 1 - outline.entries):

@@ -42,7 +42,7 @@ class Database(Feature):
         spec, verdicts = self.spec, results.verdicts
         results.warnings += self._missing_locks(case.workload)
         verdicts[0].assumed = [*verdicts[0].assumed, *self._unasked_locks(case.workload)]
-        verdicts += [judge_replicas(case.history)] if spec.reader else []
+        verdicts += [reader_verdict(case.history)] if spec.reader else []
         if level_claim(spec.server, spec.isolation).assumed:
             results.warnings.append(f"this is {spec.server}; no source says what it promises, so its claim is assumed")
             self._doubt("" if case.context.models else case.context.claim, verdicts)
@@ -83,7 +83,7 @@ class Database(Feature):
         return ["FOR UPDATE was added to the workload's reads, which hides races (--locks optimistic turns it off)"]
 
 
-def judge_replicas(history: History) -> Verdict:
+def reader_verdict(history: History) -> Verdict:
     """Return whether the reads from ``--reader`` have shown anything. Lag alone must not make a run valid."""
     for op in history.ops(OK_CODE):
         if op.ext and op.ext.get("read_from") == "follower" and any(value for _, _, value in op.value):

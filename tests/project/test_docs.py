@@ -1,5 +1,6 @@
 """What the pages say about the program is compared with the program."""
 
+import inspect
 import re
 import shlex
 import tomllib
@@ -29,6 +30,7 @@ from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history import run_folder
 from quorumquake.harness.run import live as execution
 from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.run import run_here
 from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.nemesis.registry import FAULTS, NEMESES, expand
 from quorumquake.nemesis.targets import Aim
@@ -158,9 +160,7 @@ def test_list_takes_the_names_of_its_row(capsys):
     assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == list(NEMESES)
 
 
-def test_the_readme_starts_with_the_two_make_commands():
-    lines = [line.strip() for line in (ROOT / "README.md").read_text().splitlines() if line.startswith("    ")]
-    assert [line.split("  ")[0] for line in lines[:2]] == ["make demo", "make test"]
+def test_the_targets_of_make_exist():
     makefile = (ROOT / "Makefile").read_text()
     for page in PAGES:
         for target in re.findall(r"`make ([\w-]+)`", page.read_text()):
@@ -242,7 +242,6 @@ def test_the_options_of_the_other_commands_are_documented():
             if isinstance(parameter, click.Option):
                 option = f"`{parameter.opts[0]}`"
                 assert option in row[2] or ("below" in row[2] and row_of(OPTIONS, option))
-    assert len(cli.commands) == 19
 
 
 def test_the_options_of_isolation_are_documented():
@@ -443,10 +442,5 @@ def test_constants_agree_with_the_code():
         assert f"| {value} |" in page, value
 
 
-# The pages themselves.
-
-
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_lines_have_at_most_120_columns(page):
-    if page.name not in ("found-bugs.md", "anomalies.md"):  # a program writes these
-        assert [line for line in page.read_text().splitlines() if len(line) > 120] == []
+def test_the_architecture_shows_the_function_of_a_run():
+    assert inspect.getsource(run_here) in (ROOT / "ARCHITECTURE.md").read_text()

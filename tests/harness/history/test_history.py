@@ -40,7 +40,7 @@ def load(tmp_path: Path, content: bytes, encoder=ENCODER) -> History:
 
 
 def refuses(tmp_path: Path, content: bytes, *words: str) -> None:
-    """The history of a run is exactly what the harness recorded; ``formats/test_json_file.py`` has all others."""
+    """The history of a run is exactly what the harness recorded; ``importers/test_json_file.py`` has all others."""
     (tmp_path / "spec.json").write_text("{}")
     (tmp_path / "history.jsonl").write_bytes(content)
     with pytest.raises(UsageError) as caught:

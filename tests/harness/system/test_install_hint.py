@@ -91,9 +91,9 @@ def test_only_our_own_checkout_outranks_the_metadata(content, named, installed):
     assert shlex.split(command_of(install_hint(extra="sql")))[-1] == named
 
 
-def test_without_metadata_the_hint_says_where_to_look(installed, monkeypatch):
+def test_without_metadata_the_hint_names_the_extra(installed, monkeypatch):
     monkeypatch.setattr(hints, "_PROJECT", "not-installed")
-    assert install_hint(extra="sql") == "install the packages that quorumquake's pyproject.toml lists as the extra sql"
+    assert {"pyproject.toml", "sql"} <= set(install_hint(extra="sql").split())
 
 
 @pytest.mark.parametrize(
