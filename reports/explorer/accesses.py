@@ -189,7 +189,8 @@ class Accesses:
         if not returns:
             self._write(history, printable(op.f, 30) + f" {text}" * (value is not None))
         elif op.type == OK:
-            self._read(history, (op.f, hash(repr(value))), text if op.f in ("read", "get") else f"{op.f} {text}")
+            shown = text if op.f in ("read", "get") else f"{op.f} {text}"
+            self._read(history, (op.f, hash(repr(value))), shown or '""')  # the hash differs in each process
         else:
             history.others.append(self._op)
 

@@ -215,3 +215,8 @@ def test_wide_values_are_cut_before_operations_are_left_out(monkeypatch, room, w
     assert data.fields[0]["value"].endswith("\N{HORIZONTAL ELLIPSIS}")
     assert [fields["start_ts"] for fields in data.fields] == [2**63 + number // 2 for number in data.numbers]
     assert "may be cut" in data.index["notes"][-1]
+
+
+def test_a_read_of_the_empty_string_shows_no_hash_which_would_differ_in_each_process():
+    _, rows = Data(serial(("get", ["tree", ""]), ("put", ["tree", "oak"]), ("get", ["tree", "oak"]))).life("tree")
+    assert [text for text, *_ in rows] == ['""', "put oak", "oak"]
