@@ -134,11 +134,7 @@ class FalseFailures:
     An application believes such an error, and repeats the transaction. The harness does not: if a request may have
     committed the transaction, its outcome is ``info`` for all other checkers, and ``client_said`` has the library's
     error. A transaction shows if another one has read what it wrote. A history without ``denials`` gives it nothing to
-    judge.
-
-    Args:
-        history: that of a run.
-        is_bank: whether it is one of the bank, whose records name their writers themselves.
+    judge. In that of a bank, the records name their writers themselves.
     """
 
     name = CLIENT_ERRORS

@@ -32,19 +32,10 @@ Explained = tuple[Sequence[int], str] | tuple[Sequence[int], str, list[Edge]]
 
 
 class FoundAnomalies:
-    """The anomalies that a checker has found.
-
-    Attributes:
-        anomalies: the first ones of each name, with explanations.
-        counts: the number of all anomalies, by name.
-    """
+    """The anomalies that a checker has found: the ``counts`` of all by name, and the first ones with explanations."""
 
     def __init__(self, invocation: Integers | None = None) -> None:
-        """Create an empty collection.
-
-        Args:
-            invocation: the positions of the operations that explanations name by number; None if they name positions.
-        """
+        """``invocation`` has the positions of the operations if explanations name them by number, not by position."""
         self.anomalies: list[Anomaly] = []
         self.counts: Counter[str] = Counter()
         self._invocation = invocation
@@ -70,10 +61,7 @@ class FoundAnomalies:
     def verdict(self, checker: str, doubt: str = "", **fields: Any) -> Verdict:
         """Return the verdict of a checker that counts each anomaly by itself: invalid if there is one.
 
-        Args:
-            checker: its name.
-            doubt: why the verdict is unknown without an anomaly; empty if it is valid then.
-            fields: further fields of the verdict, or other values for those that follow from the above.
+        Without one it is valid, unless there is a ``doubt``. ``fields`` add to those of the verdict, or replace them.
         """
         rest = "unknown" if doubt else True
         fields = {"valid": False if self.counts else rest, "note": doubt, "rest": rest, **fields}
@@ -127,14 +115,9 @@ def _protected(checker: Checker, history: History, context: CheckContext) -> Ver
 def streaming_verdict(
     name: str, model: str, violation: Anomaly | None, left_open: str, figures: Mapping[str, int]
 ) -> Verdict:
-    """Return the final verdict of a streaming checker.
+    """Return the final verdict of a streaming checker, with its first violation and ``figures`` on its memory.
 
-    Args:
-        name: the checker's name.
-        model: the consistency model that it decides.
-        violation: the first violation, or None.
-        left_open: what only the check after the run can decide, as a sentence; empty if everything was decided.
-        figures: figures on the checker's memory.
+    ``left_open`` says in a sentence what only the check after the run can decide; empty if all was decided.
     """
     if violation is not None:
         return Verdict(name, False, [violation], {violation.name: 1}, {model: False}, dict(figures))

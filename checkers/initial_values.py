@@ -101,11 +101,7 @@ def code_of(value: Any, observed: Integers, read: Callable[[int], Any]) -> int:
     """Return the code of a value in the columns of a history.
 
     Integers represent themselves. Any other value has another code in each history, so this compares the values.
-
-    Args:
-        value: the value.
-        observed: the codes of all values that operations observed.
-        read: returns the value itself for a place in ``observed``.
+    ``observed`` has the codes of all values that operations observed; ``read`` returns the value at a place in it.
     """
     if value is None:
         return NIL

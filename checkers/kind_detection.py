@@ -24,11 +24,7 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
 
     Fewer operations than for any other kind may contradict it. These few are reported with their line when the history
     is read as that kind. If several kinds are possible, an operation must prove one of them. Until one does, each later
-    operation of a new shape counts, too.
-
-    Args:
-        ops: the operations; those of the nemesis do not count.
-        name: of the history, for the error.
+    operation of a new shape counts, too. Those of the nemesis never do.
 
     Raises:
         UsageError: no kind fits, or several do.

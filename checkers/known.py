@@ -21,9 +21,7 @@ from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly, Results, 
 def accept(results: Results, entries: Sequence[KnownAnomaly]) -> Results:
     """Move the anomalies that the entries cover from ``results.verdicts`` to ``results.known``, and judge the rest.
 
-    Args:
-        results: of all checkers, or of some of them while the others still run.
-        entries: what is accepted. Expired ones cover nothing.
+    Some checkers may still be running. Expired entries cover nothing.
     """
     if not entries:
         return results

@@ -35,14 +35,7 @@ _OF_NODES: Final = ("process", *CLOCKS, *DISKS, "membership")  # the kinds of re
 
 
 class ActiveFault(msgspec.Struct):
-    """A fault in force.
-
-    Attributes:
-        id: the id of the planned fault.
-        kind: the kind of fault.
-        targets: the nodes that it was aimed at.
-        effects: its effects that are in force, in the order of injection.
-    """
+    """A planned fault in force, with those of its effects that are in force, in the order of injection."""
 
     id: int
     kind: str
@@ -51,10 +44,7 @@ class ActiveFault(msgspec.Struct):
 
 
 class ActiveFaults:
-    """All faults in force, and the strobes that run for them.
-
-    Attributes:
-        by_id: the faults in force by id, the oldest first.
+    """All faults in force (``by_id``, the oldest first), and the strobes that run for them.
 
     Faults may be injected and undone concurrently. Changes of the same node, or of the same links, wait for each other.
     """
@@ -244,10 +234,7 @@ async def _all_evidence(parts: Sequence[tuple[str, Coroutine[Any, Any, Evidence]
 class Strobe:
     """Switches a node's wall clock between true and wrong time until it is stopped.
 
-    Attributes:
-        effect: the skew, with its period.
-        flips: how often it has switched the clock.
-        error: the first error that kept it from switching the clock; empty if there was none.
+    It counts its ``flips``, and keeps the first ``error`` that kept it from one.
     """
 
     def __init__(self, faults: Faults, effect: Skewed, must_rest: Callable[[], bool]) -> None:

@@ -39,16 +39,12 @@ class PdTransfer(InstantFault):
 
 
 class _RegionFault(InstantFault):
-    """A request to PD that concerns the region of one key: the method of ``Faults`` that ``needs`` names.
-
-    Attributes:
-        attempt_s: how long one attempt may take.
-    """
+    """A request to PD that concerns the region of one key: the method of ``Faults`` that ``needs`` names."""
 
     wording = _MOVE
     needs_majority = True
     real_ms = 10_000
-    attempt_s: ClassVar[float] = ATTEMPT_S
+    attempt_s: ClassVar[float] = ATTEMPT_S  # how long one attempt may take
 
     def draw(self, stream: Stream, topology: Topology) -> Plan:
         """Draw the key."""

@@ -30,8 +30,7 @@ FAILURES: Final = 16  # attempts at merges in a row, after which there may be no
 class Agenda:
     """Operations in the order of their times. At the same time stops come first, then the lowest id.
 
-    Args:
-        queue_of: names the queue of an overdue start. If the first of a queue must wait, so must all others in it.
+    ``queue_of`` names the queue of an overdue start. If the first of a queue must wait, so must all others in it.
     """
 
     def __init__(self, queue_of: Callable[[Op], object]) -> None:

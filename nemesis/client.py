@@ -43,13 +43,7 @@ Performed = tuple[list[str], Evidence]  # the targets of a fault, and what was m
 
 
 class HealResult(msgspec.Struct):
-    """The result of ``heal_all``.
-
-    Attributes:
-        healed: the ids of the faults that were in force and are undone now.
-        failures: one sentence for each fault that could not be undone.
-        evidence: what was measured.
-    """
+    """The ids of the faults that ``heal_all`` has undone, and a sentence for each that it could not undo."""
 
     healed: list[int]
     failures: list[str]

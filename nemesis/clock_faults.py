@@ -113,9 +113,6 @@ class ClockStep(LastingFault):
     Its lease then seems valid long after the others have elected a new leader. Clients still reach the old one, so even
     a correct TiKV serves stale reads. Before the cut, a step would often make TiKV panic: it compares its clock with
     those of messages from its peers.
-
-    Attributes:
-        steps_ms: the sizes of the step to draw from.
     """
 
     kind = "clock-step"
@@ -125,7 +122,7 @@ class ClockStep(LastingFault):
     beyond_assumptions = True
     recovery_ms = (2_000, 4_000, 8_000)
     parameters = (Parameter("back_ms", whole_number(1, MOST_MS), default=60_000),)
-    steps_ms: ClassVar[tuple[int, ...]] = (20_000, 30_000, 45_000, 60_000)
+    steps_ms: ClassVar[tuple[int, ...]] = (20_000, 30_000, 45_000, 60_000)  # to draw from
 
     def draw(self, stream: Stream, topology: Topology) -> Plan:
         """Draw the region, and how far the clock steps back."""

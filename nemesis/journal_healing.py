@@ -35,12 +35,7 @@ _ORDER: Final = (
 
 
 class JournalHealing(msgspec.Struct):
-    """The result of ``heal_from_journal``.
-
-    Attributes:
-        undone: the names of the resources that are normal again.
-        failures: for each other resource, and for each problem with the journal, one sentence.
-    """
+    """The resources that are normal again, and a sentence for each other one and each problem with the journal."""
 
     undone: list[str] = []
     failures: list[str] = []
@@ -97,13 +92,9 @@ async def _reset_all(
                     del problems[resource]
                 else:
                     problems[resource] = f"not verified to be normal again: {evidence.measured}"
-    healing.undone += [_name(resource) for resource in effects_on if resource not in problems]
-    healing.failures += [f"{_name(resource)}: {problem}" for resource, problem in problems.items()]
+    healing.undone += [" ".join(resource) for resource in effects_on if resource not in problems]
+    healing.failures += [f"{' '.join(resource)}: {problem}" for resource, problem in problems.items()]
     return set(problems)
-
-
-def _name(resource: Resource) -> str:
-    return " ".join(resource)
 
 
 async def _reset(faults: Faults, resource: Resource, effects: Sequence[Effect]) -> Evidence:

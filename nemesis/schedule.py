@@ -40,11 +40,9 @@ CALM_END_NS: Final = 15 * SECOND
 
 
 class UpgradePlan(msgspec.Struct, frozen=True):
-    """The steps of an upgrade. Which node comes next is decided when a step begins.
+    """The tags of the images of an upgrade, and when its steps are due, in ns since the start of the main phase.
 
-    Attributes:
-        old, new: the tags of the images.
-        starts: when the steps are due, in nanoseconds since the start of the main phase.
+    Which node comes next is decided when a step begins.
     """
 
     old: str

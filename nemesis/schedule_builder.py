@@ -34,11 +34,7 @@ class Elections(NamedTuple):
 
 
 class ScheduleBuilder:
-    """Adds fault after fault to a schedule.
-
-    Attributes:
-        faults: those added so far.
-    """
+    """Adds fault after fault to ``faults``."""
 
     def __init__(
         self,

@@ -38,10 +38,7 @@ class ScheduleGenerator:
     which needs that majority. With ``one_at_a_time``, a lasting fault also waits until no other one is in force. With
     ``late_splits``, it adds the faults that these plan.
 
-    Times count from the first call of ``next``.
-
-    Attributes:
-        held: no fault starts while this is set.
+    Times count from the first call of ``next``. No fault starts while ``held`` is set.
     """
 
     def __init__(
@@ -222,15 +219,11 @@ class Clients:
     """Whether the clients have recovered from the last disruptive step of the nemesis.
 
     A client thread has recovered with its first successful operation that began after that step.
-
-    Attributes:
-        count: the number of client threads.
-        disturbed_at: when the last disruptive step began or ended.
     """
 
     def __init__(self) -> None:
-        self.count = 0
-        self.disturbed_at = 0
+        self.count = 0  # of the client threads
+        self.disturbed_at = 0  # when the last disruptive step began or ended
         self._began: dict[int, int] = {}  # the open operation of each thread
         self._recovered: set[int] = set()
 

@@ -33,11 +33,9 @@ class Change(msgspec.Struct, frozen=True):
 
 
 def measure_change(groups: Sequence[tuple[Sequence[float], Sequence[float]]], error: float) -> Change:
-    """Compare the values of A with those of B in each group.
+    """Compare A with B in each group. The interval misses the change with probability ``error``.
 
-    Args:
-        groups: independent values of A and B, at least one of each. Those of one group measure the same.
-        error: the probability that the interval misses the change.
+    A group has independent values that measure the same, at least one of each side.
     """
     pairs = [np.divide.outer(np.maximum(b, _LEAST), np.maximum(a, _LEAST)).ravel() for a, b in groups]
     ratios = np.sort(np.concatenate(pairs))
@@ -93,11 +91,7 @@ def is_more_frequent(a: int, of_a: int, b: int, of_b: int, error: float) -> bool
 
 @cache
 def _distribution(sizes: tuple[tuple[int, int], ...]) -> Floats:
-    """Return the probability of each number of pairs in which B is below A, if A and B are alike.
-
-    Args:
-        sizes: the numbers of values of A and B in each group.
-    """
+    """Return the probability of each number of pairs in which B is below A, if both are alike in groups this large."""
     total = sum(a * b for a, b in sizes)
     if total <= _EXACT:
         return reduce(np.convolve, (_distribution_of_group(a, b) for a, b in sizes))

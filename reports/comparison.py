@@ -43,13 +43,9 @@ class ComparedRun(msgspec.Struct):
     """A run that takes part in a comparison.
 
     Attributes:
-        folder: the run folder.
         test: the workload and the faults.
-        seed: its seed.
         verdict: ``valid``, ``anomaly``, ``unknown`` or ``failed``.
-        anomalies: the names of the anomalies found.
         measures: as of ``reports.statistics.measure``, with the recovery after each kind of fault.
-        history_sha256: identifies the history.
         known: the bugs that explain further anomalies, see ``--known``.
     """
 
@@ -132,8 +128,6 @@ class Comparison(msgspec.Struct):
         code: 1 if B is worse, 3 if the runs cannot show it, otherwise 0.
         worse: what is worse in B, in words.
         undecided: why the comparison is unknown, in sentences.
-        notes: sentences for the reader.
-        known: the anomalies that are accepted as known.
         upgrade: the runs that upgraded A to B; None if there were none.
         is_cost: whether only the runs of B had a rolling upgrade, so that the differences are what it costs.
     """

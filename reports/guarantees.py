@@ -34,7 +34,6 @@ class Row(msgspec.Struct):
 
     Attributes:
         name: for ``--only``.
-        promise: the promise.
         attempt: what clients did, besides the faults.
         broken: what would break the promise.
         verdict: ``holds``, ``broken``, ``unknown``, ``not tested``, ``not applicable`` or ``testing``.
@@ -110,14 +109,7 @@ class LiveTable(LiveDisplay):
 
 
 def render_guarantees(rows: Sequence[Row], seed: int, options: Mapping[str, Any], facts: Mapping[str, str]) -> str:
-    """Return the table as an HTML page, with a section for each promise.
-
-    Args:
-        rows: the promises.
-        seed: of all runs.
-        options: what the user has chosen, by option.
-        facts: what the header says about the runs, see ``reports.run_facts``.
-    """
+    """Return the table as an HTML page. ``options`` are those that the user chose; for ``facts`` see ``run_facts``."""
     verdicts = {row.verdict for row in rows} - {NOT_APPLICABLE}
     code = ExitCode.ANOMALY if "broken" in verdicts else ExitCode.VALID if verdicts == {"holds"} else ExitCode.UNKNOWN
     return render_page("guarantees", headline(rows), code, rows=rows, seed=seed, options=options, facts=facts)

@@ -127,16 +127,10 @@ def render_report(
     facts: Mapping[str, str] | None = None,
     sections: Sequence[Section] = (),
 ) -> str:
-    """Return the report as HTML.
+    """Return the report on a history of a run, or from any file that ``check`` takes, as HTML.
 
-    Args:
-        results: the verdicts on ``history``.
-        history: of a run, or from any file that ``check`` takes.
-        spec: the content of ``spec.json``; None for a history without a run folder.
-        leaders: the changes of leaders, if they were recorded.
-        logs: the logs of the nodes, if there are any.
-        facts: what the header says about the run, see ``run_facts``.
-        sections: what the features of the run add.
+    ``spec`` is the content of ``spec.json``, if there is one. ``facts`` are for the header, see ``run_facts``.
+    ``sections`` are what the features of the run add.
     """
     spec = spec or {}
     threads = _threads(spec)

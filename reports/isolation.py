@@ -126,7 +126,6 @@ class LevelRow(msgspec.Struct):
     """An isolation level.
 
     Attributes:
-        level: its name.
         promise: what the documentation promises.
         claim: the model that the runs had to satisfy.
         sources: of both.

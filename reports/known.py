@@ -15,14 +15,7 @@ _EXAMPLE: Final = 600  # characters of an explanation
 
 
 class KnownEntry(msgspec.Struct):
-    """An entry of the file for ``--known``, and what it had to do with one or many runs.
-
-    Attributes:
-        entry: the entry.
-        runs: the number of runs with such an anomaly.
-        anomalies: the number of such anomalies in all runs.
-        example: the explanation of the first one; empty if the entry covers none.
-    """
+    """An entry of the file for ``--known``: how many runs had how many such anomalies, and the first explanation."""
 
     entry: KnownAnomaly
     runs: int = 0

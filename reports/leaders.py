@@ -21,13 +21,7 @@ _BYTES: Final = 32_000_000  # of the file that are read, about 500,000 changes
 
 
 class Term(msgspec.Struct, frozen=True):
-    """A time in which one node led.
-
-    Attributes:
-        node: the leader.
-        begin: when it was first seen as the leader, in ns.
-        end: when it was first seen not to be the leader any more; None: it led until the end.
-    """
+    """The time, in ns, from when a node was first seen to lead until it was first seen not to; None: until the end."""
 
     node: str
     begin: int

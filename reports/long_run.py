@@ -35,15 +35,7 @@ BLIND: Final = (
 
 
 class EpochsSection(msgspec.Struct):
-    """The section of the report.
-
-    Attributes:
-        decided: sentences on what the checkers have decided.
-        blind: what they could not see.
-        reports: the epochs that have a report, each with its address.
-        rows: a sample of the epochs, with their verdicts.
-        left_out: the number of the others.
-    """
+    """What the checkers decided and could not see, the address of each report, and a sample of epochs with verdicts."""
 
     decided: list[str]
     blind: str
@@ -124,13 +116,8 @@ def epochs_figure(rows: Sequence[EpochRow], invalid: Collection[int]) -> Markup:
     """Draw the throughput and the latency of each epoch, and mark those with an anomaly."""
     number, begin, end, ok, fail, info, median, p99, _ = np.array(rows, np.float64).reshape(-1, len(EpochRow._fields)).T
     edges = np.append(begin, end[-1:]) / SECOND
-    unit, seconds = (
-        ("hours", 3600)
-        if edges.max(initial=0) > 7200
-        else ("minutes", 60)
-        if edges.max(initial=0) > 600
-        else ("seconds", 1)
-    )
+    last = edges.max(initial=0)
+    unit, seconds = ("hours", 3600) if last > 7200 else ("minutes", 60) if last > 600 else ("seconds", 1)
     lengths = np.maximum(np.diff(edges), 1e-3)
 
     def draw(latency: Any, throughput: Any) -> None:

@@ -49,11 +49,9 @@ class RunOutcome(msgspec.Struct):
     """The result of a run, without its history.
 
     Attributes:
-        code: the exit code.
         folder: the run folder; empty if the run did not begin.
         headline: the verdict in one line.
         summary: the reasons in a sentence or two.
-        anomalies: the names of the anomalies.
         faults: how many faults of each kind were verified.
         measures: what ``reports.statistics.measure`` returns.
         took_s: how long the run took, in real seconds.

@@ -174,14 +174,9 @@ class LogWindow(msgspec.Struct, frozen=True):
 
 
 class LogWindows:
-    """Chooses the lines for a report, within a limit for the whole report.
-
-    Attributes:
-        full: whether the limit was reached.
-    """
+    """Chooses the lines for a report, within a limit for the whole report. ``full`` says whether it was reached."""
 
     def __init__(self, logs: NodeLogs | None) -> None:
-        """Start with all of the limit left. Without ``logs`` there are no lines."""
         self._logs = logs
         self._left = _CHARACTERS
         self.full = False

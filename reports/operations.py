@@ -58,14 +58,11 @@ class OpView(msgspec.Struct):
         position: of its invocation in the history.
         index: the same in a file that numbers its operations otherwise.
         label: the name that explanations use, ``T17``.
-        process: the process that ran it.
         title: what it was to do.
-        begin_ns: time of the invocation.
         end_ns: time of the completion; None while pending.
         outcome: ``ok``, ``fail``, ``info`` or ``pending``.
         facts: what it read and wrote, in short lines.
         value: value of the completion, or of the invocation if there is none, as JSON.
-        error: error of the completion; empty without one.
         trace: its trace, if it sent requests to a service.
     """
 

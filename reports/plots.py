@@ -90,13 +90,9 @@ _UNPRINTABLE: Final = re.compile(r"[^\x20-\x7e]")
 
 
 def figure_of(name: str, title: str, heights: Sequence[float], draw: Callable[..., None]) -> Markup:
-    """Return a figure as an ``svg`` element that scales with its place.
+    """Return a figure as an ``svg`` element that scales with its place. ``name`` must be unique on the page.
 
-    Args:
-        name: unique on the page.
-        title: describes the figure to those who cannot see it.
-        heights: of its axes, in inches.
-        draw: takes the axes, from the top.
+    ``title`` is for those who cannot see it. ``draw`` takes the axes from the top; ``heights`` are theirs, in inches.
     """
     import matplotlib as mpl  # noqa: PLC0415 (slow to import; only a report needs it)
     from matplotlib.figure import Figure  # noqa: PLC0415

@@ -7,7 +7,6 @@ import time
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable
-from types import TracebackType
 from typing import Final, Self, TextIO
 
 from rich.console import Console
@@ -52,13 +51,7 @@ class LiveLine(Watcher):
         stream: TextIO | None = None,
         now: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Start the line.
-
-        Args:
-            time_limit_ns: length of the main phase, by the clock of the run.
-            stream: where the line appears; None: standard error.
-            now: returns real time in seconds; limits how often the line is updated.
-        """
+        """Start the line. The limit is by the clock of the run; ``now`` returns real seconds, and paces the updates."""
         self.counts: dict[str, int] = dict.fromkeys((INVOKE, OK, FAIL, INFO), 0)
         self._limit = time_limit_ns
         self._now = now
@@ -183,11 +176,7 @@ class LiveLine(Watcher):
 
 
 class LiveDisplay(ABC):
-    """Shows the table while the block runs. Where standard error is no terminal, it prints lines instead.
-
-    Args:
-        stays: whether the table stays on the screen at the end.
-    """
+    """Shows the table while the block runs, and afterwards if it ``stays``. Without a terminal it prints lines."""
 
     def __init__(self, *, stays: bool) -> None:
         self._console = Console(stderr=True, highlight=False)
@@ -200,9 +189,7 @@ class LiveDisplay(ABC):
             self._live.start(refresh=True)
         return self
 
-    def __exit__(
-        self, error_type: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         """Stop to change the table."""
         self._live.stop()
 

@@ -28,8 +28,6 @@ class Finding(msgspec.Struct):
     Attributes:
         name: the anomaly, or what failed.
         number: the number of the run in the search, from 1.
-        code: the exit code of the run.
-        summary: one sentence about it.
         command: repeats the run.
         report: the path of its report; empty if there is none.
         runs: how many runs had it.
@@ -48,14 +46,10 @@ class Summary(msgspec.Struct):
     """What a search has found so far.
 
     Attributes:
-        workload: the workload.
-        seed: the seed of the search.
-        runs: the number of runs.
         verdicts: the number of runs with each verdict.
         operations: how many operations clients began in all runs.
         unknown: how many of them had an unknown outcome.
         reached: in how many runs the cluster reached each state.
-        findings: the anomalies and errors.
         interrupted: whether a signal ended the search.
     """
 

@@ -24,7 +24,6 @@ class Row(msgspec.Struct):
 
     Attributes:
         name: the value of ``--bug``.
-        summary: what is wrong.
         seen_in: the public issue.
         command: the run that found it.
         anomaly: the expected anomaly that was found; empty if there was none.

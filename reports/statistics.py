@@ -41,7 +41,6 @@ class Overview(msgspec.Struct):
 
     Attributes:
         ok, fail, info: client operations by outcome; ``info`` includes those that never completed.
-        info_share: the share of ``info``.
         duration_ns: time of the last entry.
         faults: in the order of their start.
         steps: those of a rolling upgrade, likewise. Each lasts until its node serves.
@@ -78,12 +77,7 @@ class Overview(msgspec.Struct):
 
 
 def overview(history: History, threads: int = 0) -> Overview:
-    """Summarise a history.
-
-    Args:
-        history: the history.
-        threads: the number of client threads, see ``measure_recovery``.
-    """
+    """Summarise a history. ``threads`` is as for ``measure_recovery``."""
     outline = history.outline if isinstance(history, LongHistory) else None
     history = outline.skeleton if outline else history
     faults = faults_of(history)

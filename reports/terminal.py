@@ -81,7 +81,6 @@ class Page:
     """
 
     def __init__(self) -> None:
-        """Start an empty page."""
         self._console = Console(highlight=False)
         self._width = self._console.width if self._console.is_terminal else _PIPED_WIDTH
         self._console.begin_capture()
@@ -141,15 +140,7 @@ def run_text(
     report: Path | None = None,
     run: Path | None = None,
 ) -> str:
-    """Return the outcome of a run.
-
-    Args:
-        results: the verdicts.
-        seen: the history in numbers.
-        leaders: the changes of leaders, as far as they are known.
-        report: path of the report, if there is one.
-        run: path of the run folder, if there is one.
-    """
+    """Return the outcome of a run, with the paths of its report and of its folder if it has them."""
     page = Page()
     page.verdict(f"{headline(results)} {_exit_code(results)}", code_of(results.valid))
     page.add(summary(results, seen))
@@ -188,13 +179,7 @@ def run_text(
 
 
 def file_text(file: str, results: Results, outcomes: tuple[int, int, int] | None = None) -> str:
-    """Return the outcome of the check of a history file.
-
-    Args:
-        file: its name.
-        results: the verdicts.
-        outcomes: the numbers of ok, failed and indeterminate operations, if they are known.
-    """
+    """Return the outcome of the check of a history file. ``outcomes`` counts its ok, fail and info operations."""
     page = Page()
     page.verdict(f"{printable(file, 500)}: {_file_headline(results)} {_exit_code(results)}", code_of(results.valid))
     page.add(incident_summary(results) if incident_words(results) else "")
@@ -368,12 +353,7 @@ def results_json(
 ) -> str:
     """Return one line, without its end: all that ``results.json`` holds, the anomalies of all checkers in one list.
 
-    Args:
-        results: the outcome.
-        file: the name under which the user asked for it; by default the run folder.
-        run: the run folder, if there is one.
-        report: the report, if there is one.
-        error: why the file could not be checked.
+    ``file`` is the name that the user gave, by default the run folder. ``error`` says why it could not be checked.
     """
     content = msgspec.to_builtins(results)
     verdicts = content["verdicts"]

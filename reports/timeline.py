@@ -28,15 +28,7 @@ _LANES, _BARS = 20, 900  # that are drawn at most
 
 
 class Window(msgspec.Struct, frozen=True):
-    """The part of a history that is drawn.
-
-    Attributes:
-        times: the time of each entry in ns, or its position if the history has no times.
-        timed: whether it has times.
-        begin: the first time that is drawn.
-        end: the last one.
-        title: what happens in it.
-    """
+    """The part of a history that is drawn. ``times`` has the time of each entry in ns; unless ``timed``, its place."""
 
     times: Longs
     timed: bool

@@ -36,7 +36,6 @@ class NodeCost(msgspec.Struct):
     """What the upgrades of a node cost in several runs. Times are in ns; the medians are those of the runs.
 
     Attributes:
-        node: its name.
         upgrades: how often it was seen at work with the new release, of how many runs that began to replace it.
         took_ns: the median time that it took.
         before_ns, during_ns: the medians of the median latencies; None if no run had enough operations.

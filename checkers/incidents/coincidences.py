@@ -66,11 +66,8 @@ def seconds(ns: int) -> str:
 
 def cuts_off(fault: InjectedFault, node: str) -> bool:
     """Whether it was measured that this fault cut the node off from all other stores."""
-    return fault.kind == "partition" and fault.verified and fault.targets == [node] and _is_cut(fault)
-
-
-def _is_cut(fault: InjectedFault) -> bool:
-    return fault.plan.get("shape") in _CUT_OFF
+    is_cut = fault.kind == "partition" and fault.plan.get("shape") in _CUT_OFF
+    return is_cut and fault.verified and fault.targets == [node]
 
 
 def coincidences(faults: Sequence[InjectedFault], begin: int, end: int, nodes: Sequence[str] = ()) -> list[str]:

@@ -51,14 +51,7 @@ def _answered(case: Case) -> list[str]:
 
 
 class Narrator:
-    """Writes the sentences of incidents.
-
-    Args:
-        versions: the transactions.
-        time: the time of each entry of the history.
-        faults: its faults.
-        whole: whether all operations were looked at, so that counts are exact.
-    """
+    """Writes the sentences of incidents. ``whole`` says that all operations were looked at, so counts are exact."""
 
     def __init__(self, versions: Versions, time: Longs, faults: Sequence[InjectedFault], *, whole: bool) -> None:
         self._versions, self._time, self._faults = versions, time, faults

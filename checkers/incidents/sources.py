@@ -49,12 +49,7 @@ def new_txn(call: Call, notes: Mapping[str, Any]) -> Txn:
 def read_versions(history: History, calls: Sequence[Call], kind: str, *, is_run: bool, whole: bool) -> Versions:
     """Return the transactions of any history but a bank's; none if nothing in it names a writer.
 
-    Args:
-        history: the history.
-        calls: its operations.
-        kind: the name of its kind; empty if it is of none.
-        is_run: whether the clients of a workload have made the notes in ``ext``.
-        whole: whether ``calls`` has all operations.
+    ``is_run`` says that the clients of a workload have made the notes in ``ext``; ``whole``, that ``calls`` lacks none.
     """
     if kind == TIMESTAMPS.name:
         asked = [call for call in calls if call[1].type == OK and type(call[1].value) is int]

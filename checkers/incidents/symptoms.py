@@ -34,7 +34,6 @@ class Case:
     """An operation to which something happened.
 
     Attributes:
-        keys: the keys concerned.
         others: the operations that show it: the write that a read missed, the read that showed a failed write ...
         lost: whether the final reads lack its writes of ``keys``.
         raced: whether they are lost because a concurrent transaction replaced the same version.

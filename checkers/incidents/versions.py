@@ -21,7 +21,6 @@ class Txn:
     Attributes:
         begin, end: the positions of its invocation and completion; -1 for a writer of which only the name is known.
         fresh: whether it must see all that was acknowledged before it began. A read of an old snapshot need not.
-        final: whether it is a final read.
         read_ts: the timestamp of all its reads.
         reads: the writer of each version that it read.
         absent: the accounts that it did not find, although they are never closed.

@@ -40,8 +40,7 @@ class Shown(msgspec.Struct):
     Attributes:
         main: successful operations before the final phase.
         final: successful operations of the final phase.
-        operations: all operations.
-        info: those with an unknown outcome.
+        info: operations with an unknown outcome.
         span: the times of the first and the last entry of the main phase.
         modes: how many transactions committed and read in each way.
         overlapped: whether two of them overlapped, if that is required.

@@ -172,10 +172,7 @@ class EpochRow(NamedTuple):
 
 
 class Outline:
-    """The sum of the epochs of a run.
-
-    Args:
-        common: the common history.
+    """The sum of the epochs of a run, and of its ``common`` history.
 
     Attributes:
         shown: what the clients of all epochs did.

@@ -179,11 +179,7 @@ def with_causes(spans: Iterable[tuple[int, int]], faults: Sequence[InjectedFault
 def measure_recovery(faults: Sequence[InjectedFault], history: HistoryLike, threads: int = 0) -> None:
     """Set ``recovery`` of each fault that was in force and ended.
 
-    Args:
-        faults: the faults of the history.
-        history: the history.
-        threads: the number of client threads: process ``p`` belongs to thread ``p % threads``. If it is 0, each process
-            counts as a thread.
+    Process ``p`` belongs to the client thread ``p % threads``. If ``threads`` is 0, each process counts as a thread.
     """
     ended = [fault for fault in faults if fault.healed and fault.error is None]
     ends = np.array([fault.end_ns for fault in ended], np.int64)

@@ -34,7 +34,6 @@ class Step(msgspec.Struct, frozen=True, rename={"old": "from", "new": "to"}):
     """A node that was replaced by one of another release. All times are in ns.
 
     Attributes:
-        node: its name.
         old, new: the releases.
         start_ns, end_ns: when the step began and ended, since the start of the run.
         begun: whether the node was touched at all. If not, ``error`` says why.
@@ -74,12 +73,7 @@ class Step(msgspec.Struct, frozen=True, rename={"old": "from", "new": "to"}):
 
 
 def upgrade_steps(history: History, threads: int = 0) -> list[Step]:
-    """Return the steps of the upgrade that a history records, in order; none if there was no upgrade.
-
-    Args:
-        history: the history.
-        threads: the number of client threads, see ``checkers.run.stats.measure_recovery``.
-    """
+    """Return the steps of the upgrade that a history records, in order. ``threads`` is as for ``measure_recovery``."""
     faults = faults_of(history)
     found = [fault for fault in faults if fault.kind == UPGRADE]
     if not found:

@@ -28,9 +28,7 @@ def failed_at_values(history: History) -> list[Op]:
 def find_wrong_values(may_be_collected: Callable[[History, Op], bool], history: History) -> Iterator[Finding]:
     """Find the reads that prove a lost or a damaged value.
 
-    Args:
-        may_be_collected: says whether the operation with this completion may have read below the safe point.
-        history: the history.
+    ``may_be_collected`` says whether the operation with this completion may have read below the safe point.
     """
     for op in failed_at_values(history):
         who = f"the {op.f} by process {op.process}"

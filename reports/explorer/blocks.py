@@ -55,11 +55,7 @@ def pack(content: Any) -> str:
 
 
 class OperationBlocks:
-    """Packs the details of operations, and shortens their values as far as the room demands.
-
-    Attributes:
-        blocks: each with ``BLOCK_OPS`` operations.
-    """
+    """Packs the details of operations, ``BLOCK_OPS`` in a block, and shortens their values as the room demands."""
 
     def __init__(self, operations: int, room: int, whole: Container[int]) -> None:
         """Share ``room`` bytes among the operations. Those that begin at a position in ``whole`` are spared."""

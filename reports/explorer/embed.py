@@ -56,16 +56,9 @@ def build_explorer(
     traces: Traces = NO_TRACES,
     names: Mapping[str, str] | None = None,
 ) -> Explorer:
-    """Return the timeline of a history.
+    """Return the timeline of a history of a run, or from any file that ``check`` takes.
 
-    Args:
-        history: of a run, or from any file that ``check`` takes.
-        results: the verdicts on it.
-        threads: the number of client threads of a run; 0 if it is not known.
-        leaders: the changes of leaders, if they were recorded.
-        logs: the logs of the nodes, if there are any.
-        traces: the traces of the run.
-        names: the name of the node at each address.
+    ``threads`` counts the client threads, 0 if that is not known. ``names`` has the name of the node at each address.
     """
     payload = build_payload(history, results, Extras(threads, leaders, logs, traces, names or {}))
     script, script_hash = inline_script(_join_modules())

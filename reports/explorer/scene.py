@@ -225,13 +225,9 @@ def find_invocations(history: History) -> Longs:
 
 
 def select_operations(history: History, moments: Sequence[int], needed: Iterable[int], limit: int) -> Selection:
-    """Keep at most ``limit`` operations: all of them, or those in windows around the important moments.
+    """Keep at most ``limit`` operations: all of them, or those in windows around the positions in ``moments``.
 
-    Args:
-        history: the history.
-        moments: the positions around which to keep windows, the most important first; at least one.
-        needed: the positions of invocations that are kept wherever they are.
-        limit: the number of operations.
+    There is at least one moment, the most important first. The invocations at ``needed`` are kept wherever they are.
     """
     begins = find_invocations(history)
     if len(begins) <= limit:
