@@ -9,15 +9,16 @@ from typing import Any, Final
 import numpy as np
 from msgspec.structs import replace
 
+from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
 from quorumquake.checkers.incidents.coincidences import coincidences
-from quorumquake.checkers.incidents.general import as_sentence, general_sentences, is_about_money, kind_of
 from quorumquake.checkers.incidents.scans import scan_incidents
 from quorumquake.checkers.incidents.sentences import Narrator, has_times, keys_of, stores_of
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
 from quorumquake.checkers.incidents.symptoms import NEAR_NS, Group, find_groups
 from quorumquake.checkers.incidents.versions import Versions
+from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results
 from quorumquake.harness.history.columns import INVOKE_CODE
 from quorumquake.harness.history.faults import faults_of
@@ -32,6 +33,19 @@ _RANKS: Final = {symptoms.TIMESTAMPS: 0, symptoms.FAILED_WRITE: 1, symptoms.STAL
 _RANK_OF_LOSSES: Final = 2
 _CAUSES: Final = (symptoms.TIMESTAMPS, symptoms.FAILED_WRITE, symptoms.LOST_UPDATE)
 _TABLES: Final = ("nodes", "advertised")  # in the description of a cluster; each has HOST:PORT by name
+# Incidents for anomalies that the transactions do not explain say what the checkers found, and no more.
+_KINDS: Final = {
+    symptoms.LOST_WRITES: ("lost", "lost-key", "lost-row", "lost-payment", "lost-transfer"),
+    symptoms.PARTIAL_COMMIT: ("half-commit", "single-entry"),
+    symptoms.LOST_UPDATE: ("lost-update", "double-cas"),
+    symptoms.STALE_READS: ("stale-read", "stale-final-read", "G-single-realtime", "fractured-read-realtime"),
+    symptoms.FAILED_WRITE: ("G1a", "dirty-update", "refused-but-executed", "log-of-failed-order"),
+    symptoms.TIMESTAMPS: ("commit-before-start", "duplicate-commit-ts"),
+    symptoms.NO_RECOVERY: ("slow-recovery",),
+}
+_KIND_OF: Final = {name: kind for kind, names in _KINDS.items() for name in names}
+_OF_MONEY: Final = frozenset(("money", "totals", "balances", "escrow"))  # checkers
+_EXPLANATION: Final = 400  # characters
 
 
 def with_incidents(results: Results, history: History, kind: str, cluster: Any = None) -> Results:
@@ -161,9 +175,8 @@ class _Diagnosis:
         history, cases = self._history, [*group.cases, *group.led_to]
         sentence, *details = narrator.sentences(group)
         if not (is_bank(history) and any(case.lost for case in cases)):  # there the sentences have the amounts
-            details += [as_sentence(self._anomalies[at]) for at in proof if is_about_money(self._anomalies[at].name)][
-                :1
-            ]
+            of_money = [self._anomalies[at] for at in proof if _is_about_money(self._anomalies[at].name)]
+            details += map(_as_sentence, of_money[:1])
         begin = int(history.time[min(case.txn.begin for case in cases)])
         end = int(history.time[max(case.txn.end for case in cases)])
         # A loss happened between the write and the first operation that did without it.
@@ -191,10 +204,10 @@ class _Diagnosis:
                 continue
             proof = [at for at in self._places if self._anomalies[at].name == name]
             own = [self._anomalies[at] for at in proof]
-            sentence, *details = general_sentences(own, self._results)
+            sentence, *details = _general_sentences(own, self._results)
             begin, end = (own[0].start_ns, own[0].end_ns) if has_times(self._history.time) else (None, None)
             yield Incident(
-                kind_of(name, self._kind),
+                _kind_of(name, self._kind),
                 sentence,
                 details,
                 [] if begin is None or end is None else coincidences(self._faults, begin, end),
@@ -220,3 +233,29 @@ def _counting(results: Results) -> Sequence[int]:
         if verdict.models and anomaly.rules_out and set(results.asked).isdisjoint(anomaly.rules_out)
     }
     return [at for at in range(len(found)) if at not in allowed] or range(len(found))
+
+
+def _kind_of(name: str, history_kind: str) -> str:
+    """Return the kind of incident that an anomaly shows by itself."""
+    return symptoms.TIMESTAMPS if history_kind == "timestamps" else _KIND_OF.get(name, symptoms.OTHER)
+
+
+def _general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[str]:
+    """Return a sentence for anomalies of one name, and those that add to it."""
+    name, own = anomalies[0].name, _as_sentence(anomalies[0])
+    entry = ANOMALIES.get(name)
+    number = results.counts().get(name, 0)
+    found = [f"The checkers found {count(number, 'such anomaly', 'such anomalies')} in all."] if number > 1 else []
+    if entry is None or name == "slow-recovery":
+        return [own, *found]
+    return [entry.sentence, *found, *[own] * _is_about_money(name)]
+
+
+def _is_about_money(name: str) -> bool:
+    """Whether the explanation of such an anomaly has amounts."""
+    return name in ANOMALIES and not _OF_MONEY.isdisjoint(ANOMALIES[name].checkers.split(", "))
+
+
+def _as_sentence(anomaly: Anomaly) -> str:
+    """Return the explanation without the name of the anomaly."""
+    return upper_first(printable(anomaly.explanation.removeprefix(f"{anomaly.name}: ").rstrip("."), _EXPLANATION)) + "."
