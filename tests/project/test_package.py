@@ -96,7 +96,7 @@ def test_the_wheel_for_a_platform_has_its_programs_and_tag(name, tag, platform, 
     data = {"force_include": {}}
     hook.initialize("standard", data)
     assert data["tag"] == tag
-    places = [f"quorumquake/harness/core/built/{program_name(program, *platform)}" for program in PROGRAMS]
+    places = [f"quorumquake/harness/system/built/{program_name(program, *platform)}" for program in PROGRAMS]
     assert list(data["force_include"].values()) == places
     hook.finalize("standard", data, "")
     assert not any(Path(file).exists() for file in data["force_include"])

@@ -303,6 +303,9 @@ def test_a_stopped_process_stays_stopped(child):
         time.sleep(0.01)
     evidence = asyncio.run(ProcessClocks().skew(child.pid, HOUR))
     assert evidence.verified
+    deadline = time.monotonic() + 10  # after ptrace has left, it needs the processor once to stop again
+    while child.status("State").startswith("R") and time.monotonic() < deadline:
+        time.sleep(0.01)
     assert child.status("State") == "T (stopped)"
     os.kill(child.pid, signal.SIGCONT)
     assert child.offsets_ms() == expected(wall_ms=3_600_000)
