@@ -11,8 +11,8 @@ import pytest
 
 from quorumquake.cluster.api.errors import StoreError
 from quorumquake.cluster.sql import claims, cluster
-from quorumquake.harness.check import claims as database
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.run import clusters
 from quorumquake.harness.run.plan import make_spec, plan_run
 from tests.cluster.sim.clients import write
 from tests.servers.sql.test_runs import search
@@ -54,7 +54,7 @@ def test_a_real_galera_is_no_single_mariadb():
 
 
 def test_the_breach_of_an_assumed_claim_is_unknown_unless_the_user_names_it(postgresql, judged, monkeypatch):
-    monkeypatch.setattr(database, "identify", lambda _: ("YugabyteDB 2.20 (like PostgreSQL 11.2)", "read-committed"))
+    monkeypatch.setattr(clusters, "identify", lambda _: ("YugabyteDB 2.20 (like PostgreSQL 11.2)", "read-committed"))
     monkeypatch.setattr(claims, "CLAIMS", [row._replace(model="snapshot-isolation") for row in claims.CLAIMS])
     options = {"workload": "append", "cluster": postgresql.url, "seed": 1}
     results = search(judged, "G-single", **options)

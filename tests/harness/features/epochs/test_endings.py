@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from quorumquake.harness.check import background as judges
+from quorumquake.harness.check import background
 from quorumquake.harness.features import resources
 from quorumquake.harness.features.epochs import feature as live
 from quorumquake.harness.history.epoch_folder import all_entries
@@ -73,8 +73,10 @@ def test_the_first_epoch_is_checked_before_its_end(tmp_path, monkeypatch):
 
 
 def test_the_load_on_a_real_server_slows_down_while_the_checks_are_behind(postgresql, tmp_path, monkeypatch):
-    listener, poll = Listener(), judges.Judges.poll
-    monkeypatch.setattr(judges.Judges, "poll", lambda self, timeout_s=0: timeout_s and poll(self, timeout_s))
+    listener, poll = Listener(), background.BackgroundChecks.poll
+    monkeypatch.setattr(
+        background.BackgroundChecks, "poll", lambda self, timeout_s=0: timeout_s and poll(self, timeout_s)
+    )
     run = Run(tmp_path, "bank", listener, cluster=postgresql.url, rate=0, time_limit=3, epoch_size=20)
     assert checkers_pass(run.results), run.results.verdicts
     assert "the checks fall behind, so the load slows down" in listener.said
