@@ -10,13 +10,15 @@ import msgspec
 
 from quorumquake.checkers.client_library import CLIENT_CHECKERS
 from quorumquake.checkers.incidents.diagnosis import with_incidents
+from quorumquake.checkers.kinds import LIST_APPEND, RW_REGISTER
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.run.coverage import Coverage
-from quorumquake.harness.check.claims import claim_of
+from quorumquake.cluster.sql.claims import REPEATABLE_READ, TIDB, WITH_LOCKS, level_claim, product_of, with_lag
 from quorumquake.harness.check.files import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.check.stored_run import read_description
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import unknown_name
-from quorumquake.harness.core.interfaces import CheckContext, Checker
+from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, Verdict
 from quorumquake.harness.feature import Case, Features
@@ -152,3 +154,21 @@ class Check:
             return results
         kind = traits_of(self.workload).kind
         return with_incidents(results, history, kind.name if kind else "", folder and read_description(folder))
+
+
+def has_tikv_transactions(spec: RunSpec) -> bool:
+    """Return whether the transactions of an SQL run have the modes of TiKV, and keep what its timestamps promise."""
+    return product_of(spec.server) == TIDB and spec.isolation == REPEATABLE_READ and not spec.reader
+
+
+def claim_of(spec: RunSpec, workload: Workload) -> str:
+    """Return the model that a run must satisfy: the claim of its workload, or that of the level of its database."""
+    if not spec.uses_sql or not tests_the_level(workload):
+        return workload.claim
+    model = WITH_LOCKS if spec.locks == "pessimistic" else level_claim(spec.server, spec.isolation).model
+    return with_lag(model, spec.server) if spec.reader else model
+
+
+def tests_the_level(workload: Workload) -> bool:
+    """Return whether its transactions are arbitrary. Other workloads are applications with promises of their own."""
+    return traits_of(workload).kind in (LIST_APPEND, RW_REGISTER)

@@ -6,7 +6,7 @@ from quorumquake.harness.feature import Feature
 from quorumquake.harness.features.client_library import ClientLibrary
 from quorumquake.harness.features.database import Database
 from quorumquake.harness.features.deep.feature import Deep
-from quorumquake.harness.features.deep.long_values import LongValues, LostValues
+from quorumquake.harness.features.deep.padding import LongValues, LostValues
 from quorumquake.harness.features.epochs.feature import Epochs
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.features.extension import Extension

@@ -8,7 +8,7 @@ from quorumquake.checkers.client_library import CLIENT_ANOMALY
 from quorumquake.checkers.models import is_below
 from quorumquake.checkers.store.snapshots import Snapshots
 from quorumquake.cluster.sql.claims import level_claim
-from quorumquake.harness.check.claims import has_tikv_transactions, tests_the_level
+from quorumquake.harness.check.one_history import has_tikv_transactions, tests_the_level
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
 from quorumquake.harness.core.verdict import Results, Verdict

@@ -21,7 +21,7 @@ from quorumquake.cluster.sql.store import NO_TIMESTAMPS
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import require_access
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.check.claims import has_tikv_transactions, tests_the_level
+from quorumquake.harness.check.one_history import has_tikv_transactions, tests_the_level
 from quorumquake.harness.config.database_url import DatabaseUrl
 from quorumquake.harness.config.option_types import ASGI, NONE
 from quorumquake.harness.config.options import RUN, RUNNING, UNNAMED_HOSTS, RunSpec

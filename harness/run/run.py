@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorumquake.harness.check.claims import claim_of
+from quorumquake.harness.check.one_history import claim_of
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec, write_spec
 from quorumquake.harness.check.whole_run import check_run

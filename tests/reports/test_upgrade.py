@@ -14,7 +14,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import MILLISECOND as MS
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
-from quorumquake.harness.features.upgrade.checker import Upgraded
+from quorumquake.harness.features.upgrade.feature import Upgraded
 from quorumquake.harness.history.history import History
 from quorumquake.reports.statistics import overview
 from quorumquake.reports.terminal import results_json, run_text

@@ -18,7 +18,7 @@ from quorumquake.harness.core.op import COLLECT, NEMESIS, Op
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import Case, Feature, Phase, Settings
-from quorumquake.harness.features.deep.long_values import refuse_without_store
+from quorumquake.harness.features.deep.padding import refuse_without_store
 from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History

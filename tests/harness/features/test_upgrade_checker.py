@@ -6,7 +6,7 @@ import pytest
 
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, Op
-from quorumquake.harness.features.upgrade.checker import FAILED, Upgraded
+from quorumquake.harness.features.upgrade.feature import FAILED, Upgraded
 from quorumquake.harness.history.history import History
 
 
