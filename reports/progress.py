@@ -16,18 +16,7 @@ from rich.text import Text
 
 from quorumquake.harness.config.epoch_sizes import LONG_S
 from quorumquake.harness.core.interfaces import Watcher
-from quorumquake.harness.core.op import (
-    EPOCH,
-    FAIL,
-    HEAL_ALL,
-    INFO,
-    INVOKE,
-    NEMESIS,
-    OK,
-    READBACK,
-    REQUESTS,
-    Op,
-)
+from quorumquake.harness.core.op import EPOCH, FAIL, HEAL_ALL, INFO, INVOKE, NEMESIS, OK, READBACK, REQUESTS, Op
 from quorumquake.harness.core.text import count, escaped, length, printable
 from quorumquake.harness.core.time import SECOND
 

@@ -16,13 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from quorumquake.checkers.arrays import Calls, calls_of, none_follows, running_total
-from quorumquake.checkers.collections.final_reads import (
-    MAY_LAG,
-    NO_FINAL_READ,
-    NOT_READ,
-    final_reads,
-    unread_adds,
-)
+from quorumquake.checkers.collections.final_reads import MAY_LAG, NO_FINAL_READ, NOT_READ, final_reads, unread_adds
 from quorumquake.checkers.collections.operations import describe
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.models import EVENTUAL

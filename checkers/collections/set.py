@@ -22,13 +22,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, none_follows, rows_of
-from quorumquake.checkers.collections.final_reads import (
-    MAY_LAG,
-    NO_FINAL_READ,
-    NOT_READ,
-    final_reads,
-    unread_adds,
-)
+from quorumquake.checkers.collections.final_reads import MAY_LAG, NO_FINAL_READ, NOT_READ, final_reads, unread_adds
 from quorumquake.checkers.collections.operations import describe, describe_absence, number_elements, shorten
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.models import EVENTUAL, LINEARIZABLE

@@ -30,18 +30,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each, numbered, ranges
 from quorumquake.checkers.graph.digraph import Digraph, components
-from quorumquake.checkers.graph.dsg import (
-    NEVER,
-    NONE,
-    NOTHING,
-    RW,
-    WR,
-    WW,
-    Dependencies,
-    Intervals,
-    Step,
-    split,
-)
+from quorumquake.checkers.graph.dsg import NEVER, NONE, NOTHING, RW, WR, WW, Dependencies, Intervals, Step, split
 from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, Ordered, edges_of, ordered, within
 from quorumquake.checkers.models import ORDERS
 from quorumquake.harness.core.arrays import Integers, Longs, Mask

@@ -24,16 +24,7 @@ import numpy as np
 from quorumquake.checkers.arrays import first_of_each
 from quorumquake.checkers.graph.acyclicity_solver import Choice, Fan, OutOfTime, Pair, check_deadline, solve
 from quorumquake.checkers.graph.digraph import Digraph, components
-from quorumquake.checkers.graph.dsg import (
-    RW,
-    WW,
-    Case,
-    Dependencies,
-    Edges,
-    Intervals,
-    joined,
-    split,
-)
+from quorumquake.checkers.graph.dsg import RW, WW, Case, Dependencies, Edges, Intervals, joined, split
 from quorumquake.checkers.graph.levels import (
     NONADJACENT,
     REALTIME,
@@ -46,15 +37,7 @@ from quorumquake.checkers.graph.levels import (
 )
 from quorumquake.checkers.graph.refutation import Alternative, Argument, Dependency, argue
 from quorumquake.checkers.graph.serial_order import Moments, groups_in_time, is_serial, moments_of
-from quorumquake.checkers.graph.version_orders import (
-    Chains,
-    Touching,
-    Windows,
-    Zones,
-    guessed,
-    in_order,
-    neighbours,
-)
+from quorumquake.checkers.graph.version_orders import Chains, Touching, Windows, Zones, guessed, in_order, neighbours
 from quorumquake.checkers.models import ORDERS
 from quorumquake.harness.core.arrays import Integers, Longs
 

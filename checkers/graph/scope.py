@@ -7,25 +7,9 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import (
-    first_of_each,
-    last_of_chains,
-    places_in,
-    ranges,
-    starts_of,
-)
+from quorumquake.checkers.arrays import first_of_each, last_of_chains, places_in, ranges, starts_of
 from quorumquake.checkers.graph.digraph import Digraph
-from quorumquake.checkers.graph.dsg import (
-    NEVER,
-    NOTHING,
-    RW,
-    WW,
-    Case,
-    Dependencies,
-    Edges,
-    Intervals,
-    split,
-)
+from quorumquake.checkers.graph.dsg import NEVER, NOTHING, RW, WW, Case, Dependencies, Edges, Intervals, split
 from quorumquake.checkers.graph.levels import edges_of_order
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 

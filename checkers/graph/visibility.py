@@ -21,24 +21,10 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.arrays import (
-    distinct,
-    first_of_each,
-    last_where,
-    numbered,
-    places_in,
-    ranges,
-    starts_of,
-)
+from quorumquake.checkers.arrays import distinct, first_of_each, last_where, numbered, places_in, ranges, starts_of
 from quorumquake.checkers.graph.causes import missed_causes
 from quorumquake.checkers.graph.digraph import components, greatest_before
-from quorumquake.checkers.graph.dsg import (
-    NEVER,
-    NOTHING,
-    WW,
-    Edges,
-    joined,
-)
+from quorumquake.checkers.graph.dsg import NEVER, NOTHING, WW, Edges, joined
 from quorumquake.checkers.graph.levels import REALTIME, edges_of_order
 from quorumquake.checkers.graph.scope import Missed, Scope
 from quorumquake.checkers.graph.serial_order import moments_of

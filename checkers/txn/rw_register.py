@@ -18,14 +18,7 @@ from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.dsg import NONE, Case, Versions
 from quorumquake.checkers.txn.columns import READ, WRITE, MicroOps, Transactions, Written, written
 from quorumquake.checkers.txn.explain import TxnNarrator
-from quorumquake.checkers.txn.facts import (
-    Facts,
-    Groups,
-    committed_of,
-    groups_of,
-    several,
-    without_cycles,
-)
+from quorumquake.checkers.txn.facts import Facts, Groups, committed_of, groups_of, several, without_cycles
 from quorumquake.harness.core.arrays import Integers, Ints
 from quorumquake.harness.history.columns import FAIL_CODE
 from quorumquake.harness.history.interning import NIL

@@ -8,16 +8,7 @@ from typing import Any, Final, Literal, Protocol, TypeVar
 
 import msgspec
 
-from quorumquake.cluster.api.faults import (
-    Clocks,
-    Disks,
-    Faults,
-    Leaders,
-    Membership,
-    Network,
-    Processes,
-    Regions,
-)
+from quorumquake.cluster.api.faults import Clocks, Disks, Faults, Leaders, Membership, Network, Processes, Regions
 from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import Clock

@@ -18,14 +18,7 @@ from typing import Final, cast
 import msgspec
 
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.interfaces import (
-    Client,
-    ClientFactory,
-    Context,
-    Generator,
-    KeepsPartial,
-    Pending,
-)
+from quorumquake.harness.core.interfaces import Client, ClientFactory, Context, Generator, KeepsPartial, Pending
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, Op, TimedOp
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND, Clock

@@ -28,14 +28,7 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
 from quorumquake.harness.feature import Feature, names_of
 from quorumquake.harness.system.aio import shield
-from quorumquake.harness.workers.connection import (
-    CLIENT_KILLED,
-    HUNG,
-    Connection,
-    OpenOp,
-    ProcessLost,
-    RemoteClient,
-)
+from quorumquake.harness.workers.connection import CLIENT_KILLED, HUNG, Connection, OpenOp, ProcessLost, RemoteClient
 from quorumquake.harness.workers.deadlines import CommitDeadlines
 from quorumquake.harness.workers.fork_server import ForkServer
 from quorumquake.harness.workers.messages import Committing, Job, Stop
