@@ -12,7 +12,6 @@ that key are anomalies, and raise no such doubt.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -24,16 +23,13 @@ from quorumquake.checkers.readings import agreed, in_words
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
-from quorumquake.harness.history.interning import FIRST_INTEGER, NIL
+from quorumquake.harness.history.importers.words import says_absent
+from quorumquake.harness.history.interning import FIRST_INTEGER, NIL, whole
 
 NEVER: Final = 1 << 62  # a position behind all others
 _UNUSED: Final = FIRST_INTEGER - 1  # the code of no value
 _SHOWN: Final = 3  # values that are named
-# Errors that say that a key is absent. 20 is the code of Maelstrom.
-_ABSENT: Final = re.compile(
-    r"not.?found|n[o']?t.?exist|non.?exist|no.?such|absent|missing|enoent|no.?node|(no|unknown).?key|\b404\b|^20$"
-)
-_NO_KEY: Final = re.compile(r"leader|region|host|route|session|table|txn|transaction")  # what else may be absent
+_MAELSTROM: Final = "20"  # its error for an absent key
 
 
 class Accesses(NamedTuple):
@@ -105,8 +101,8 @@ def code_of(value: Any, observed: Integers, read: Callable[[int], Any]) -> int:
     """
     if value is None:
         return NIL
-    if type(value) is int:
-        return value if FIRST_INTEGER <= value < NIL else _UNUSED
+    if type(value := whole(value)) is int and FIRST_INTEGER <= value < NIL:
+        return value
     codes, places = np.unique(observed[observed < FIRST_INTEGER], return_index=True)
     places = np.flatnonzero(observed < FIRST_INTEGER)[places]
     for code, place in zip(codes.tolist(), places.tolist(), strict=True):
@@ -214,5 +210,4 @@ class _Evidence:
 
 def _says_absent(errors: Iterable[Any]) -> bool:
     parts = (part for error in errors for part in (error if isinstance(error, list) else [error]))
-    texts = {str(part).lower() for part in parts}
-    return any(_ABSENT.search(text) and not _NO_KEY.search(text) for text in texts)
+    return any(says_absent(text) or text == _MAELSTROM for text in set(map(str, parts)))

@@ -6,17 +6,29 @@ from collections.abc import Hashable, Iterable, Sequence
 from itertools import islice
 from typing import Any, Final
 
-from quorumquake.checkers.kinds import KINDS, Kind
+from quorumquake.checkers.kinds import COUNTER, KINDS, REGISTER, SET, Kind
 from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import RowEncoder
-from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.op import OK, READ, Op
 from quorumquake.harness.system.tuning import no_garbage_collection
 
 SAMPLE: Final = 500  # the kind is detected from so many operations, unless they fit several
 _SHAPES: Final = 50  # later operations that are looked at
 _GLANCE: Final = 8  # operations that say which kinds to try first
 _NAMED: Final = 8  # kinds of operations that an error lists
+
+
+class UnknownKind(UsageError):
+    """No kind fits a history. The fewest operations contradict the ``nearest`` one."""
+
+    def __init__(self, name: str, operations: str, nearest: Kind) -> None:
+        self.nearest = nearest
+        self.advice = (
+            "no other kind fits better: say what an operation does, as in --columns read=NAME, or choose one with "
+            f"--kind: {', '.join(KINDS)}"
+        )
+        super().__init__(f"{name}, with {operations}, is no {nearest.name} history, and {self.advice}")
 
 
 def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
@@ -43,9 +55,17 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
         shapes.add(_shape(op))
         clients.append(op)
         found = _fitting(clients, name)
+    if found == [SET.name, COUNTER.name] and _finds_nothing(clients):
+        return COUNTER
     if found[1:]:
         raise UsageError(f"{name} could be of several kinds ({', '.join(found)}): choose one with --kind")
     return KINDS[found[0]]
+
+
+def _finds_nothing(ops: Sequence[Op]) -> bool:
+    """Whether reads returned nil, and all amounts are positive. Then a set has lost what a counter has."""
+    amounts = [op.value[-1] if isinstance(op.value, list) else op.value for op in ops if op.f != READ and op.value]
+    return any(op.f == READ and op.type == OK for op in ops) and all(type(it) is int and it > 0 for it in amounts)
 
 
 def _shape(op: Op) -> Hashable:
@@ -83,7 +103,7 @@ def _fitting(clients: Sequence[Op], name: str) -> list[str]:
     if not fewest or (len(best) == 1 and fewest * 2 < len(clients) and proved):
         return best
     done = ", ".join(f"{f!a:.40}" for f in sorted({op.f for op in clients})[:_NAMED])
-    raise UsageError(f"{name}, with {done}, is of no known kind: choose one with --kind: {', '.join(KINDS)}")
+    raise UnknownKind(name, done, KINDS[REGISTER.name if REGISTER.name in best else best[0]])
 
 
 def _fits(ops: Iterable[Op], encoder: RowEncoder) -> bool:

@@ -4,6 +4,8 @@ The counter starts at 0. An add that was acknowledged before a read began counts
 read completed, but was not acknowledged before the read began, may count or not; a failed add never counts. So a read
 must be the sum of the former and some of the latter. All reads are compared with the least and the greatest such sum.
 A search with a limit decides whether a value in between is possible, for the last reads first.
+If all amounts have one sign, the counter moves one way: a process must not see it go back. If only a later read of
+another process does, the verdict is unknown, because Jepsen's checker allows that.
 
 Under eventual consistency an acknowledged add must count only for the final reads.
 """
@@ -65,11 +67,39 @@ class Counter:
 
         evidence = FoundAnomalies()
         evidence.add_all("out-of-bounds", np.flatnonzero(sums.impossible()), explain)
+        if not evidence.counts and not is_eventual:
+            note = _check_direction(history, adds, reads, evidence) or note
         details["widest"] = int((sums.high - sums.low).max())
         verdict = evidence.verdict(self.name, note, details=details, assumed=unread_adds(adds, reads))
         verdict.models = {EVENTUAL: verdict.valid} if is_eventual else {}
         verdict.note = "" if evidence.counts else note
         return verdict
+
+
+def _check_direction(history: HistoryLike, adds: Calls, reads: Calls, evidence: FoundAnomalies) -> str:
+    """Add the reads that go back within a process. Return a note if a read goes back behind that of another one."""
+    amounts, value = history.fields["amount"][adds.invoked], history.fields["amount"][reads.completed]
+    if (amounts > 0).any() and (amounts < 0).any():
+        return ""
+    rank = np.unique(value, return_inverse=True)[1] * (-1 if (amounts < 0).any() else 1)
+
+    def sentence(before: int, after: int) -> str:
+        first, second = (f"{describe(history, int(reads.invoked[at]))} returned {value[at]}" for at in (before, after))
+        return f"{second} after {first}, but no add takes the counter back"
+
+    process = history.process[reads.invoked]
+    line = np.argsort(process, kind="stable")
+
+    def explain(at: int) -> Explained:
+        return reads.invoked[line[at : at + 2]].tolist(), f"{sentence(line[at], line[at + 1])}."
+
+    evidence.add_all(
+        "out-of-bounds", np.flatnonzero((np.diff(process[line]) == 0) & (np.diff(rank[line]) < 0)), explain
+    )
+    order = np.argsort(reads.completed)
+    ended = np.searchsorted(reads.completed[order], reads.invoked)  # how many reads had ended when each one began
+    behind = np.flatnonzero((ended > 0) & (np.maximum.accumulate(rank[order])[ended - 1] > rank)).tolist()
+    return sentence(int(order[rank[order[: ended[behind[0]]]].argmax()]), behind[0]) if behind else ""
 
 
 class _Sums:

@@ -12,7 +12,7 @@ from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history.columns import FAIL_CODE
-from quorumquake.harness.history.interning import FIRST_INTEGER, NIL, Interner
+from quorumquake.harness.history.interning import NIL, Interner, whole
 
 _INT64: Final = 2**63
 
@@ -53,9 +53,9 @@ class _ElementEncoder:
             return (NIL,), ()
         if op.f == self.returns_one:
             return (NIL,), [] if op.value is None else [self._element(op.value)]
-        if not isinstance(op.value, list):
-            raise ValueError(f"{op.value!r:.80} is not a list of elements")  # noqa: TRY004 (see Raises)
-        return (NIL,), [self._element(each) for each in op.value]
+        if op.value is not None and not isinstance(op.value, list):
+            raise ValueError(f"{op.value!r:.80} is not a list of elements")
+        return (NIL,), [self._element(each) for each in op.value or ()]
 
     def _element(self, value: Any) -> int:
         if value is None:
@@ -64,7 +64,7 @@ class _ElementEncoder:
 
 
 class SetEncoder(_ElementEncoder):
-    """The ``RowEncoder`` of sets: ``add`` of an element, and ``read`` of all."""
+    """The ``RowEncoder`` of sets: ``add`` of an element, and ``read`` of all. Nil is the empty set."""
 
     name = "set"
     adds = "add"
@@ -84,7 +84,7 @@ class QueueEncoder(_ElementEncoder):
 
 
 class CounterEncoder:
-    """The ``RowEncoder`` of counters: ``add`` of an amount, and ``read``."""
+    """The ``RowEncoder`` of counters: ``add`` of an amount, and ``read``. Nil is 0."""
 
     name = "counter"
     version = 1
@@ -101,7 +101,8 @@ class CounterEncoder:
             return (0,), ()
         if op.f not in {"add", "read"}:
             raise ValueError(f"a counter has no operation {op.f!r}, only add, read")
-        return (_integer(op.value) if op.type == (INVOKE if op.f == "add" else OK) else 0,), ()
+        counts = op.type == INVOKE if op.f == "add" else op.type == OK and op.value is not None
+        return (_integer(op.value) if counts else 0,), ()
 
 
 class TimestampEncoder:
@@ -135,8 +136,7 @@ class TimestampEncoder:
         if op.value is None:
             raise ValueError("it has no value")
         if op.f in UNIQUE:
-            is_huge = type(op.value) is int and not FIRST_INTEGER <= op.value < NIL
-            return (self._key(("integer", op.value) if is_huge else op.value), 0), ()
+            return (self._key(op.value), 0), ()
         in_parts = isinstance(op.value, list) and len(op.value) == 2
         if self._in_parts not in (None, in_parts):
             raise ValueError("some timestamps have two parts and some have one, so they cannot be compared")
@@ -147,7 +147,7 @@ class TimestampEncoder:
 
 
 def _integer(value: Any) -> int:
-    if type(value) is not int:
+    if type(value) is not int and type(value := whole(value)) is not int:
         raise ValueError(f"{value!r:.80} is not an integer")
     if not -_INT64 <= value < _INT64:
         raise ValueError("a number is beyond 64 bits")

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import functools
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -17,10 +18,10 @@ from msgspec import UNSET
 from quorumquake.checkers.client_library import DroppedWrites, excuse
 from quorumquake.checkers.evidence import merge, run_checks
 from quorumquake.checkers.incidents.diagnosis import with_incidents
-from quorumquake.checkers.kind_detection import detect_kind
+from quorumquake.checkers.kind_detection import UnknownKind, detect_kind
 from quorumquake.checkers.kinds import BANK, BANK_TOTALS, REGISTER, RW_REGISTER, Kind, kind_of
 from quorumquake.checkers.known import accept
-from quorumquake.checkers.models import CAUSAL, TRANSACTIONAL_CAUSAL, together
+from quorumquake.checkers.models import CAUSAL, LINEARIZABLE, TRANSACTIONAL_CAUSAL, together
 from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.store.old_reads import UnconfirmedReads
 from quorumquake.checkers.untimed import Untimed, judgeable
@@ -34,8 +35,10 @@ from quorumquake.harness.core.replaced import replaces
 from quorumquake.harness.core.verdict import Results, Verdict, exit_code
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import COMMON, is_of_long_run, open_history
-from quorumquake.harness.history.history import History
-from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
+from quorumquake.harness.history.history import History, load_as_it_is
+from quorumquake.harness.history.importers.detection import with_meaning
+from quorumquake.harness.history.importers.names import Given
+from quorumquake.harness.history.importers.records import is_ours
 from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.run_folder import is_in_run
 from quorumquake.harness.history.source import Source
@@ -77,9 +80,9 @@ def judge_file(
         key_order: each key of an rw-register history is known to be ``sequential`` or ``linearizable`` by itself.
         total: the money in all accounts of a bank; None: derive it from the history.
         initial: the value of registers before the first write, None for nil; by default it is derived from the history.
-        columns: the names of a spreadsheet's columns by their meaning, as in ``--columns``.
+        columns: what the names of columns, fields and operations mean, as in ``--columns``.
         order: ``lines`` or ``times``: which of them says what happened first; None: the verdict must hold for both.
-        ignore_fields: fields of JSON or EDN that mean nothing for the verdict.
+        ignore_fields: columns or fields that mean nothing for the verdict.
         deadline: when searches give up, in seconds of ``time.process_time()``.
         report: receives intermediate results, which count if the check does not finish.
         known: the anomalies that are accepted.
@@ -89,30 +92,33 @@ def judge_file(
     Raises:
         UsageError: the file is not a history, or the options do not fit its kind.
     """
-    source = open_source(path, columns, opened)
-    if isinstance(source, Spreadsheet) and any(False in doubt.against for doubt in source.doubts):
-        report = ignore  # an anomaly counts only when the other readings have one, too
-    source.ignored_fields = ignore_fields
-    chosen = kind_in(source, kind)
-    asked = tuple(models) or chosen.default
-    require_models(asked, chosen)
-    _require_options(path, chosen, key_order, total, initial)
+
+    def load(source: Source) -> tuple[Kind, History]:
+        chosen = kind_in(source, kind)
+        require_models(tuple(models) or chosen.default, chosen)
+        _require_options(source.name, chosen, key_order, total, initial)
+        report(_about(chosen, models))
+        return chosen, load_as_it_is(source, chosen.encoder())
+
+    source = path if isinstance(path, Source) else open_history(path)
+    opened(source)
+    chosen, history = with_meaning(load, source, Given(columns, ignore_fields))
+    asked, about = tuple(models) or chosen.default, _about(chosen, models)
     checkers = chosen.with_key_order(key_order) if key_order and chosen.with_key_order else chosen.checkers()
-    about = Results(kind=chosen.name, asked=list(asked), models=dict.fromkeys(chosen.models, "unknown"))
-    report(about)
-    readings = Readings(History.load(source, chosen.encoder()), order, asked)
+    readings = Readings(history, order, asked)
     history = readings.history
     require_whole(history)
     if history.implied.any():
+        if key_order == LINEARIZABLE:
+            raise UsageError(f"--key-order {key_order} needs invocations, and {source.name} has none: say sequential")
         asked = tuple(models) or judgeable(asked)
         about.asked = list(asked)
         checkers = [Untimed(checker, chosen.models) for checker in checkers]
     about.reading = readings.reading
     about.warnings += [*history.warnings, *missing_checks(history, checkers)]
-    initial = initial_in(source, initial)
     options = {} if total is None else {"total": total}
-    explained = frozenset(entry.anomaly for entry in known)
-    context = CheckContext(options, models=asked, deadline=deadline, known=explained, initial=initial)
+    explained, start = frozenset(entry.anomaly for entry in known), initial_in(source, initial)
+    context = CheckContext(options, models=asked, deadline=deadline, known=explained, initial=start)
     verdicts = readings.settle(
         run_checkers(checkers, history, context, about, lambda now: report(accept(readings.provisional(now), known))),
         lambda other: run_checkers(checkers, other, context, about, ignore),
@@ -123,17 +129,18 @@ def judge_file(
         results.exit_code = int(exit_code(results.valid, interrupted=False))
         results.models = dict.fromkeys(results.models, "unknown")
         results.warnings.append("no operation succeeded, so the history proves nothing")
-    if isinstance(source, Spreadsheet):
-        same = {"key_order": key_order, "total": total, "initial": initial, "deadline": deadline, "known": known}
-        source.confirm(results.valid, lambda other: judge_file(other, kind, models, **same)[0].valid)
+    again = functools.partial(judge_file, key_order=key_order, total=total, initial=initial, order=order, known=known)
+    results = readings.confirm(results, lambda other: again(other, kind, models, deadline=deadline)[0].valid)
     if results.valid is False:
         report(results)  # the verdict stands if the check is stopped now
     return with_incidents(results, history, chosen.name), history
 
 
-def _require_options(
-    path: str | Path | Source, kind: Kind, key_order: str | None, total: int | None, initial: Any
-) -> None:
+def _about(kind: Kind, models: Sequence[str]) -> Results:
+    return Results(kind=kind.name, asked=list(models or kind.default), models=dict.fromkeys(kind.models, "unknown"))
+
+
+def _require_options(path: str, kind: Kind, key_order: str | None, total: int | None, initial: Any) -> None:
     """Raise a UsageError if an option is for another kind of history."""
     if key_order and kind.with_key_order is None:
         raise UsageError(f"--key-order is for rw-register histories, and {path} is a {kind.name} history")
@@ -143,24 +150,22 @@ def _require_options(
         raise UsageError(f"--initial is for register and rw-register histories, and {path} is a {kind.name} history")
 
 
-def open_source(
-    path: str | Path | Source, columns: Mapping[str, str] | None, opened: Callable[[Source], None] = lambda _: None
-) -> Source:
-    """Open a history in any format, or that of a folder."""
-    source = path if isinstance(path, Source) else open_history(path)
-    opened(source)
-    return as_json_lines(source, columns)
-
-
 def kind_in(source: Source, name: str | None) -> Kind:
-    """Return the kind of this name; without a name, the one that the operations show."""
-    return detect_kind(each_op(source), source.name) if name is None else kind_of(name)
+    """Return the kind of this name; without a name, the one that the operations show. See ``with_meaning``."""
+    try:
+        return detect_kind(each_op(source), source.name) if name is None else kind_of(name)
+    except UnknownKind as unknown:
+        try:
+            load_as_it_is(source, unknown.nearest.encoder())
+        except UsageError as error:  # it has the line
+            raise UsageError(f"{error}; {unknown.advice}") from None
+        raise
 
 
 def initial_in(source: Source, initial: Any) -> Any:
     """Return the initial value of registers as far as it is known: the keys of our own runs begin with nil."""
     file = Path(source.name)
-    return None if initial is UNSET and (is_in_run(file) or is_of_long_run(file)) else initial
+    return None if initial is UNSET and (is_in_run(file) or is_of_long_run(file) or is_ours(source)) else initial
 
 
 def require_models(models: Sequence[str], kind: Kind) -> None:

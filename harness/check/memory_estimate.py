@@ -16,7 +16,8 @@ import numpy as np
 
 from quorumquake.checkers.kind_detection import detect_kind
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
+from quorumquake.harness.history.importers.detection import with_meaning
+from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.memory import ADDRESS_SPACE, GB, MB, Memory, Room, amount
@@ -157,13 +158,13 @@ def need_of_file(source: Source, kind: str | None, columns: Mapping[str, str] | 
     except UsageError:  # the whole file may show its kind
         cost = _ANY_KIND
     extent = extent_of(source)
-    return max(cost.of(extent), _SPREADSHEET.of(extent) if isinstance(head, Spreadsheet) else 0)
+    return max(cost.of(extent), _SPREADSHEET.of(extent) if head.mapping else 0)
 
 
 def need_of_conversion(source: Source, columns: Mapping[str, str] | None = None) -> float:
     """Estimate ``convert``, which loads only a spreadsheet as a whole."""
-    is_loaded = source.size >= SMALL and isinstance(_head(source, columns), Spreadsheet)
-    return _SPREADSHEET.of(extent_of(source)) if is_loaded else 0
+    head = None if source.size < SMALL else _head(source, columns)
+    return _SPREADSHEET.of(extent_of(source)) if head and head.mapping else 0
 
 
 def need_of_run(source: Source, workload: str) -> float:
@@ -174,10 +175,16 @@ def need_of_run(source: Source, workload: str) -> float:
 def _head(source: Source, columns: Mapping[str, str] | None) -> Source | None:
     """Return the first lines as a history of their own, so that reading them leaves no warnings on ``source``."""
     text = source.read(0, _HEAD)
+    head = Source.of(text[: text.rfind(b"\n")], source.name)  # without a line break, a record may be incomplete
     try:
-        return as_json_lines(Source.of(text[: text.rfind(b"\n") + 1] or text, source.name), columns)
+        return with_meaning(_readable, head, Given(columns))
     except (UsageError, OSError):  # the reader of the whole file reports it
         return None
+
+
+def _readable(source: Source) -> Source:
+    list(each_op(source))
+    return source
 
 
 def is_notable(need: float, room: Room | None) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -13,17 +13,19 @@ from quorumquake.checkers.readings import agreed, in_words, withheld
 from quorumquake.checkers.untimed import judgeable
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.verdict import Reading, Results, Verdict
+from quorumquake.harness.core.verdict import Reading, Results, Validity, Verdict, exit_code
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
-from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.importers.entries import NO_INVOCATIONS, NO_PROCESSES, NO_TIMES
-from quorumquake.harness.history.other_fields import Doubt
+from quorumquake.harness.history.importers.detection import other_reading
+from quorumquake.harness.history.importers.entries import NO_INVOCATIONS, Entries
+from quorumquake.harness.history.importers.records import NO_TIMES, without
+from quorumquake.harness.history.importers.translation import Doubt, Translation
+from quorumquake.harness.history.importers.words import listed
+from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.time_order import Reordered, TimeOrder, differences, sort_by_time, without_ties
 
 LINES: Final = "lines"
 TIMES: Final = "times"
-_NAMED: Final = 5  # fields or processes in a phrase
 
 _TWO_ORDERS: Final = (
     "the history is {} in the order of its lines, and {} in the order of its times: choose with --order lines or "
@@ -69,20 +71,20 @@ class Readings:
             raise UsageError(f"the order must be {LINES} or {TIMES}, not {order!r}")
         self._file = self.history = history
         self._other: _Other | None = None
-        dialect = history.dialect or Dialect()
-        clock = _clock_in_fields(history, dialect)
-        self._invoked = dialect.alone and clock is not None and order != LINES
-        used = [*dialect.fields.clocks] if clock is not None and order != LINES else []
-        if clock is None or (dialect.alone and not self._invoked):
-            clock = history.times
+        source, alone = history.source, bool(history.implied.any())
+        entries = source if isinstance(source, Entries) else None
+        clock = _clock_in_fields(history, entries.moments) if entries and order != LINES else None
+        self._invoked = alone and clock is not None
+        used = entries.clocks if entries and clock is not None else []
+        clock = history.times if clock is None else clock
         if order == TIMES and clock is None and not history.time.any():
             raise UsageError(f"--order {TIMES} is for histories with times, and this one has none")
         if clock is not None and order != LINES:
             self._sort(clock, by_time=self._invoked or order == TIMES, models=models)
-        has_invocations = not dialect.alone or self._invoked or order == LINES
-        has_processes = NO_PROCESSES not in history.reading.assumed
-        self._doubts = list(dialect.fields.doubts(has_processes=has_processes, has_invocations=has_invocations))
-        self.reading = self._describe(dialect, used)
+        self._doubts = list(source.doubts) if isinstance(source, Translation) else []
+        if entries and entries.timing and not self._invoked and order != LINES:
+            self._doubts.insert(0, entries.timing)
+        self.reading = self._describe(entries.unread if entries else [], used)
 
     def _sort(self, clock: Longs, *, by_time: bool, models: Sequence[str]) -> None:
         history = self._file
@@ -100,23 +102,15 @@ class Readings:
         if order.tied.any() and (not models or judgeable(models) != tuple(models)):
             self._other = _Other(without_ties(history, clock, order), accuses=False, excuses=True, note=_TIES)
 
-    def _describe(self, dialect: Dialect, clocks: Sequence[str]) -> Reading:
-        reading, fields = self._file.reading, dialect.fields
-        is_sorted = self.history is not self._file
+    def _describe(self, fields: Sequence[str], clocks: Sequence[str]) -> Reading:
+        reading, is_sorted = self._file.reading, self.history is not self._file
         gone = (NO_TIMES,) * is_sorted + (NO_INVOCATIONS,) * self._invoked
         assumed, needed = [phrase for phrase in reading.assumed if phrase not in gone], [*reading.needed]
-        if fields.clients:
-            assumed.append(f"{_listed(fields.clients)} as the process")
         if is_sorted:
-            assumed.append(f"order of the times{f' in {_listed(clocks)}' if clocks else ''}")
-        if dialect.clients and dialect.highest >= 0:
-            assumed.append(_listed(f"{name} as process {number}" for name, number in dialect.clients.items()))
-        if dialect.others:
-            needed.append(f"{_listed(dialect.others)} as the nemesis")
-            assumed.append(needed[-1])
-        if unread := [name for name in fields.names if name not in fields.clients and name not in clocks]:
-            assumed.append(f"without the field{'s' * (len(unread) > 1)} {_listed(unread)}")
-            needed += assumed[-1:] if dialect.alone else []  # other tools have more fields, but also invocations
+            assumed.append(f"order of the times{f' in {listed(clocks)}' if clocks else ''}")
+        if unread := [name for name in fields if name not in clocks]:
+            assumed.append(without(unread))
+            needed += assumed[-1:] if self._file.implied.any() else []  # other tools have more fields, and invocations
         return msgspec.structs.replace(reading, assumed=assumed, needed=needed)
 
     def excusing(self) -> History | None:
@@ -126,17 +120,29 @@ class Readings:
 
     def provisional(self, results: Results) -> Results:
         """Return intermediate results without the verdict if another reading may still excuse its anomalies."""
-        if not (self._other and self._other.excuses) and not any(doubt.excuses for doubt in self._doubts):
-            return results
-        verdicts = [withheld(verdict, verdict.note) for verdict in results.verdicts]
-        models = dict.fromkeys(results.models, "unknown")
-        return msgspec.structs.replace(results, valid="unknown", models=models, verdicts=verdicts)
+        may_excuse = (self._other and self._other.excuses) or any(False in doubt.against for doubt in self._doubts)
+        return _unknown(results) if may_excuse else results
+
+    def confirm(self, results: Results, judge: Callable[[Source], Validity]) -> Results:
+        """Return the results if ``judge`` finds the same verdict for each doubt, and otherwise unknown ones.
+
+        Raises:
+            UsageError: the file is a table, and the verdicts differ.
+        """
+        source = self._file.source
+        if results.valid == "unknown":
+            results.warnings += dict.fromkeys(doubt.question for doubt in self._doubts if False in doubt.against)
+        for doubt in (doubt for doubt in self._doubts if results.valid in doubt.against):
+            assert isinstance(source, Translation)
+            if _changes(doubt, results.valid, source, judge):
+                if source.mapping:
+                    raise UsageError(f"the verdict on {source.name} depends on how it is read; {doubt.question}")
+                return _unknown(results, doubt.question)
+        return results
 
     def settle(self, verdicts: list[Verdict], check: Callable[[History], list[Verdict]]) -> list[Verdict]:
-        """Return the verdicts on ``history`` as far as they hold for all readings. ``check`` judges another one."""
+        """Return the verdicts on ``history`` as far as they hold for both orders. ``check`` judges another one."""
         valid = merge(verdicts)
-        if doubt := next((doubt for doubt in self._doubts if doubt.excuses or valid is True), None):
-            return [withheld(verdict, _doubt_words(doubt)) for verdict in verdicts]
         other = self._other
         if other is None or valid == "unknown" or not (other.accuses if valid else other.excuses):
             return verdicts
@@ -147,18 +153,35 @@ class Readings:
         return [agreed(one, two, other.note.format(in_words(one), in_words(two))) for one, two in pairs]
 
 
-def _clock_in_fields(history: History, dialect: Dialect) -> Longs | None:
+def _changes(doubt: Doubt, valid: Validity, source: Translation, judge: Callable[[Source], Validity]) -> bool:
+    """Whether the other reading has another verdict."""
+    if doubt.columns is None:
+        return True
+    try:
+        other = judge(other_reading(source, doubt.columns))
+    except UsageError:
+        return False  # the file cannot be read in that way
+    return other is (not valid) or (other == "unknown" and len(doubt.against) > 1)
+
+
+def _unknown(results: Results, note: str = "") -> Results:
+    verdicts = [withheld(verdict, note or verdict.note) for verdict in results.verdicts]
+    code = int(exit_code("unknown", interrupted=False)) if note else results.exit_code
+    models = dict.fromkeys(results.models, "unknown")
+    return msgspec.structs.replace(results, valid="unknown", exit_code=code, models=models, verdicts=verdicts)
+
+
+def _clock_in_fields(history: History, moments: Mapping[int, tuple[str, float]]) -> Longs | None:
     """Return the times that other fields give, as ranks; None unless they say when each operation ran."""
-    moments = dialect.fields.moments
-    if len({moment.scale for moment in moments.values()}) != 1:
+    if len({scale for scale, _ in moments.values()}) != 1:
         return None
-    rank = {at: number for number, at in enumerate(sorted({moment.at for moment in moments.values()}))}
+    rank = {at: number for number, at in enumerate(sorted({at for _, at in moments.values()}))}
     clock = np.full(history.n, -1, np.int64)
-    clock[list(moments)] = [rank[moment.at] for moment in moments.values()]
+    clock[list(moments)] = [rank[at] for _, at in moments.values()]
     is_client = history.process != NEMESIS_CODE
     if (clock[is_client & np.isin(history.type, (INVOKE_CODE, OK_CODE))] < 0).any():
         return None
-    if not dialect.alone:
+    if not history.implied.any():
         return clock if (np.diff(clock[clock >= 0]) < 0).any() else None
     begun = np.flatnonzero(history.implied)
     ended = history.pair[begun]
@@ -173,15 +196,3 @@ def _falls_in_a_process(history: History, clock: Longs) -> bool:
     timed = np.flatnonzero((clock >= 0) & (history.process != NEMESIS_CODE))
     line = timed[np.argsort(history.process[timed], kind="stable")]
     return bool(((np.diff(history.process[line]) == 0) & (np.diff(clock[line]) < 0)).any())
-
-
-def _doubt_words(doubt: Doubt) -> str:
-    fields = f"the fields {_listed(doubt.names)} are" if doubt.names[1:] else f"the field {doubt.names[0]} is"
-    return f"{fields} not read, but may say {doubt.meaning}, or use --ignore-fields {','.join(doubt.names)}"
-
-
-def _listed(names: Iterable[str]) -> str:
-    found = [f"{name:.40}" for name in names]
-    if len(found) > _NAMED:
-        found[_NAMED:] = ["others"]
-    return f"{', '.join(found[:-1])} and {found[-1]}" if found[1:] else found[0]

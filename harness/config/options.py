@@ -432,12 +432,12 @@ class HistoryOptions:
         "", VALUE, "Value of registers before the first write. [default: as the reads show]"
     )
     columns: dict[str, str] | None = option(  # noqa: RUF009 (``option`` returns a field)
-        None, COLUMNS, "Columns of a spreadsheet by their meaning, such as start=Begin; see docs/history.md."
+        None, COLUMNS, "What columns, fields and operations mean, such as key=doc_id; see docs/history.md."
     )
     order: str | None = option(
         None, choice("lines", "times"), "What says which operation came first. [default: both must agree]"
     )
-    ignore_fields: tuple[str, ...] = option("none", NAMES, "Fields of JSON or EDN that mean nothing for the verdict.")
+    ignore_fields: tuple[str, ...] = option("none", NAMES, "Fields or columns that mean nothing for the verdict.")
     check_timeout_s: float = option("10m", DURATION, "CPU time for each history.")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -17,9 +18,11 @@ from quorumquake.harness.history.compression import GzipWriter
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.epoch_folder import all_entries
 from quorumquake.harness.history.format import validated
-from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
+from quorumquake.harness.history.importers.detection import format_of, with_meaning
+from quorumquake.harness.history.importers.names import Given
+from quorumquake.harness.history.importers.translation import Translation
 from quorumquake.harness.history.nesting import TOO_DEEP, is_too_deep
-from quorumquake.harness.history.reader import format_of
+from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
 
@@ -39,7 +42,7 @@ _WRITERS: Final[dict[str, Callable[[Op], bytes]]] = {".jsonl": json_line, ".edn"
 def convert(source: Source, target: str, columns: Mapping[str, str] | None = None) -> None:
     """Write the history to a new file. The suffix of ``target`` decides the format.
 
-    ``columns`` has the names of a spreadsheet's columns by their meaning.
+    ``columns`` is the value of ``--columns``.
 
     An operation without a time gets that of the one before. Times that decrease stay, because they may matter.
 
@@ -47,10 +50,15 @@ def convert(source: Source, target: str, columns: Mapping[str, str] | None = Non
         UsageError: the source is not a history, or the target exists, has an unknown suffix or cannot be written.
     """
     line_of = _writer(target)
-    source = as_json_lines(source, columns)
-    if isinstance(source, Spreadsheet):
-        source.warnings += dict.fromkeys(f"{source.name} has other readings; {each.question}" for each in source.doubts)
-    _write(_ops(source), source.name, target, line_of)
+
+    def write(read: Source) -> None:
+        if isinstance(read, Translation):
+            read.warnings += dict.fromkeys(f"{read.name} has other readings; {each.question}" for each in read.doubts)
+        elif target == STANDARD_OUTPUT:  # what is printed cannot be taken back if the file is not plain
+            collections.deque(each_op(read), 0)
+        _write(_ops(read), read.name, target, line_of)
+
+    with_meaning(write, source, Given(columns, is_literal=not columns))
 
 
 def convert_run(run: RunFolder, target: str) -> None:
@@ -85,16 +93,15 @@ def _ops(source: Source) -> Iterator[Op]:
     form = format_of(source)
     time = count = 0
     for block in validated(source, form.blocks(source)):
-        for op, length, given in zip(block.ops, block.lengths.tolist(), block.time.tolist(), strict=True):
-            if not length:
-                continue  # the file does not have it
-            op.index, op.time = count, time if given < 0 else given
-            time = op.time
+        for op, given in zip(block.ops, block.time.tolist(), strict=True):
+            if source.implied is not None and source.implied[op.index]:
+                continue
+            time = time if given < 0 else given
+            index, ext = count, op.ext
+            if form.foreign and ext and type(ext.get("index")) is int:
+                index, ext = ext.pop("index"), ext or None
+            yield Op(index, time, op.process, op.type, op.f, op.value, op.error, op.node, ext)
             count += 1
-            if form.foreign and op.ext and type(op.ext.get("index")) is int:
-                op.index = op.ext.pop("index")
-                op.ext = op.ext or None
-            yield op
 
 
 def _writer(target: str) -> Callable[[Op], bytes]:

@@ -6,7 +6,7 @@ import re
 from typing import Any, Final
 
 from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.importers.entries import FIELDS
+from quorumquake.harness.history.format import FIELDS
 
 MICRO_OPERATIONS: Final = frozenset(("append", "r", "w"))
 _KEYWORD: Final = re.compile(r"[A-Za-z][A-Za-z0-9_*!?-]*+(?:/[A-Za-z][A-Za-z0-9_*!?-]*+)?")
@@ -54,9 +54,7 @@ def _text(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, (int, float)):
-        if isinstance(value, int) and not -(2**63) <= value < 2**63:
-            raise ValueError("a number is beyond 64 bits")
-        return repr(value)
+        return repr(value) + "N" * (isinstance(value, int) and not -(2**63) <= value < 2**63)
     if isinstance(value, str):
         return _string(value)
     if isinstance(value, list):

@@ -48,6 +48,7 @@ _KINDS_IN_VALUES: Final = {
     "fully connected": "partition", "killed": "kill", "paused": "pause", "resumed": "pause", "latency": "latency",
     "clock": "clock", "skew": "clock",
 }  # fmt: skip
+_OF_DATA: Final = ("reset", "drop", "begin", "end", "bump", "split", "recover")  # clients do these, too
 _UNNAMED: Final = "unnamed fault"
 _MOST: Final = 200  # names; no nemesis has so many
 
@@ -75,6 +76,12 @@ class _Name(NamedTuple):
             return True
         same = self.rest == other.rest or (self.verb not in _OF_ONE_THING and not (self.rest and other.rest))
         return same and other.verb in _ENDS.get(self.verb, ())
+
+
+def is_of_fault(f: str) -> bool:
+    """Whether an operation has the name of one that begins or ends a fault."""
+    name = _Name.of(f)
+    return f not in _OF_DATA and (name.verb in _ENDS or any(word in _FAULTS for word in name.words))
 
 
 class Event(NamedTuple):

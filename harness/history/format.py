@@ -23,11 +23,11 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import DIGITS
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES, TYPES
-from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.nesting import TOO_DEEP, has_deep_line, is_too_deep
 from quorumquake.harness.history.source import Source
 
 UNREADABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)  # what decoding JSON can raise
+FIELDS: Final = frozenset((*Op.__struct_fields__, "key"))  # of an entry in any format; others go to ``ext``
 TOO_MANY_DIGITS: Final = f"a number has more than {DIGITS}"
 
 _TYPE_OF = TYPE_CODES.__getitem__
@@ -59,12 +59,10 @@ class Format(Protocol):
     Attributes:
         title: what users call it: ``Jepsen's EDN``.
         foreign: whether other tools write it. Then times may decrease, and entries of the nemesis need no pairs.
-        dialect: what the entries of such a file have shown; None if its format leaves nothing open.
     """
 
     title: str
     foreign: bool
-    dialect: Dialect | None
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
         """Read the operations from the byte ``start`` on.
@@ -244,7 +242,6 @@ class JsonLines:
 
     title = "JSON lines"
     foreign = False
-    dialect: Dialect | None = None
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
         """See ``Format``. An incomplete last line becomes a warning."""

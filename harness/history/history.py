@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import bisect
+import copy
 import itertools
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -19,9 +20,9 @@ from quorumquake.harness.core.verdict import Reading
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, TYPES, Chunk, PlainEncoder
 from quorumquake.harness.history.epoch_folder import is_of_long_run, open_history
 from quorumquake.harness.history.format import Format, JsonLines, history_error
-from quorumquake.harness.history.importers.entries import placed
-from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, as_json_lines
-from quorumquake.harness.history.reader import format_of, read
+from quorumquake.harness.history.importers.detection import format_of, with_meaning
+from quorumquake.harness.history.importers.names import Given
+from quorumquake.harness.history.reader import read
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import COLUMNS, is_in_run
 from quorumquake.harness.history.source import Source
@@ -42,7 +43,7 @@ class History:
         n: the number of entries.
         time: nanoseconds since the start of the run (int64); never decreases.
         times: the times in the file if they do decrease (int64), with -1 where it has none; otherwise None.
-        dialect: how a file of another tool names its clients and gives its times.
+        dialect: how a file of another tool names its clients; None if they have numbers.
         process: the number of the process (int64); ``NEMESIS_CODE`` for the nemesis.
         type: 0 invoke, 1 ok, 2 fail, 3 info (int8).
         f: the name of the operation as a position in ``f_names`` (int32).
@@ -70,17 +71,14 @@ class History:
         self.type: Codes = np.concatenate([chunk.columns.pop("type") for chunk in chunks], dtype=np.int8)
         self.time = _join(chunks, "time")
         self.times: Longs | None = None
-        self.dialect = form.dialect
+        self.dialect = source.dialect
         if form.foreign:
             given = self.time
             self.time = np.maximum.accumulate(np.maximum(given, 0))
             self.times = given if ((given >= 0) & (given < self.time)).any() else None
         self.process = _join(chunks, "process")
-        lengths = _join_narrow(chunks, "length")
-        self._span = _ends(lengths)
-        self.implied: Mask = lengths == 0
-        # The number of each entry in the file, if it is not the position.
-        self._entry = _ends((lengths > 0).astype(np.int8)) if self.implied.any() else None
+        self._span = _ends(_join_narrow(chunks, "length"))
+        self.implied: Mask = np.zeros(self.n, bool) if source.implied is None else source.implied
         self.row_start = _ends(_join_narrow(chunks, "rows"))
         self.fields = {name: _join(chunks, f"field.{name}") for name in encoder.fields}
         self.rows = {name: _join(chunks, f"row.{name}") for name in encoder.row_fields}
@@ -97,8 +95,7 @@ class History:
             were = "operation was" if count == 1 else "operations were"
             self.warnings.append(f"{count} {were} still open at the end; the outcome is unknown")
         operations = int(np.count_nonzero((self.type == INVOKE_CODE) & (self.process != NEMESIS_CODE)))
-        mapping = source.columns if isinstance(source, Spreadsheet) else ""
-        self.reading = Reading(form.title, operations, list(source.assumed), list(source.needed), mapping)
+        self.reading = Reading(form.title, operations, list(source.assumed), list(source.needed), source.mapping)
 
     @staticmethod
     def load(path: str | Path | Source, encoder: RowEncoder | None = None) -> History:
@@ -116,14 +113,11 @@ class History:
         """
         encoder = encoder or PlainEncoder()
         source = path if isinstance(path, Source) else open_history(path)
-        file = Path(source.name)
-        is_run = is_in_run(file) or is_of_long_run(file)
-        source = source if is_run else as_json_lines(source)
-        form = JsonLines() if is_run else format_of(source)
-        columns = file.parent / COLUMNS
-        use_columns = columns.is_file() and not form.foreign and not file.is_dir()
-        chunks = read(source, form, encoder, columns if use_columns else None)
-        return History(source, form, chunks, encoder)
+        if _is_of_run(source):
+            return load_as_it_is(source, encoder)
+        unused = copy.deepcopy(encoder)  # a file may turn out not to be plain when the encoder has seen a part of it
+        given = Given(ignored=source.ignored_fields, is_literal=True)
+        return with_meaning(lambda each: load_as_it_is(each, encoder if each is source else unused), source, given)
 
     @staticmethod
     def from_ops(ops: Iterable[Op], encoder: RowEncoder | None = None) -> History:
@@ -156,27 +150,21 @@ class History:
         """Read an operation from the file."""
         if not 0 <= index < self.n:
             raise IndexError(f"no operation {index} in a history of {self.n}")
-        if self._entry is not None:
-            return placed(
-                self._form.op(self._text(index), int(self._entry[index])), index, implied=bool(self.implied[index])
-            )
         return self._form.op(self._text(index), index)
 
     def number(self, position: int) -> int:
         """Return the index of an operation in its file. In a foreign file it can differ from the position."""
-        if isinstance(self._source, Spreadsheet) and 0 <= position < self.n:
-            return self._source.row(position)
+        if self._source.numbers is not None and 0 <= position < self.n:
+            return int(self._source.numbers[position])
         if not self._form.foreign or not 0 <= position < self.n:
             return position
         given = (self.op(position).ext or {}).get("index")
-        if type(given) is int:
-            return given
-        return position if self._entry is None else int(self._entry[position])
+        return given if type(given) is int else position
 
     def position(self, number: int) -> int | None:
         """Return where the operation is that has this index in its file; None if there is none."""
-        if isinstance(self._source, Spreadsheet):
-            return self._source.position(number)
+        if self._source.numbers is not None:
+            return next(iter(np.flatnonzero(self._source.numbers == number).tolist()), None)
         place = bisect.bisect_left(range(self.n), number, key=self.number) if self._form.foreign else number
         return place if 0 <= place < self.n and self.number(place) == number else None
 
@@ -187,14 +175,11 @@ class History:
 
     def _text(self, index: int) -> bytes:
         """Return the bytes of an operation."""
-        start, end = self._span[index], self._span[index + 1 + self.implied[index]]
+        start, end = self._span[index], self._span[index + 1]
         return self._source.read(int(self._start + start), int(self._start + end))
 
     def ops(self, kind: int | None = None) -> Iterator[Op]:
         """Read all operations from the file, or only those whose ``type`` has the code ``kind``."""
-        if self._entry is not None:
-            yield from (self.op(index) for index in range(self.n) if kind is None or self.type[index] == kind)
-            return
         for first in range(0, self.n, _READ_OPS):
             span = self._span[first : first + _READ_OPS + 1].tolist()
             text = self._source.read(self._start + span[0], self._start + span[-1])
@@ -226,6 +211,20 @@ class History:
             },
             index=pd.RangeIndex(self.n, name="index"),
         )
+
+
+def load_as_it_is(source: Source, encoder: RowEncoder) -> History:
+    """Read a run's history, a translation or a plain file. Raise ``Unusual`` for any other, see ``with_meaning``."""
+    form = JsonLines() if _is_of_run(source) else format_of(source)
+    file = Path(source.name)
+    columns = file.parent / COLUMNS
+    use_columns = columns.is_file() and not form.foreign and not file.is_dir()
+    return History(source, form, read(source, form, encoder, columns if use_columns else None), encoder)
+
+
+def _is_of_run(source: Source) -> bool:
+    file = Path(source.name)
+    return source.numbers is None and (is_in_run(file) or is_of_long_run(file))
 
 
 def _join(chunks: list[Chunk], name: str) -> Longs:

@@ -1,7 +1,8 @@
 """Represents keys and values of histories as integers, which columns can hold.
 
-Integers represent themselves. All other values get numbers in the order of their first appearance, from the lowest
-64-bit integer on: strings, booleans and fractions, and for keys also lists and maps. ``nil`` has a fixed number.
+Integers represent themselves, also if they are spelled as 5.0. All other values get numbers in the order of their first
+appearance, from the lowest 64-bit integer on: strings, booleans, fractions and longer integers, and for keys also lists
+and maps. ``nil`` has a fixed number.
 """
 
 from __future__ import annotations
@@ -16,6 +17,19 @@ _NAMED: Final = 1 << 40  # the maximum number of other values; integers must be 
 FIRST_INTEGER: Final = _LOWEST + _NAMED  # the codes below it are those of other values
 
 
+def whole(value: Any) -> Any:
+    """Return the integer that a fraction stands for; other values as they are.
+
+    Raises:
+        ValueError: it may be an integer of 64 bits that has lost its last digits.
+    """
+    if type(value) is not float or not value.is_integer() or abs(value) > 2**64:
+        return value
+    if abs(value) > 2**53:
+        raise ValueError(f"{value} may have lost its last digits: record it as an integer")
+    return int(value)
+
+
 class Interner:
     """The integers of one history and the values that they represent."""
 
@@ -27,13 +41,12 @@ class Interner:
         """Return the integer for a value.
 
         Raises:
-            ValueError: the value is a list, a map, or an integer that exceeds 64 bits.
+            ValueError: the value is a list, a map, or a number that has lost digits.
         """
-        if type(value) is int:
-            if not FIRST_INTEGER <= value < NIL:
-                raise ValueError("a number is beyond 64 bits")
+        value = value if type(value) is not float else whole(value)
+        if type(value) is int and FIRST_INTEGER <= value < NIL:
             return value
-        # The key includes the type, because 1 == 1.0 == True.
+        # The key includes the type, because 1 == True.
         try:
             code = self._codes.get(value if value is None else (type(value), value))
         except TypeError:
@@ -44,7 +57,7 @@ class Interner:
         """Return the integer for a key, which may also be a list or a map.
 
         Raises:
-            ValueError: the key is an integer that exceeds 64 bits, or has no JSON.
+            ValueError: the key has lost digits, or has no JSON.
         """
         if type(value) not in (list, dict):
             return self.code(value)

@@ -1,4 +1,4 @@
-"""Reads a history: detects its format, uses the cached columns as far as they match, and parses the rest.
+"""Reads a history: uses the cached columns as far as they match, and parses the rest.
 
 The file may be anything, so each problem becomes one sentence with the line number. Only an incomplete last line is
 accepted, because a killed harness leaves one.
@@ -6,8 +6,6 @@ accepted, because a killed harness leaves one.
 
 from __future__ import annotations
 
-import codecs
-import re
 import zlib
 from array import array
 from collections.abc import Iterator, Sequence
@@ -19,79 +17,16 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import EncodesMany, RowEncoder
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import Chunk, ChunkHeader, encode, make_chunk, read_chunks, split_columns
-from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.format import Block, Format, history_error, ints, validated
-from quorumquake.harness.history.importers.entries import NO_INVOCATIONS
-from quorumquake.harness.history.importers.jepsen import Edn
-from quorumquake.harness.history.importers.json_file import JsonFile
+from quorumquake.harness.history.importers.detection import format_of
 from quorumquake.harness.history.importers.native import read_natively
-from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, SpreadsheetRows
-from quorumquake.harness.history.importers.text_log import TextLog
+from quorumquake.harness.history.importers.records import Plain, Unusual
 from quorumquake.harness.history.run_folder import HISTORY
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.system.tuning import no_garbage_collection
 
-_SAMPLE: Final = 1 << 16  # bytes from which the format is detected
-
-# A comment, a map with a keyword, a list of maps, a tag, or an element discarded by #_.
-_EDN: Final = re.compile(
-    rb"[\s,]*+(?:;|\{[\s,]*+:|#[A-Za-z_:]|[\[(][\s,]*+(?:;|\{[\s,]*+(?::|\Z)|#[A-Za-z_:]|[\])]|\Z))"
-)
-_JSON: Final = re.compile(rb"\s*(?:\[\s*)?\{")
-_NUMBERED: Final = re.compile(rb'process"?[\s:,]+"?\d')
-# The word as a value, not as the name of a field such as ``invoked_at``.
-_INVOCATION: Final = re.compile(rb'invoke(?![\w-]|"\s*:)')
-_OVERLAP: Final = 32  # bytes of two blocks that are searched together
-_UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-
 # Errors that an encoder may raise for a value of another workload.
 _ENCODER_ERRORS: Final = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError)
-
-
-def format_of(source: Source) -> Format:
-    """Detect the format from the content.
-
-    Raises:
-        UsageError: the format is unknown.
-    """
-    if isinstance(source, Spreadsheet):
-        return SpreadsheetRows()
-    sample = source.read(0, _SAMPLE)
-    if TextLog.matches(sample):
-        return TextLog(Dialect(has_numbers=True))
-    if _EDN.match(sample):
-        return Edn(_dialect_of(source, sample))
-    text = sample.lstrip()
-    if text and not _JSON.match(text):
-        raise history_error(source, len(sample) - len(text), _unknown_format(text))
-    return JsonFile(_dialect_of(source, sample))
-
-
-def _dialect_of(source: Source, sample: bytes) -> Dialect:
-    alone = _has_only_completions(source, sample)
-    return Dialect(alone=alone, has_numbers=_NUMBERED.search(sample) is not None, ignored=source.ignored_fields)
-
-
-def _has_only_completions(source: Source, sample: bytes) -> bool:
-    """Whether no entry is an invocation, although the file has entries."""
-    if _INVOCATION.search(sample.lower()) or not sample.strip():
-        return False
-    end = sample[-_OVERLAP:].lower()  # of the block before, where the word may begin
-    for block in source.blocks(len(sample), source.size):
-        text = end + bytes(block).lower()
-        if _INVOCATION.search(text):
-            return False
-        end = text[-_OVERLAP:]
-    source.assume(NO_INVOCATIONS)
-    return True
-
-
-def _unknown_format(text: bytes) -> str:
-    if text.startswith(b"JEPSEN"):
-        return "this is Jepsen's binary file; use the history.edn next to it"
-    if text.startswith(_UTF_16) or b"\0" in text[:4]:
-        return "it is in UTF-16, as some Windows programs write it; save it as UTF-8"
-    return "neither JSON nor EDN nor another known format"
 
 
 def read(source: Source, form: Format, encoder: RowEncoder, columns: Path | None = None) -> list[Chunk]:
@@ -105,6 +40,7 @@ def read(source: Source, form: Format, encoder: RowEncoder, columns: Path | None
 
     Raises:
         UsageError: the file is not a history.
+        Unusual: it must be translated.
     """
     chunks = [] if columns is None else _matching_chunks(source, columns, encoder)
     if chunks and chunks[-1].header.end < source.size and getattr(encoder, "cumulative", False):
@@ -127,6 +63,7 @@ def each_op(source: Source) -> Iterator[Op]:
 
     Raises:
         UsageError: they are not a history, or there are none.
+        Unusual: the file must be translated.
     """
     warnings, is_empty = len(source.warnings), True
     for block in validated(source, format_of(source).blocks(source)):
@@ -192,6 +129,8 @@ def _encode_block(block: Block, source: Source, form: Format, encoder: RowEncode
     try:
         fields, counts, rows = _encode_ops(ops, encoder)
     except _Refused as error:
+        if isinstance(form, Plain) and not form.is_literal:
+            raise Unusual from None  # a later entry may have what this one lacks
         start = block.start + int(block.lengths[: error.position].sum())
         start += form.lead(source.read(start, start + int(block.lengths[error.position])))
         raise history_error(source, start, str(error), encoder.name) from None

@@ -222,7 +222,7 @@ def is_in_run(file: Path) -> bool:
 def history_file(path: str | Path) -> Path:
     """Return the history file in a folder of a run or of Jepsen, or ``path`` itself if it is a file."""
     path = Path(path)
-    found = (path / name for name in (HISTORY, JEPSENS) if (path / name).is_file())
+    found = (path / name for name in (HISTORY, JEPSENS, f"{HISTORY}.gz", f"{JEPSENS}.gz") if (path / name).is_file())
     return next(found, path) if path.is_dir() else path
 
 

@@ -17,10 +17,11 @@ import weakref
 import zlib
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import LINE
 from quorumquake.harness.history.compression import GZIP_MAGIC, expand
@@ -29,8 +30,28 @@ _BLOCK: Final = 1 << 20
 _NEWLINE: Final = 10
 
 
+class Dialect(NamedTuple):
+    """The number of each client that has a name in its file."""
+
+    clients: dict[str, int]
+
+
 class Source:
-    """An open history file. It is closed when this object is garbage collected."""
+    """An open history file. It is closed when this object is garbage collected.
+
+    Attributes:
+        numbers: what messages call each entry, if the file had to be translated.
+        implied: which entries of a translation are invocations that the file does not have.
+        dialect: how it names its clients.
+        mapping: how a table was read, as a value of ``--columns``.
+        is_literal: see ``Given``.
+    """
+
+    numbers: Longs | None = None
+    implied: Mask | None = None
+    dialect: Dialect | None = None
+    mapping = ""
+    is_literal = False
 
     def __init__(self, fd: int, name: str, warnings: list[str]) -> None:
         self._fd = fd

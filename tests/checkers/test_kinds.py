@@ -83,7 +83,7 @@ def test_an_ambiguous_history_needs_kind():
         with pytest.raises(UsageError, match="it has no operations of clients"):
             detect_kind(ops, "it")
     for ops, done in (([op("dance", 1)], "'dance'"), ([op("write", 1), op("enqueue", 2)], "'enqueue', 'write'")):
-        with pytest.raises(UsageError, match=f"it, with {done}, is of no known kind: .* --kind: list-append, "):
+        with pytest.raises(UsageError, match=f"it, with {done}, is no register history"):
             detect_kind(ops, "it")
     with pytest.raises(UsageError, match=r"it could be of several kinds \(list-append, rw-register\): choose"):
         detect_kind([op("txn", [["r", 1, None]])], "it")

@@ -1,288 +1,255 @@
-"""Completes the entries of histories that other tools wrote, and makes blocks of them.
+"""The second pass over a file with invocations or completions that is not plain: it writes the ``Translation``.
 
 Some fields may be missing:
 
 - ``index`` (or -1): the position counts.
 - ``time`` (or -1): the time is 0, and the order in the file counts.
 - ``f``: a transaction gets ``txn``.
-- ``process``: a field such as ``client`` counts; else invocations and completions must alternate, and each operation
-  gets a process of its own.
+- ``process``: invocations and completions must alternate, and each operation gets a process of its own.
 
-A process with a name is a client or the nemesis, see ``dialect``. Porcupine writes ``key`` and ``value``, which become
-the value ``[key, value]``. All other keys go to ``ext`` (see ``other_fields``), and so do an ``index`` that differs
-from the position and the name of a process other than the nemesis.
-
-Some histories have only completions. Each of them then gets an invocation right before it, whose span is empty.
+A ``key`` and a ``value`` become the value ``[key, value]``. All other fields go to ``ext``, and so do an ``index`` that
+differs from the position and the name of a process. In a file with only completions, each gets an invocation right
+before it.
 """
 
 from __future__ import annotations
 
+import itertools
 import re
-from collections.abc import Sequence
-from typing import Any, Final
+import tempfile
+from array import array
+from collections.abc import Iterator
+from typing import IO, Any, Final
 
 import msgspec
 import numpy as np
 
-from quorumquake.harness.core.arrays import Integers
-from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, READ, Op, OpType
+from quorumquake.harness.core.op import FAIL, FINAL, INFO, INVOKE, NEMESIS, OK, READ, Op
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.history.dialect import Dialect
-from quorumquake.harness.history.format import Block, describe_error, ints, is_in_order, make_block
-from quorumquake.harness.history.source import Source
+from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES
+from quorumquake.harness.history.foreign_faults import is_of_fault
+from quorumquake.harness.history.format import Malformed, ints
+from quorumquake.harness.history.importers import words
+from quorumquake.harness.history.importers.names import SKIP, Given
+from quorumquake.harness.history.importers.records import GAPS, NO_TIMES, UNSET, Records, Syntax, is_ours
+from quorumquake.harness.history.importers.survey import SECONDS, Draft, Survey, is_pair
+from quorumquake.harness.history.importers.translation import Lines, Translation
+from quorumquake.harness.history.source import Dialect, Source
 
-UNSET: Final = -1
-HALVES: Final = "halves of characters as codes"  # see ``edn.without_halves``
-GAPS: Final = "gaps in the indices"
-NO_TIMES: Final = "order of the file instead of times"
 NO_INVOCATIONS: Final = "no invocations"
-NO_PROCESSES: Final = "a process for each operation"
+_NO_PROCESSES: Final = "a process for each operation"
 _ALTERNATING: Final = "each completion after its invocation instead of processes"
-_MAX: Final = 2**63 - 1
-_DIGITS: Final = re.compile(r"0|[1-9][0-9]{0,17}")
-_SECONDS: Final = 1 << 32  # a fraction above it is in nanoseconds: as seconds since 1970 it would be after 2106
+_BESIDE_NUMBERS: Final = 1_000_000  # the first number for a name if other clients have numbers
+_FAULTY: Final = re.compile(r"(?i)chaos|fault|killer")  # in the name of a process
+_DRAFTS: Final = msgspec.json.Decoder(list[Draft])
+_ENCODER: Final = msgspec.json.Encoder()
 
 
-class FullOp(Op, forbid_unknown_fields=True):
-    """An operation in the file that has all keys."""
-
-
-class PartialOp(Op, kw_only=True, forbid_unknown_fields=True):
-    """An operation in the file that may lack keys."""
-
-    index: int = UNSET
-    time: int | float = UNSET  # pyright: ignore[reportIncompatibleVariableOverride] (a fraction is in seconds)
-    process: int | str | None = None  # pyright: ignore[reportIncompatibleVariableOverride, reportGeneralTypeIssues]
-    type: OpType
-    f: str | None = None  # pyright: ignore[reportIncompatibleVariableOverride, reportGeneralTypeIssues]
-    key: Any = msgspec.UNSET
-
-
-FIELDS: Final = frozenset(PartialOp.__struct_fields__)
-ALL_KEYS: Final = msgspec.json.Decoder(FullOp)
-SOME_KEYS: Final = msgspec.json.Decoder(PartialOp)
-
-
-def parse_map(value: Any) -> PartialOp:
-    """Return the operation in a map.
-
-    Raises:
-        ValueError: the map is not an operation.
-    """
-    if not isinstance(value, dict):
-        raise ValueError("not an operation: it is not a map")  # noqa: TRY004 (the file is wrong, not a type in the program)
-    fields = {key: value[key] for key in value.keys() & FIELDS}
-    if len(fields) < len(value):
-        others = {key: each for key, each in value.items() if key not in FIELDS}
-        ext = fields.get("ext")
-        fields["ext"] = {**others, **ext} if isinstance(ext, dict) else others
-    error = fields.get("error")
-    if error is not None and not isinstance(error, (str, list)):
-        fields["error"] = [error]
-    node = fields.get("node")
-    if node is not None and not isinstance(node, str):
-        fields["ext"] = {**(fields.get("ext") or {}), "node": fields.pop("node")}
-    for name in ("index", "time", "process"):
-        if fields.get(name, UNSET) is None:
-            del fields[name]
-        elif name in fields and not (name == "time" and isinstance(fields[name], float)):
-            fields[name] = _whole(fields[name])
-    if isinstance(entry_type := fields.get("type"), str):
-        fields["type"] = entry_type.strip().removeprefix(":").lower()
-    try:
-        return msgspec.convert(fields, PartialOp)
-    except msgspec.ValidationError as problem:
-        raise ValueError(describe_error(problem)) from None
-
-
-def _whole(value: Any) -> Any:
-    """Return the integer that a text or a fraction stands for; other values as they are."""
-    if isinstance(value, str) and _DIGITS.fullmatch(value):
-        return int(value)
-    return int(value) if isinstance(value, float) and value.is_integer() else value
-
-
-def complete(raw: PartialOp | FullOp, index: int, dialect: Dialect) -> Op:
-    """Return the entry at position ``index`` with the missing fields filled in.
-
-    Args:
-        raw: the entry in the file.
-        index: its position.
-        dialect: that of the file, which learns from this entry.
-
-    Raises:
-        ValueError: a field is invalid.
-    """
-    ext = dict(raw.ext) if raw.ext is not None else None
-    if raw.index not in (UNSET, index):
-        ext = {**(ext or {}), "index": _natural("index", raw.index)}
-    process, alone = _whole(_process_in(raw, dialect)), dialect.alone
-    if process is None:
-        if not alone and (raw.type == INVOKE) != (index % 2 == 0):
-            what = "a completion" if raw.type == INVOKE else "an invocation"
-            raise ValueError(f"without a process, invocations and completions alternate, so it should be {what}")
-        process = index if alone else index // 2
-    elif isinstance(process, str):
-        if process != NEMESIS:
-            ext = {**(ext or {}), "process": process}
-        process = dialect.named(process, raw.type, raw.f)
-    elif not 0 <= process <= _MAX:
-        raise ValueError("the process is neither a non-negative number nor a string")
-    else:
-        process = dialect.numbered(process)
-    entry_type = INFO if process == NEMESIS else raw.type
-    time = 0 if raw.time == UNSET else _natural("time", _nanoseconds(raw.time, in_seconds=dialect.in_seconds))
-    f, value = raw.f, raw.value
-    if isinstance(raw, PartialOp) and raw.key is not msgspec.UNSET:
-        value = [raw.key, value]
-    if f is None:
-        if not _is_transaction(value):
-            raise ValueError("it has no f")
-        f = "txn"
-    return Op(index, time, process, entry_type, f, value, raw.error, raw.node, ext)
-
-
-def _process_in(raw: PartialOp | FullOp, dialect: Dialect) -> int | str | None:
-    return dialect.fields.client_in(raw.ext) if raw.process is None and raw.ext else raw.process
-
-
-def _nanoseconds(time: float, *, in_seconds: bool) -> int:
-    """Return a time in nanoseconds. Most programs that write fractions write seconds, some 2.0 as 2."""
-    if isinstance(time, int) and not in_seconds:
-        return time
-    return round(time * SECOND) if abs(time) < _SECONDS else int(time)
-
-
-def _natural(name: str, number: int) -> int:
-    if not 0 <= number <= _MAX:
-        raise ValueError(f"the {name} {number} is not within 0 and 2^63")
-    return number
-
-
-def _is_transaction(value: Any) -> bool:
-    return value is None or (
-        isinstance(value, list)
-        and all(isinstance(micro, list) and len(micro) >= 2 and isinstance(micro[0], str) for micro in value)
-    )
-
-
-def placed(op: Op, position: int, *, implied: bool) -> Op:
-    """Return an entry of a history that has only completions at its ``position``, or the invocation that it implies."""
-    if implied:
-        value = None if op.f == READ and isinstance(op.value, dict) else op.value  # balances are only results
-        return op.replace(index=position, type=INVOKE, value=value, error=None)
-    return op.replace(index=position)
-
-
-class Assembler:
-    """Makes blocks of the entries that a reader has parsed.
+class Entries(Translation):
+    """The translation of a file with an entry for each invocation or completion.
 
     Attributes:
-        problem: why the entry after the last block is invalid; empty if there is no such entry.
-        taken: the number of entries in the last block.
-        foreign: whether an entry was not one that this harness writes.
+        clocks: the fields that have the times in ``moments``.
+        moments: the scale and the time of entries, by their positions.
+        unread: the other fields.
     """
 
-    def __init__(self, source: Source, first: int, dialect: Dialect) -> None:
-        """Begin with the operation ``first``."""
-        self._source = source
-        self._dialect = dialect
-        self._alone = dialect.alone
-        self._next = first  # the index of the next operation
-        self._entry = first  # the number of the next entry in the file
-        self._last = UNSET  # the last index in the file
-        self.problem = ""
-        self.taken = 0
-        self.foreign = False
+    def __init__(self, original: Source, syntax: Syntax, given: Given) -> None:
+        """Raise ``Malformed`` if the file is not a history."""
+        survey = Survey(given, is_ours=is_ours(original))
+        with tempfile.TemporaryFile() as drafts, tempfile.TemporaryFile() as file:
+            for records in syntax.records(original):
+                starts = _starts(original, syntax, records)
+                found: list[Draft] = []
+                try:
+                    found.extend(map(survey.draft, records.values, starts))
+                except ValueError as error:
+                    raise Malformed(starts[len(found)], str(error)) from None
+                drafts.write(_ENCODER.encode(found) + b"\n")
+            drafts.seek(0)
+            survey.finish()
+            writer = _Writer(survey, original)
+            lines = writer.write(drafts, file)
+            super().__init__(original, file, lines, syntax.title, survey.doubts)
+        self._starts, self.moments, fields = writer.starts, writer.moments, survey.fields
+        self.implied, self.dialect = np.frombuffer(writer.implied, bool), Dialect(writer.clients)
+        self.clocks = list(fields.clocks)
+        self.unread = [name for name in fields.unread if name not in self.clocks or not survey.has_invocations]
+        self.timing = None if survey.has_invocations else fields.doubt_of_times(has_time=survey.has_time)
+        has_processes = survey.has_invocations or not survey.lacks_process
+        fields.add_doubts(
+            has_keys=survey.has_keys, has_transactions=survey.has_transactions, has_processes=has_processes
+        )
+        for role, names in fields.renamed.items():
+            self.assume(f"{words.listed(names)} as the {role}")
 
-    def assemble(self, raws: Sequence[PartialOp | FullOp], ends: Sequence[int] | Integers, at: int) -> Block | None:
-        """Return a block of these entries, up to the first that is invalid; None if that is the first one.
+    def line_at(self, position: int) -> int:
+        """See ``Translation``."""
+        return self.original.line_of(self._starts[position])
 
-        Args:
-            raws: the entries.
-            ends: the ends of their spans, relative to ``at``.
-            at: the position of the first span in the file.
-        """
-        block = self._block_of_whole_ops(raws, ends, at)
-        if block is None:
-            self.foreign = True
-            ops, spans, untimed = self._complete(raws, ends.tolist() if isinstance(ends, np.ndarray) else ends)
-            if not ops:
-                return None
-            block = make_block(ops, at, np.diff(ints(spans), prepend=0))
-            block.time[untimed] = UNSET
+
+def _starts(source: Source, syntax: Syntax, records: Records) -> list[int]:
+    """Return the first byte of each record."""
+    borders = [0, *np.cumsum(records.lengths).tolist()]
+    text = source.read(records.start, records.start + borders[-1])
+    return [records.start + start + syntax.lead(text[start:end]) for start, end in itertools.pairwise(borders)]
+
+
+class _Writer:
+    """Turns drafts into operations.
+
+    Attributes:
+        clients: the number of each client that has a name.
+        starts: the first byte of the record of each operation.
+        implied: whether it is an invocation that the file does not have.
+        moments: see ``Entries``.
+    """
+
+    def __init__(self, survey: Survey, source: Source) -> None:
+        self._survey, self._assume, self._alone = survey, source.assume, not survey.has_invocations
+        self.starts, self.implied = array("q"), bytearray()
+        self.moments: dict[int, tuple[str, float]] = {}
+        self._count, self._last = 0, UNSET  # the number of records so far, and the last index among them
+        meant = self._meant = set(survey.words.values())
+        self._of_lists = "append" in meant and list in survey.types
+        are_texts = survey.types <= {str, type(None)} and survey.has_keys and set(survey.words) <= {"get", "put"}
+        self._of_strings = are_texts or ("append" in meant and not self._of_lists)
+        if self._alone and survey.words:
+            self._assume(NO_INVOCATIONS)
+        if survey.in_seconds:
+            self._assume("times in seconds")
+        if survey.lacks_process:
+            self._assume(_NO_PROCESSES if self._alone else _ALTERNATING, needed=True)
+        first = max(_BESIDE_NUMBERS, survey.highest + 1) * (survey.highest >= 0)
+        self.clients = {name: number for number, name in enumerate(self._find_clients(), first)}
+        if self.clients and first:
+            self._assume(words.listed(f"{name} as process {number}" for name, number in self.clients.items()))
+        for f in sorted(words.UNCHECKED.intersection(survey.words)) if not survey.is_literal else ():
+            if not survey.given.operation(f):
+                survey.doubts.of_operation(f, f"no checker reads the operation {f}", f"{SKIP}={f}")
+
+    def _find_clients(self) -> Iterator[str]:
+        """Yield the names of the clients. A client is known by its operations, and the nemesis by its faults."""
+        survey, others = self._survey, list[str]()
+        for name, entries in survey.named.items():
+            if NEMESIS in name.lower() or name in survey.given.nemeses:
+                continue
+            done = dict.fromkeys(f for f, entry_type in entries if entry_type != INFO)
+            own = [f for f, entry_type in entries if f in done or self._alone]
+            if any(survey.given.operation(f) or f in survey.words for f in own):
+                yield name
+            elif done:
+                others.append(name)
+                for f in (f for f in done if not is_of_fault(f) and not _FAULTY.search(name)):
+                    why = f"the process {name} is taken for the nemesis, because its operation {f} is not known"
+                    survey.doubts.of_operation(f, why, f"nemesis={name}")
+        if others:
+            self._assume(f"{words.listed(others)} as the nemesis", needed=True)
+
+    def write(self, drafts: IO[bytes], file: IO[bytes]) -> Lines:
+        """Write the JSON lines."""
+        columns = numbers, times, processes, types = array("q"), array("q"), array("q"), array("b")
+        for line in drafts:
+            ops: list[Op] = []
+            for draft in _DRAFTS.decode(line):
+                try:
+                    found = self._ops(self._survey.learnt.get(draft.at, draft))
+                except ValueError as error:
+                    raise Malformed(draft.at, str(error)) from None
+                for op in found:
+                    numbers.append(self._count if draft.index == UNSET else draft.index)
+                    times.append(UNSET if draft.time is None else op.time)
+                    processes.append(op.process if isinstance(op.process, int) else NEMESIS_CODE)
+                    types.append(TYPE_CODES[op.type])
+                ops += found
+                self._count += 1
+            file.write(_ENCODER.encode_lines(ops))
+        return Lines(*map(ints, columns[:3]), np.frombuffer(types, np.int8))
+
+    def _ops(self, draft: Draft) -> list[Op]:
+        """Return the entry, after the invocation that it implies; nothing if it is left out."""
+        ext, position, process = self._ext(draft), len(self.starts), self._process(draft)
+        time = draft.time or 0
+        if draft.time is None:
+            self._assume(NO_TIMES)
+        time = round(time * SECOND) if self._survey.in_seconds and time < SECONDS else int(time)
+        if process == NEMESIS:
+            value = [*draft.key, draft.value] if draft.key else draft.value
+            ops = [Op(position, time, process, INFO, draft.f, value, draft.error, draft.node, ext)]
+        elif (found := self._operation(draft)) is None:
+            return []
         else:
-            self.taken = len(raws)
-        self._entry += self.taken
-        self._next += len(block.ops)
-        return block
+            f, value = found
+            ops = [Op(position + self._alone, time, process, draft.type, f, value, draft.error, draft.node, ext)]
+            if self._alone:
+                value = None if f == READ and isinstance(value, dict) else value  # balances are results
+                ops.insert(0, ops[0].replace(index=position, type=INVOKE, value=value, error=None))
+            for op in ops if self._alone or draft.time is None else ():
+                if moment := draft.start if op.type == INVOKE else draft.end:
+                    self.moments[op.index] = moment
+        self.starts.extend([draft.at] * len(ops))
+        self.implied += b"\1\0"[-len(ops) :]
+        return ops
 
-    def _block_of_whole_ops(
-        self, raws: Sequence[PartialOp | FullOp], ends: Sequence[int] | Integers, at: int
-    ) -> Block | None:
-        """Return the block if no operation lacks a field and all are in order."""
-        is_unusual = self._alone or self._dialect.clients or self._dialect.in_seconds
-        if not raws or is_unusual or self._last >= self._next or set(map(type, raws)) != {FullOp}:
+    def _ext(self, draft: Draft) -> dict[str, Any] | None:
+        ext = {**(draft.ext or {}), FINAL: True} if draft.word and words.plain(draft.f) == "finalread" else draft.ext
+        if draft.index == UNSET:
+            return ext
+        if draft.index <= self._last:
+            raise ValueError(f"the index is {draft.index} where one above {self._last} should be")
+        if draft.index > self._last + 1 and self._last != UNSET:
+            self._assume(GAPS)
+        self._last = draft.index
+        return ext if draft.index == self._count else {**(ext or {}), "index": draft.index}
+
+    def _process(self, draft: Draft) -> int | str:
+        if draft.process is not None:
+            return self.clients.get(draft.process, NEMESIS) if isinstance(draft.process, str) else draft.process
+        if not self._alone and (draft.type == INVOKE) != (self._count % 2 == 0):
+            what = "a completion" if draft.type == INVOKE else "an invocation"
+            raise ValueError(f"without a process, invocations and completions alternate, so it should be {what}")
+        return self._count if self._alone else self._count // 2
+
+    def _operation(self, draft: Draft) -> tuple[str, Any] | None:
+        """Return the name and the value of a client's entry as the checkers know them; None to leave it out."""
+        survey, word, key, value = self._survey, draft.word, draft.key, draft.value
+        if not key and survey.has_pairs and word != "txn" and is_pair(value) and (word != "cas" or is_pair(value[1])):
+            key, value = value[:1], value[1]
+        elif not key and word == "delete" and survey.has_pairs and value is not None:
+            key = [value]
+        if word == SKIP or self._is_unknown(draft, value):
             return None
-        try:
-            block = make_block(raws, at, np.diff(ints(ends), prepend=0))
-        except (OverflowError, TypeError):
-            return None
-        if not is_in_order(block, self._next):
-            return None
-        self._last = raws[-1].index
-        self._dialect.highest = max(self._dialect.highest, int(block.process.max()))
-        return block
+        if word == "txn":
+            space = draft.space or draft.key
+            value = [[f, [*space, key], *rest] for f, key, *rest in value] if space and value else value
+            return draft.f if draft.f == READ or not words.operation_of(draft.f) else "txn", value
+        is_keyless = not key and "key" not in survey.given.fields and "namespace" not in survey.given.fields
+        key = [[*draft.space, *key]] if key and draft.space else key or draft.space or [""]
+        f, value = self._meaning(draft, value)
+        if self._of_lists and f in (READ, "append"):
+            return "txn", [["r" if f == READ else f, key[0], None if f == READ and draft.type != OK else value]]
+        f = {READ: "get", "write": "put"}.get(f, f) if self._of_strings else f
+        is_bare = is_keyless and not (self._of_strings and not survey.has_keys)
+        return f, value if is_bare or (word in words.IDS and not draft.key) else [key[0], value]
 
-    def _complete(
-        self, raws: Sequence[PartialOp | FullOp], ends: Sequence[int]
-    ) -> tuple[list[Op], list[int], list[int]]:
-        """Return the entries with all fields, the ends of their spans, and which of them have no time.
+    def _is_unknown(self, draft: Draft, value: Any) -> bool:
+        """Whether the entry belongs to a change that did not succeed, and whose value no entry has."""
+        if draft.word == "cas" and self._alone:
+            return draft.type == FAIL and not is_pair(value)
+        return draft.at in self._survey.blank
 
-        The first invalid entry ends them.
-        """
-        dialect, alone = self._dialect, self._alone
-        ops: list[Op] = []
-        spans: list[int] = []
-        untimed: list[int] = []
-        times = [raw.time for raw in raws]
-        has_fractions, unprocessed = float in set(map(type, times)), False
-        dialect.in_seconds |= has_fractions and max(times) < _SECONDS
-        begin = self.taken = 0
-        for raw, end in zip(raws, ends, strict=True):
-            try:
-                self._check_index(raw.index)
-                op = complete(raw, self._entry + self.taken, dialect)
-            except ValueError as error:
-                self.problem = str(error)
-                break
-            first = len(ops)
-            if alone and op.process != NEMESIS:
-                ops.append(placed(op, self._next + len(ops), implied=True))
-                spans.append(begin)
-            ops.append(placed(op, self._next + len(ops), implied=False) if alone else op)
-            spans.append(end)
-            if raw.time == UNSET:
-                untimed += range(first, len(ops))
-            if raw.ext and op.process != NEMESIS and (alone or type(raw) is not FullOp):
-                dialect.fields.note(ops[-1], has_time=raw.time != UNSET)
-            unprocessed |= raw.process is None and _process_in(raw, dialect) is None
-            self.taken += 1
-            begin = end
-        if untimed:
-            self._source.assume(NO_TIMES)
-        if has_fractions:
-            self._source.assume("times in seconds")
-        if unprocessed:
-            self._source.assume(NO_PROCESSES if alone else _ALTERNATING, needed=True)
-        return ops, spans, untimed
-
-    def _check_index(self, index: int) -> None:
-        """Check that the indices in the file increase."""
-        if index == UNSET:
-            return
-        if index <= self._last:
-            raise ValueError(f"the index is {index} where one above {self._last} should be")
-        if index > self._last + 1 and self._last != UNSET:
-            self._source.assume(GAPS)
-        self._last = index
+    def _meaning(self, draft: Draft, value: Any) -> tuple[str, Any]:
+        word = draft.word
+        if word in words.RETURNS and type(value) is str and value not in self._survey.written:
+            if words.is_nothing(value) and (value or not self._of_strings):
+                self._assume(f"{value!a} for an absent key")
+                return word, None
+        elif word == "delete" and "add" not in self._meant:
+            return "write", "" if self._of_strings else None
+        elif word == "increment" and (value is None or not self._alone):  # otherwise it may be the sum
+            return "add", 1 if value is None else value
+        elif word == "insert":
+            return "add" if list in self._survey.types else "write", value
+        elif word in ("acquire", "release") and type(value) is bool:
+            return word, None
+        return draft.f if word in (None, "delete", "increment") else word, value

@@ -5,33 +5,16 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 import msgspec
+import numpy as np
 
-from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.dialect import Dialect
-from quorumquake.harness.history.format import UNREADABLE, Block, Malformed
-from quorumquake.harness.history.importers.edn import (
-    END,
-    Closed,
-    EdnError,
-    Unfinished,
-    closes_collection,
-    read_value,
-    skip,
-)
+from quorumquake.harness.history.format import UNREADABLE, Malformed
+from quorumquake.harness.history.importers import edn
+from quorumquake.harness.history.importers.edn import END, Closed, EdnError, Unfinished, read_value, skip
 from quorumquake.harness.history.importers.edn_spelling import respell
-from quorumquake.harness.history.importers.entries import (
-    ALL_KEYS,
-    HALVES,
-    SOME_KEYS,
-    Assembler,
-    FullOp,
-    PartialOp,
-    complete,
-    parse_map,
-)
+from quorumquake.harness.history.importers.records import ENTRY, HALVES, Records
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
 
@@ -42,70 +25,50 @@ _NEXT: Final = re.compile(rb"\n[ \t\r\f\v,]*+(?:#jepsen[^\s{]*+)?\{")
 
 
 class Edn:
-    """Maps with ``:type``, ``:process``, ``:f``, ``:value`` and other keys, see ``entries``."""
+    """The ``Syntax`` of EDN: maps on separate lines, or in one list."""
 
     title = "Jepsen's EDN"
-    foreign = True
 
-    def __init__(self, dialect: Dialect | None = None) -> None:
-        self._dialect = dialect or Dialect()
-        self.dialect: Dialect | None = self._dialect
+    def records(self, source: Source, start: int = 0) -> Iterator[Records]:
+        """See ``Syntax``. An incomplete last record becomes a warning."""
+        reader = _Reader(source)
+        reader.at = start or reader.at
+        return reader.records()
 
-    def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
-        """See ``Format``."""
-        del time
-        return _Reader(source, start, first, self._dialect).blocks()
-
-    def op(self, text: bytes, index: int) -> Op:
-        """See ``Format``."""
-        return complete(parse_map(read_value(text)[0]), index, self._dialect)
+    def record(self, text: bytes) -> Any:
+        """See ``Syntax``."""
+        return read_value(text)[0]
 
     def lead(self, text: bytes) -> int:
-        """See ``Format``."""
+        """See ``Syntax``."""
         return skip(text)
 
-    def first_span(self, source: Source) -> int:
-        """Return the position of the first span."""
-        return _Reader(source, 0, 0, Dialect()).at
 
-    def read_first_block(self, source: Source) -> None:
-        """Let the source learn what is assumed for the first block."""
-        warnings = len(source.warnings)
-        with contextlib.suppress(Malformed):
-            next(_Reader(source, 0, 0, Dialect()).blocks(), None)
-        del source.warnings[warnings:]
-
-    def ends_at(self, source: Source, at: int) -> bool:
-        """Whether the history may end at this position, after which no entry follows. If so, add the warnings."""
-        reader = _Reader(source, 0, 0, Dialect())
-        reader.at = at
-        try:
-            return next(reader.blocks(), None) is None
-        except Malformed:
-            return False
+def first_span(source: Source) -> int:
+    """Return the position of the first span."""
+    return _Reader(source).at
 
 
 class _Reader:
-    """Reads the operations of a file."""
+    """Reads the records of a file."""
 
-    def __init__(self, source: Source, start: int, first: int, dialect: Dialect) -> None:
+    def __init__(self, source: Source) -> None:
         self._source = source
-        self.at = start  # the position of the next span
-        self._assembler = Assembler(source, first, dialect)
+        self.at = 0  # the position of the next span
         self._closing = b""  # the bracket that closes the list of all operations, if there is one
         self._done = False
         # The operations of the next block, and the ends of their spans relative to ``at``.
-        self._raws: list[PartialOp | FullOp] = []
+        self._raws: list[Any] = []
         self._ends: list[int] = []
         self._error: Malformed | None = None
         self._skip_bracket()
 
-    def blocks(self) -> Iterator[Block]:
+    def records(self) -> Iterator[Records]:
         size = _BLOCK
         while not self._done:
             text = self._source.read(self.at, self.at + size)
             final = len(text) < size
-            if len(text) > LINE_LIMIT and not closes_collection(text):
+            if len(text) > LINE_LIMIT and not edn.closes_collection(text):
                 raise self._too_long(text)
             self._parse(text, final=final)
             block = self._take_block(text)
@@ -134,16 +97,13 @@ class _Reader:
     def _parse(self, text: bytes, *, final: bool) -> None:
         """Parse the complete operations. If there is none, find out why."""
         pieces, ends = respell(text)
-        decoder = SOME_KEYS if b":ext" in text else ALL_KEYS  # ``Assembler`` looks into ext only if keys are missing
         at: int | None = 0
         for start, end, json in zip([0, *ends], ends, pieces, strict=False):
             if start != at:
                 continue  # after a problem, or because ``#_`` has joined two pieces
             try:
-                raw = decoder.decode(json)
-            except UNREADABLE as error:
-                if isinstance(error, msgspec.ValidationError):
-                    decoder = SOME_KEYS
+                raw = ENTRY.decode(json)
+            except UNREADABLE:
                 raw = _decode_any(json)
             if raw is None:
                 at = self._parse_tokens(text, start, final=final)
@@ -158,7 +118,7 @@ class _Reader:
         try:
             value, end = read_value(text, at)
             if not isinstance(value, Closed):
-                self._raws.append(parse_map(value))
+                self._raws.append(value)
                 self._ends.append(end)
                 return end
             if value is not END:
@@ -167,8 +127,6 @@ class _Reader:
                 self._finish(text, at)
         except EdnError as error:
             self._error = Malformed(self.at + error.at, str(error))
-        except ValueError as error:
-            self._error = Malformed(self.at + skip(text, at), str(error))
         except Unfinished:
             if final:
                 self._finish(text, at)
@@ -195,23 +153,20 @@ class _Reader:
             self._source.warnings.append(f"{self._source.name} ends before the closing bracket of its list")
         self._done = True
 
-    def _take_block(self, text: bytes) -> Block | None:
-        """Return a block of the parsed operations, up to the first that is invalid."""
+    def _take_block(self, text: bytes) -> Records | None:
+        """Return the parsed records, if there are any."""
+        if not self._raws:
+            return None
         if (rb"\ud" in text or rb"\uD" in text) and _HALF.search(text):
             self._source.assume(HALVES)
-        raws, ends = self._raws, self._ends
+        records = Records(self._raws, self.at, np.diff(self._ends, prepend=0))
+        self.at += self._ends[-1]
         self._raws, self._ends = [], []
-        block = self._assembler.assemble(raws, ends, self.at)
-        if self._assembler.problem:
-            begin = ends[self._assembler.taken - 1] if self._assembler.taken else 0
-            self._error = Malformed(self.at + skip(text, begin), self._assembler.problem)
-        if block is not None:
-            self.at += ends[self._assembler.taken - 1]
-        return block
+        return records
 
 
-def _decode_any(json: bytes) -> PartialOp | None:
-    """Return an operation with any keys; None if there is none. ``read_value`` then finds it, or the reason."""
-    with contextlib.suppress(msgspec.MsgspecError, ValueError):
-        return parse_map(msgspec.json.decode(json))
+def _decode_any(json: bytes) -> dict[str, Any] | None:
+    """Return a map with any keys; None if there is none. ``read_value`` then finds it, or the reason."""
+    with contextlib.suppress(*UNREADABLE):
+        return msgspec.json.decode(json, type=dict)
     return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 from collections.abc import Iterator, Sequence
@@ -11,74 +12,45 @@ import msgspec
 import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
-from quorumquake.harness.core.op import Op
-from quorumquake.harness.history.dialect import Dialect
-from quorumquake.harness.history.format import UNREADABLE, Block, JsonLines, Malformed, decode_lines, describe_error
+from quorumquake.harness.history.format import UNREADABLE, Malformed, decode_lines, describe_error
 from quorumquake.harness.history.importers.edn import without_halves
-from quorumquake.harness.history.importers.entries import (
-    ALL_KEYS,
-    HALVES,
-    SOME_KEYS,
-    Assembler,
-    FullOp,
-    PartialOp,
-    complete,
-    parse_map,
-)
+from quorumquake.harness.history.importers.records import ENTRY, HALVES, Entry, Records
 from quorumquake.harness.history.nesting import TOO_DEEP, find_values, is_too_deep
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source, too_long
 
 _BLOCK: Final = 1 << 20  # bytes to read at once
 _BETWEEN: Final = b" \t\r\n,"  # may stand between two operations
+_ANY: Final = msgspec.json.Decoder()
+_ENTRIES: Final = msgspec.json.Decoder(list[Entry])
 
-_LISTS: Final = (msgspec.json.Decoder(list[FullOp]), msgspec.json.Decoder(list[PartialOp]))
-
-_Parsed = tuple[Sequence[PartialOp | FullOp], Sequence[int] | Integers]  # entries, and the ends of their spans
+_Parsed = tuple[Sequence[Any], Sequence[int] | Integers]  # records, and the ends of their spans
 
 
-class JsonFile(JsonLines):
-    """JSON objects with the fields of ``Op``. ``entries`` says which may be missing."""
+class JsonFile:
+    """The ``Syntax`` of JSON."""
 
     title = "JSON"
 
-    def __init__(self, dialect: Dialect) -> None:
-        self.foreign = dialect.alone
-        self._dialect = dialect
-        self.dialect: Dialect | None = dialect
-
-    def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
-        """See ``Format``. An incomplete last operation becomes a warning."""
-        assembler = Assembler(source, first, self._dialect)
+    def records(self, source: Source, start: int = 0) -> Iterator[Records]:
+        """See ``Syntax``. An incomplete last record becomes a warning."""
         reader = _Reader(source, start)
         while (parsed := reader.next()) is not None:
-            raws, ends = parsed
-            at = reader.at
-            block = assembler.assemble(raws, ends, at)
-            if block is not None:
-                self.foreign |= assembler.foreign or block.time[0] < time or bool((np.diff(block.time) < 0).any())
-                time = int(block.time[-1])
-                yield block
-            if assembler.problem:
-                at += int(ends[assembler.taken - 1]) if assembler.taken else 0
-                raise Malformed(at + self.lead(source.read(at, at + _BLOCK)), assembler.problem)
-            reader.at += int(ends[-1])
+            yield Records(parsed[0], reader.at, np.diff(parsed[1], prepend=0))
+            reader.at += int(parsed[1][-1])
         if reader.problem is not None:
             raise reader.problem
 
-    def op(self, text: bytes, index: int) -> Op:
-        """See ``Format``."""
-        text = text[self.lead(text) :]
-        if not self.foreign:
-            return super().op(text, index)
+    def record(self, text: bytes) -> Any:
+        """See ``Syntax``."""
+        text = text[_lead(text) :]
         try:
-            raw = SOME_KEYS.decode(text)
+            return ENTRY.decode(text)
         except UNREADABLE:
-            raw = _parse(text, None)
-        return complete(raw, index, self._dialect)
+            return _parse(text, None)
 
     def lead(self, text: bytes) -> int:
-        """See ``Format``."""
+        """See ``Syntax``."""
         return _lead(text)
 
 
@@ -105,7 +77,7 @@ class _Reader:
         size = _BLOCK
         while True:
             text = self._source.read(self.at, self.at + size)
-            found = decode_lines(text[: text.rfind(b"\n") + 1], ALL_KEYS, SOME_KEYS) or self._parse_objects(text)
+            found = decode_lines(text[: text.rfind(b"\n") + 1], ENTRY, _ANY) or self._parse_objects(text)
             if found is not None or self.problem is not None:
                 return found
             if len(text) < size:
@@ -129,15 +101,10 @@ class _Reader:
             if self.problem is None and is_too_deep(text):
                 self.problem = Malformed(self.at + _lead(text), TOO_DEEP)
             return None
-        starts, ends = starts[: len(objects)], ends[: len(objects)]
-        array = b"[" + b",".join(objects) + b"]"
-        for decoder in _LISTS:
-            try:
-                return decoder.decode(array), ends
-            except UNREADABLE:
-                continue
-        raws: list[PartialOp | FullOp] = []
-        for each, start in zip(objects, starts, strict=True):
+        with contextlib.suppress(*UNREADABLE):
+            return _ENTRIES.decode(b"[" + b",".join(objects) + b"]"), ends[: len(objects)]
+        raws: list[Any] = []
+        for each, start in zip(objects, starts, strict=False):
             try:
                 raws.append(_parse(each, self._source))
             except ValueError as error:
@@ -176,19 +143,15 @@ def _reason(rest: bytes) -> str:
     return "not JSON: an operation is an object in braces"
 
 
-def _parse(text: bytes, source: Source | None) -> PartialOp:
-    """Parse an object that has other keys, or strings that are not Unicode.
-
-    Raises:
-        ValueError: it is not an operation.
-    """
+def _parse(text: bytes, source: Source | None) -> Any:
+    """Parse any object, also with strings that are not Unicode. Raise a ValueError if it is not JSON."""
     try:
         value = msgspec.json.decode(text)
     except UNREADABLE as error:
         value = _parse_halves(text, error)
         if source is not None:
             source.assume(HALVES)
-    return parse_map(value)
+    return value
 
 
 def _parse_halves(text: bytes, error: Exception) -> Any:

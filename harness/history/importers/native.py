@@ -13,12 +13,19 @@ import subprocess
 from collections.abc import Callable, Sequence
 from typing import Final, cast
 
+import numpy as np
+
 from quorumquake.harness.core.interfaces import RowEncoder
-from quorumquake.harness.history.columns import Chunk, receive_chunk
-from quorumquake.harness.history.format import Format, JsonLines
-from quorumquake.harness.history.importers.jepsen import Edn
+from quorumquake.harness.core.op import READ
+from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE, Chunk, receive_chunk
+from quorumquake.harness.history.format import Format
+from quorumquake.harness.history.importers.jepsen import Edn, first_span
+from quorumquake.harness.history.importers.json_file import JsonFile
 from quorumquake.harness.history.importers.native_build import reader_program
 from quorumquake.harness.history.importers.native_edn import QUESTION, EdnAnswers
+from quorumquake.harness.history.importers.records import Plain, Unusual, is_plain_name
+from quorumquake.harness.history.importers.words import ABSENT
+from quorumquake.harness.history.interning import FIRST_INTEGER
 from quorumquake.harness.history.source import Source
 
 _WORTHWHILE: Final = 4 << 20  # bytes; Python reads less before the program has started
@@ -26,8 +33,12 @@ _BLOCK: Final = 1 << 20  # bytes of the history in a chunk
 
 
 def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chunk] | None:
-    """Return all operations in chunks; None if Python must read them."""
-    if not _is_readable(form) or source.size < _WORTHWHILE or not _is_known(encoder):
+    """Return all operations in chunks; None if Python must read them. Raise ``Unusual`` if they are not plain."""
+    if (
+        (isinstance(form, Plain) and not isinstance(form.syntax, (Edn, JsonFile)))
+        or source.size < _WORTHWHILE
+        or not _is_known(encoder)
+    ):
         return None
     program = reader_program()
     if program is None:
@@ -35,15 +46,15 @@ def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chu
     has_mark = os.pread(source.fileno(), len(codecs.BOM_UTF8), 0) == codecs.BOM_UTF8
     command = [str(program), encoder.name, str(_BLOCK), str(len(codecs.BOM_UTF8) * has_mark)]
     try:
-        if isinstance(form, Edn):
+        if isinstance(form, Plain) and isinstance(form.syntax, Edn):
             return _read_edn(command, source, form, encoder)
         chunks = _run(command, source, encoder)
     except (OSError, ValueError):  # the program cannot run on this machine, or the file is unusual
         return None
-    return chunks if chunks[-1].header.end >= source.size else None
+    return chunks if chunks[-1].header.end >= source.size and _are_plain(chunks, source, form) else None
 
 
-def _read_edn(command: list[str], source: Source, form: Edn, encoder: RowEncoder) -> list[Chunk] | None:
+def _read_edn(command: list[str], source: Source, form: Plain, encoder: RowEncoder) -> list[Chunk] | None:
     answers = EdnAnswers(source, form)
     theirs, ours = os.pipe()
     with os.fdopen(theirs, "rb") as their_end, os.fdopen(ours, "wb") as our_end:
@@ -53,8 +64,8 @@ def _read_edn(command: list[str], source: Source, form: Edn, encoder: RowEncoder
             our_end.write(answers.answer(question))
             our_end.flush()
 
-        chunks = _run([*command, str(form.first_span(source)), str(theirs)], source, encoder, answer, [theirs])
-    return chunks if answers.finish(chunks) else None
+        chunks = _run([*command, str(first_span(source)), str(theirs)], source, encoder, answer, [theirs])
+    return chunks if _are_plain(chunks, source, form) and answers.finish(chunks) else None
 
 
 def _run(
@@ -88,10 +99,26 @@ def _run(
     return chunks
 
 
-def _is_readable(form: Format) -> bool:
-    if isinstance(form, Edn):
-        return form.dialect is not None and not form.dialect.alone
-    return isinstance(form, JsonLines) and not form.foreign
+def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:
+    """Do the rest of ``Plain.screen``: the program knows no words. Return False if Python must look at the values."""
+    if not isinstance(form, Plain) or form.is_literal:
+        return True
+    written, returned = set[int](), set[int]()  # the codes of texts
+    for header, columns in ((chunk.header, chunk.columns) for chunk in chunks):
+        f, types, is_client = columns["f"], columns["type"], columns["process"] >= 0
+        if not all(is_plain_name(header.f_names[code]) for code in np.flatnonzero(np.bincount(f[is_client])).tolist()):
+            raise Unusual
+        if READ not in header.f_names or "field.value" not in columns:
+            continue
+        values, is_read = columns["field.value"].astype(np.int64), is_client & (f == header.f_names.index(READ))
+        written.update(values[(values < FIRST_INTEGER) & ~is_read].tolist())
+        returned.update(values[(values < FIRST_INTEGER) & is_read].tolist())
+        ends = header.start + np.cumsum(columns["length"], dtype=np.int64)
+        for at in np.flatnonzero(is_read & (types != INVOKE_CODE) & (types != OK_CODE)).tolist():
+            span = source.read(int(ends[at]) - int(columns["length"][at]), int(ends[at]))
+            if ABSENT.search(span.decode("utf-8", "replace").lower()):
+                form.screen([form.op(span, 0)], {})
+    return returned <= written
 
 
 def _is_known(encoder: RowEncoder) -> bool:

@@ -18,12 +18,10 @@ from typing import Any, Final
 import numpy as np
 
 from quorumquake.harness.core.op import FAIL, INFO, Op, OpType
-from quorumquake.harness.history.dialect import Dialect
-from quorumquake.harness.history.format import Block, Malformed, make_block
+from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.importers.edn import END, Closed, EdnError, Unfinished, read_value
 from quorumquake.harness.history.importers.edn_columns import read_columns
-from quorumquake.harness.history.importers.entries import NO_TIMES, complete, parse_map
-from quorumquake.harness.history.other_fields import Moment
+from quorumquake.harness.history.importers.records import NO_TIMES, UNSET, Records, as_map, error_of
 from quorumquake.harness.history.source import Source
 
 _LEVEL: Final = rb"(?:[^\t\n]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\s"
@@ -35,23 +33,20 @@ _LINES: Final = re.compile(_IN_LINES.replace(rb"\s", rb"[^\S\n]") + rb"|.*\n|.+"
 _MESSAGE: Final = re.compile(_LEVEL + rb"(?!.*\t:)", re.DOTALL)
 _STAMP: Final = re.compile(rb"(?:[A-Z]+ +\[)?(\d{4})-(\d\d)-(\d\d)[ T](\d\d):(\d\d):(\d\d)[,.](\d{3})")
 _MISSHAPEN: Final = "not a line of Jepsen's log: PROCESS, :type, :f and a value, separated by tabs"
-_NUMBER: Final = re.compile(rb"0|[1-9]\d{0,5}")  # ``Dialect`` gives higher ones to clients with names
+_NUMBER: Final = re.compile(rb"0|[1-9]\d{0,17}")
 _WORD: Final = re.compile(rb"\t:([\w-]+)\s*")
 
 
 class TextLog:
-    """The text that Jepsen prints.
+    """The ``Syntax`` of the text that Jepsen prints.
 
     ``nil`` is the value of a read without an answer, and ``[a b]`` that of a compare-and-set from a to b. In the oldest
     logs an ``:info`` has the error ``:timed-out`` instead of a value.
     """
 
     title = "Jepsen's text log"
-    foreign = True
 
-    def __init__(self, dialect: Dialect) -> None:
-        self._dialect = dialect
-        self.dialect: Dialect | None = dialect
+    def __init__(self) -> None:
         self._may_continue = False  # the next line may continue an error or a message
 
     @staticmethod
@@ -60,19 +55,19 @@ class TextLog:
         first = sample.lstrip().partition(b"\n")[0]
         return _ENTRY.match(first) is not None or _MESSAGE.match(first) is not None
 
-    def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
-        """See ``Format``. An incomplete last line becomes a warning."""
-        del time
+    def records(self, source: Source, start: int = 0) -> Iterator[Records]:
+        """See ``Syntax``. An incomplete last line becomes a warning."""
         source.assume(NO_TIMES)
+        self._may_continue = False
         end = start  # of the last span
         for text in source.line_blocks(start):
-            lines = _Lines(text, first)
+            lines = _Lines(text)
             count, problem = self._read_unusual(lines, source)
             kept = [at for at in range(count) if at not in lines.skipped] if lines.skipped else range(count)
-            if ops := self._place(lines, kept):
+            if kept:
                 ends = start + lines.borders[1:][kept if lines.skipped else slice(count)]
-                yield make_block(ops, end, np.diff(ends, prepend=end))
-                first, end = first + len(ops), int(ends[-1])
+                yield Records(_with_stamps(lines, kept), end, np.diff(ends, prepend=end))
+                end = int(ends[-1])
             if problem is not None and lines.line(count).endswith(b"\n"):
                 raise Malformed(start + int(lines.borders[count]), problem)
             if problem is not None:
@@ -83,7 +78,6 @@ class TextLog:
         """Read the unusual lines one by one. Return the number of lines before the first problem, and the problem."""
         for before, at in itertools.pairwise([-1, *lines.unusual, len(lines.ops)]):
             if before + 1 < at:  # there are usual lines between them
-                self._dialect.numbered(max(lines.processes[before + 1 : at]))
                 self._may_continue = bool(lines.rests[at - 1]) and lines.ops[at - 1].type in (FAIL, INFO)
             if at == len(lines.ops):
                 break
@@ -92,20 +86,10 @@ class TextLog:
                 if self._is_other(line, source):
                     lines.skipped.add(at)
                 else:
-                    lines.ops[at] = self.op(line, lines.first + at - len(lines.skipped))
+                    lines.ops[at] = self.record(line)
             except ValueError as error:
                 return at, str(error)
         return len(lines.ops), None
-
-    def _place(self, lines: _Lines, kept: Sequence[int]) -> list[Op]:
-        """Return the operations in these lines with their indices, and note the times of the log."""
-        ops = [lines.ops[at] for at in kept]
-        for index, op in enumerate(ops if lines.skipped else (), lines.first):
-            op.index = index
-        for at in itertools.compress(kept, map(lines.loggers.__getitem__, kept)):
-            if stamp := _STAMP.match(lines.loggers[at]):
-                self._dialect.fields.moments[lines.ops[at].index] = _moment(stamp.groups())
-        return ops
 
     def _is_other(self, line: bytes, source: Source) -> bool:
         """Whether the line is no operation: it is blank, another message, or continues the text before it."""
@@ -122,12 +106,8 @@ class TextLog:
             self._may_continue = True
         return self._may_continue
 
-    def op(self, text: bytes, index: int) -> Op:
-        """See ``Format``.
-
-        Raises:
-            ValueError: the line is not an operation.
-        """
+    def record(self, text: bytes) -> dict[str, Any]:
+        """See ``Syntax``. Raise a ValueError if the line is not an operation."""
         match = _ENTRY.match(text, self.lead(text))
         if match is None:
             raise ValueError(_MISSHAPEN)
@@ -139,10 +119,10 @@ class TextLog:
             fields |= {"value": _only_value(value), "error": _error(error)}
         else:
             fields["error" if entry_type == INFO and value.startswith(b":") else "value"] = _only_value(value)
-        return complete(parse_map(fields), index, self._dialect)
+        return fields
 
     def lead(self, text: bytes) -> int:
-        """See ``Format``. The operation is in the last line of its span."""
+        """See ``Syntax``. The operation is in the last line of its span."""
         return text.rstrip().rfind(b"\n") + 1
 
 
@@ -150,18 +130,16 @@ class _Lines:
     """Many lines, of which the usual ones are read together: their client has a number, and JSON can spell their value.
 
     Attributes:
-        first: the index of the first operation.
         borders: where the lines begin, and where the last one ends.
         loggers: for each line what stands before its operation.
         rests: what stands behind its value.
-        processes: its process, if it is usual.
         ops: its operation, if it is usual.
         unusual: the other lines, which have a placeholder in ``ops``.
         skipped: those that have turned out to be no operations.
     """
 
-    def __init__(self, text: bytes, first: int) -> None:
-        self._text, self.first = text, first
+    def __init__(self, text: bytes) -> None:
+        self._text = text
         ends = np.flatnonzero(np.frombuffer(text, np.uint8, len(text) - 1) == ord("\n")) + 1
         self.borders = np.concatenate([[0], ends, [len(text)]])
         found = _LINES.findall(text)
@@ -171,18 +149,17 @@ class _Lines:
         decoded = read_columns([column for column in dict.fromkeys(columns) if column and column[0] != ord(":")])
         values = list(map(decoded.get, columns, itertools.repeat(END)))
         parts = list(map(known.__getitem__, heads))
-        self.processes, types, names = (list(map(itemgetter(at), parts)) for at in range(3))
+        processes, types, names = (list(map(itemgetter(at), parts)) for at in range(3))
         unusual = {at for at, value in enumerate(values) if value is END}
-        unusual.update(itertools.compress(itertools.count(), map((-1).__eq__, self.processes)))
+        unusual.update(itertools.compress(itertools.count(), map((-1).__eq__, processes)))
         errors: list[Any] = [None] * len(found)
         for at in itertools.compress(itertools.count(), self.rests):
             if parts[at][3] and at not in unusual:
                 errors[at] = _usual_error(self.rests[at])
             else:
                 unusual.add(at)
-        self.ops = list(
-            map(Op, itertools.count(first), itertools.repeat(0), self.processes, types, names, values, errors)
-        )
+        unset = itertools.repeat(UNSET)
+        self.ops: list[Any] = list(map(Op, unset, unset, processes, types, names, values, errors))
         self.unusual, self.skipped = sorted(unusual), set[int]()
 
     def line(self, at: int) -> bytes:
@@ -203,13 +180,16 @@ def _usual_error(text: bytes) -> str | list[Any] | None:
     """Return the error behind a value as ``Op`` has it."""
     if word := _WORD.fullmatch(text):
         return word[1].decode()
-    error = _error(text.strip()) if text.strip() else None
-    return error if error is None or isinstance(error, (str, list)) else [error]
+    return error_of(_error(text.strip())) if text.strip() else None
 
 
-@functools.lru_cache(maxsize=1)  # lines of one millisecond share it
-def _moment(stamp: tuple[bytes, ...]) -> Moment:
-    return Moment("log", int(b"".join(stamp)))
+def _with_stamps(lines: _Lines, kept: Sequence[int]) -> list[Any]:
+    """Return the records in these lines. The time of a log is a field like any other."""
+    records = lines.ops
+    for at in itertools.compress(kept, map(lines.loggers.__getitem__, kept)):
+        if stamp := _STAMP.match(lines.loggers[at]):
+            records[at] = {**as_map(records[at]), "timestamp": int(b"".join(stamp.groups()))}
+    return [records[at] for at in kept]
 
 
 def _split(text: bytes, *, tabs: bool, may_fail: bool) -> tuple[bytes, bytes]:

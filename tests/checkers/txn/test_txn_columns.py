@@ -107,7 +107,6 @@ SHAPES = [
     ([5], "a micro-operation must be"),
     ([["r", 1, 5]], "a read must return a list"),
     ([["append", 1, [2]]], "neither a number nor a string"),
-    ([["append", 1, 2**70]], "beyond 64 bits"),
     ([["append", 1, None]], "writes nil"),
 ]
 

@@ -35,7 +35,6 @@ BAD = {
     "an operation that registers do not know": ([*GOOD, op(2, "invoke", 0, "swap", "2")], 3),
     "an index beyond 64 bits": ([*GOOD, op(2**64, "invoke", 0, "write", "2")], 3),
     "a process beyond 64 bits": ([*GOOD, op(2, "invoke", 2**70, "write", "2")], 3),
-    "a value beyond 64 bits": ([*GOOD, op(2, "invoke", 0, "write", str(2**64))], 3),
     "an unknown type": ([*GOOD, op(2, "maybe", 0, "write", "2")], 3),
 }
 

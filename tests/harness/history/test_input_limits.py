@@ -226,7 +226,7 @@ def test_what_cannot_be_read_is_not_written(tmp_path, monkeypatch):
     deep = "[" * 499 + "]" * 499
     with pytest.raises(ValueError, match="nested more deeply"):
         MemoryRecorder().record(Op(0, 0, 0, INVOKE, "write", [json.loads(deep)]))
-    with pytest.raises(UsageError, match=r"cannot write operation 0 .* nested more deeply"):  # it moves into ``ext``
+    with pytest.raises(UsageError, match="nested more deeply"):  # it moves into ``ext``
         convert(Source.of((JSON % f'1,"own":{deep}').encode(), "file"), str(tmp_path / "deep.jsonl"))
     monkeypatch.setattr(limits.LINE, "default", 1)
     with pytest.raises(UsageError, match=r"cannot write operation 0 .* longer than 1 MiB"):

@@ -1,10 +1,11 @@
 package main
 
-// call is the transaction that a process has invoked.
+// call is the transaction or the change of a register that a process has invoked.
 type call struct {
 	process int64
 	isOpen  bool
 	asked   []microOp
+	written register
 }
 
 // calls finds the open call of a process. Nearly all are in a table, which is faster than a map.

@@ -57,7 +57,7 @@ func (r *ednReader) readUsual(s *scanner) {
 	}
 }
 
-// add checks the entry as Assembler in harness/history/importers/entries.py does, and keeps it.
+// add checks the entry as Plain in harness/history/importers/records.py does, and keeps it.
 func (r *ednReader) add(length int) {
 	e := &r.entry
 	isClient := e.process != nemesis

@@ -4,6 +4,8 @@ package main
 type registers struct {
 	*names
 	shape, keptShape shape // with and without the entry that is being read
+	calls            calls // the open writes and compare-and-sets
+	call             *call // the one that the entry opens or closes
 }
 
 // shape says whether operations have a key.
@@ -18,7 +20,9 @@ const (
 // register is the key, the value and the expected value of an operation.
 type register struct{ key, value, old token }
 
-func newRegisters() *registers { return &registers{names: newNames()} }
+func newRegisters() *registers {
+	return &registers{names: newNames(), calls: calls{others: map[int64]*call{}}}
+}
 
 func (r *registers) about() about {
 	return about{name: "register", version: 1, ofEntries: []string{"key", "value", "old"}}
@@ -30,22 +34,44 @@ func (r *registers) add(e *entry, value *scanner, to *chunk) {
 	switch {
 	case e.isRegular() && !isRead && !isCAS && e.f.name != "write":
 		refuse()
-	case e.isRegular() && (e.kind == invoke || e.kind == ok && isRead):
-		found = r.read(isCAS, value)
+	case e.isRegular() && !isRead:
+		found = r.change(e, isCAS, value)
+	case e.isRegular() && (e.kind == invoke || e.kind == ok):
+		found = r.read(false, value)
 	default:
 		value.skip()
 	}
 	to.fields = append(to.fields, r.code(found.key), r.code(found.value), r.code(found.old))
 }
 
+// change reads an entry of a write or a compare-and-set. Python reads a completion that says more than its invocation.
+func (r *registers) change(e *entry, isCAS bool, value *scanner) register {
+	r.call = r.calls.find(e.process)
+	if (r.call == nil) != (e.kind == invoke) {
+		refuse()
+	}
+	if e.kind == invoke {
+		r.call = r.calls.prepare(e.process)
+		r.call.written = r.read(isCAS, value)
+		return r.call.written
+	}
+	if !value.null() && r.read(isCAS, value) != r.call.written {
+		refuse()
+	}
+	return register{null, null, null}
+}
+
 func (r *registers) keep() {
 	r.names.keep()
-	r.keptShape = r.shape
+	if r.call != nil {
+		r.calls.toggle(r.call)
+	}
+	r.keptShape, r.call = r.shape, nil
 }
 
 func (r *registers) undo() {
 	r.names.undo()
-	r.shape = r.keptShape
+	r.shape, r.call = r.keptShape, nil
 }
 
 // read reads VALUE, or [OLD, VALUE] of a cas; or a list of the key and one of them.

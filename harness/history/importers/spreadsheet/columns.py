@@ -6,62 +6,13 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from quorumquake.harness.core.errors import UsageError, similar_name, unknown_name
+from quorumquake.harness.core.errors import UsageError, similar_name
 from quorumquake.harness.core.op import INVOKE
-from quorumquake.harness.history.importers.spreadsheet.words import INCREMENTS, RETURNS, is_operation, is_outcome, plain
+from quorumquake.harness.history.importers.names import ROLES, Given, meanings, unit_in
+from quorumquake.harness.history.importers.words import RETURNS, is_outcome, operation_of, plain
 
-# The usual names of each column, without spaces and punctuation. The first one is what ``--columns`` calls it.
-_NAMES: Final = {
-    "process": "process proc processid pid client clientid clientname worker workerid workername thread threadid "
-    "threadname tid session sessionid connection conn actor goroutine",
-    "operation": "operation op f function func action command cmd method verb optype operationtype operationname",
-    "key": "key k register object obj item keyname",
-    "namespace": "namespace table tablename keyspace tenant",
-    "transaction": "transaction transactionid txn txnid tx txid trx trxid xid",
-    "value": "value val v argument arg args input newvalue new written element payload data",
-    "output": "output out returnvalue returnedvalue readvalue valueread observed balances",
-    "expected": "expected expect old oldvalue expectedvalue compare previous",
-    "outcome": "outcome status state ok success succeeded successful code resultcode responsecode statuscode "
-    "httpstatus httpcode",
-    "error": "error err errormessage errormsg exception",
-    "start": "start started begin began beginning invoke invoked invocation issued sent called t0",
-    "end": "end ended finish stop stopped completion t1",
-    "duration": "duration latency elapsed took taken rtt runtime",
-    "from": "fromaccount source sender",
-    "to": "toaccount target receiver",
-    "amount": "amount delta",
-    "date": "",
-    "node": "node server host replica region",
-}
-ROLES: Final = tuple(_NAMES)
-_ROLE_OF: Final = {name: role for role, names in _NAMES.items() for name in names.split()}
-# Names with several meanings. A column gets the first one that no other column has, and that its cells allow.
-_EITHER: Final = {
-    **dict.fromkeys(("type", "event"), ("operation", "outcome")),
-    **dict.fromkeys(("request", "call"), ("operation", "start")),
-    **dict.fromkeys(("response", "return", "returned", "ret"), ("end", "outcome", "output")),
-    **dict.fromkeys(("done", "complete", "completed", "finished"), ("end", "outcome")),
-    "result": ("outcome", "output"),
-    "responsetime": ("end", "duration"),
-    "from": ("from", "start"),
-    "to": ("to", "end"),
-    **dict.fromkeys(("time", "timestamp", "ts", "date", "datetime", "at", "when"), ("start", "end")),
-}
-# What ``--columns`` takes besides names of columns.
-SETTINGS: Final = {"order": ("times", "rows"), "missing": ("absent", "fail"), "unclear": ("info", "ok"),
-                   "values": ("numbers", "text"), "writes": ("plain", "cas"), "commit": ("later", "last-row"),
-                   "sums": ("ignored",)}  # fmt: skip
-_UNITS: Final = {
-    "s": "s sec secs second seconds",
-    "ms": "ms msec msecs milli millis millisecond milliseconds",
-    "us": "us µs μs usec micro micros microsecond microseconds",
-    "ns": "ns nsec nano nanos nanosecond nanoseconds",
-}
-UNIT_OF: Final = {name: unit for unit, names in _UNITS.items() for name in names.split()}
-_OF_TIMES: Final = {"t", "time", "timestamp", "ts", "at", "date", "datetime", "utc", "epoch", "unix", "in", "since"}
-_WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-zµμ]+|\d+")
 _TIME_OF_DAY: Final = re.compile(r"\d{1,2}:\d")
-_TIME: Final = re.compile(r"[\d+-][\w\d:.,'+ /-]*\d\s*\w{0,3}|\d")
+_TIME: Final = re.compile(r"[\d+-][\w\d:.,'+= /-]*\d\s*\w{0,4}|\d")
 _MOST: Final = 64  # columns that are read; first those whose names have a meaning
 _CLOCK: Final = frozenset(("start", "end", "duration"))
 
@@ -95,34 +46,18 @@ class CellError(TableError):
         self.column, self.at = column, at
 
 
-def meanings(name: str) -> tuple[str, ...]:
-    """Return what a column with this name may mean; empty if the name is not known."""
-    words = [word.lower() for word in _WORD.findall(name)]
-    without_unit = [word for word in words if word not in UNIT_OF]
-    for kept in (words, [word for word in without_unit if word not in _OF_TIMES], without_unit):
-        if (joined := "".join(kept)) in _ROLE_OF or joined in _EITHER:
-            return _EITHER.get(joined) or (_ROLE_OF[joined],)
-    return ()
-
-
-def _unit(name: str) -> str:
-    """Return the unit that a name states, as in ``start_ms`` or ``Start (ms)``."""
-    words = [word.lower() for word in _WORD.findall(name)]
-    return next((UNIT_OF[word] for word in reversed(words[1:]) if word in UNIT_OF), "")
-
-
 def assign(
-    header: Sequence[str], cells: Callable[[int], Sequence[str]], given: Mapping[str, str]
+    header: Sequence[str], cells: Callable[[int], Sequence[str]], given: Given
 ) -> tuple[dict[str, Column], list[Column]]:
-    """Return the columns by meaning, and those without one. ``given`` is from ``--columns``."""
-    folded, named = [name.casefold() for name in header], {name.casefold() for name in given.values()}
-    places = [at for at, name in enumerate(header) if name]
+    """Return the columns by meaning, and those without one."""
+    folded, named = [name.casefold() for name in header], {name.casefold() for name, _ in given.fields.values()}
+    places = [at for at, name in enumerate(header) if name and name not in given.ignored]
     places.sort(key=lambda at: (not {folded[at], f"#{at + 1}"} & named, not meanings(header[at])))
     numbered = {}
     for at in sorted(places[:_MOST]):
         name, number = header[at], f"#{at + 1}"
         is_plain = name.isprintable() and "=" not in name and folded.count(folded[at]) == 1
-        numbered[number] = Column(name, name if is_plain else number, cells(at), _unit(name))
+        numbered[number] = Column(name, name if is_plain else number, cells(at), unit_in(name))
     columns = list(numbered.values())
     if both := [each for each in columns if {"operation", "outcome"} & {*meanings(each.name)} and INVOKE in each.cells]:
         needs = "a spreadsheet needs one row for each operation, with its start and end: save it as JSON lines"
@@ -155,28 +90,26 @@ def _left(columns: Sequence[Column], found: Mapping[str, Column]) -> list[Column
     return [column for column in columns if all(column.label != taken.label for taken in found.values())]
 
 
-def _chosen(numbered: Mapping[str, Column], given: Mapping[str, str]) -> dict[str, Column | None]:
+def _chosen(numbered: Mapping[str, Column], given: Given) -> dict[str, Column | None]:
     """Return the columns that the user names. None says that the table has no such column."""
     by_name = {**numbered, **{column.name.casefold(): column for column in reversed(list(numbered.values()))}}
     chosen: dict[str, Column | None] = {}
-    for meaning, name in (pair for pair in given.items() if pair[0] not in SETTINGS):
-        role = meaning if meaning in ROLES else _ROLE_OF.get(plain(meaning)) or next(iter(meanings(meaning)), "")
-        if not role:
-            raise unknown_name("column in --columns", meaning, [*ROLES, *SETTINGS])
-        column = by_name.get(name.strip().casefold())
+    for role, (name, unit) in given.fields.items():
+        column = by_name.get(name.casefold())
         if column is None and name:
             near = similar_name(name.casefold(), by_name)
             hint = f"did you mean {by_name[near].name!r}?" if near else f"there are {_list([*numbered.values()])}"
-            raise UsageError(f"--columns {meaning}={name}: there is no column {name!r}; {hint}")
-        chosen[role] = column and column._replace(unit=_unit(meaning) or column.unit)
+            raise UsageError(f"--columns {role}={name}: there is no column {name!r}; {hint}")
+        chosen["start" if role == "time" else role] = column and column._replace(unit=unit or column.unit)
     return chosen
 
 
-def as_option(found: Mapping[str, Column], given: Mapping[str, str]) -> str:
+def as_option(found: Mapping[str, Column], given: Given) -> str:
     """Return the value of ``--columns`` that reads the table in the same way."""
     units = {role: f"_{column.unit}" for role, column in found.items() if column.unit and role in _CLOCK}
     pairs = [f"{role}{units.get(role, '')}={found[role].label}" for role in ROLES if role in found]
-    return ",".join([*pairs, *(f"{key}={name}" for key, name in given.items() if key in SETTINGS or not name)])
+    others = [f"{key}={name}" for key, name in given.columns.items() if not name or not (meanings(key) or key in ROLES)]
+    return ",".join([*pairs, *others])
 
 
 def _list(columns: Sequence[Column]) -> str:
@@ -187,15 +120,15 @@ def _is_used(role: str, found: Mapping[str, Column]) -> bool:
     """Whether an operation of the table has a use for such a column."""
     if role not in ("from", "to", "amount") or "operation" not in found:
         return role != "node" and (role != "duration" or not {"start", "end"} <= found.keys())
-    names = set(map(plain, set(found["operation"].cells)))
-    return "transfer" in names or (role == "amount" and ("value" not in found or bool(names & {"add", *INCREMENTS})))
+    names = set(map(operation_of, set(found["operation"].cells)))
+    return "transfer" in names or (role == "amount" and ("value" not in found or bool(names & {"add", "increment"})))
 
 
 def _allows(role: str, column: Column, found: Mapping[str, Column]) -> bool:
     """Whether the cells of a column allow this meaning."""
     texts = {text for text in column.cells[:1000] if text}
     if role == "operation":
-        return any(map(is_operation, texts)) and not all(map(is_outcome, texts))
+        return any(map(operation_of, texts)) and not all(map(is_outcome, texts))
     if role == "outcome":
         only_outcomes = bool(texts) and all(map(is_outcome, filter(None, set(column.cells))))
         return only_outcomes and ("output" not in meanings(column.name) or not has_results(column, found))
@@ -214,7 +147,7 @@ def has_results(column: Column, found: Mapping[str, Column]) -> bool:
     names = found["operation"].cells if "operation" in found else ()
     if not any(column.cells):
         return False
-    returning = {name for name in set(names) if plain(name) in RETURNS}
+    returning = {name for name in set(names) if operation_of(name) in RETURNS}
     reads = [at for at, name in enumerate(names) if name in returning]
     texts = {column.cells[at] for at in reads} - {""}
     if not all(map(is_outcome, texts)):

@@ -24,6 +24,7 @@ from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, Mo
 
 _HOUR: Final = 3600 * SECOND
 _DAY: Final = 24 * _HOUR
+_EPOCH: Final = dt.date(1970, 1, 1).toordinal()
 _MONTHS: Final = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"]
 _NAMED_DATE: Final = re.compile(
     r"(?:[A-Za-z]{3,9},?\s+)?(?:(?P<d>\d{1,2})[\s./-]*(?P<m>[A-Za-z]{3,9})\.?|(?P<m2>[A-Za-z]{3,9})\.?\s+(?P<d2>\d{1,2})),?"
@@ -33,6 +34,7 @@ _DATE: Final = re.compile(r"(\d{1,4})([-/.])(\d{1,2})\2(\d{1,4})|(\d{4})(\d\d)(\
 _CLOCK: Final = re.compile(
     r"(?P<h>\d{1,2}):?(?P<m>\d\d)(?::?(?P<s>\d\d)(?:[.,:](?P<fraction>\d+))?)?(?:\s*(?P<half>[AaPp])\.?[Mm]\.?)?"
     r"\s*(?P<zone>[A-Z]{1,5}|(?:UTC|GMT)?[+-]\d\d(?::?\d\d)?)?(?:\s*\[(?P<place>[\w/]+)\])?"
+    r"(?:(?<=[+-]\d{4}) (?:[A-Z]{1,5}|[+-]\d{2,4})(?: m=[+-][\d.]+)?| \([\w ]+\))?"  # what Go and JavaScript add
 )
 _MINUTES: Final = re.compile(r"\d{1,2}:\d\d[.,]\d+")  # what Excel shows instead of a time
 _ORDERS: Final = {"year, month, day": (0, 1, 2), "day, month, year": (2, 1, 0), "month, day, year": (2, 0, 1)}
@@ -109,6 +111,15 @@ def _parse(text: str) -> _Parsed | None:
     return _Parsed(
         date, time, step, clock["zone"] or clock["place"] or "", period, tuple(at - len(text) for at in digits)
     )
+
+
+def instant_of(text: str) -> tuple[str, int] | None:
+    """Return ``zoned`` or ``local``, and the nanoseconds since 1970 of a time whose date begins with the year."""
+    time = _parse(text.strip()) if len(text) < 100 else None
+    if time is None or time.date is None or len(time.date[0]) != 4 or (offset := _offset(time.zone)) is None:
+        return None
+    days = _day(time.date, (0, 1, 2)) - _EPOCH
+    return None if days < 0 else ("zoned" if time.zone else "local", (days * _DAY + time.clock - offset) // 1000)
 
 
 def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[Moments]:

@@ -9,13 +9,13 @@ from typing import Any, BinaryIO, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from quorumquake.harness.core.arrays import Codes, Longs
+from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import INVOKE_CODE, TYPE_CODES, TYPES
 from quorumquake.harness.history.importers.spreadsheet.alike import AT_ONCE, Objects
 from quorumquake.harness.history.importers.spreadsheet.columns import TableError
-from quorumquake.harness.history.importers.spreadsheet.moments import Times
 from quorumquake.harness.history.importers.spreadsheet.order import Spans
+from quorumquake.harness.history.importers.translation import Lines
 
 _NO_JSON: Final = (TypeError, ValueError, OverflowError, RecursionError)
 _ENCODER: Final = msgspec.json.Encoder()
@@ -36,15 +36,6 @@ class Entries(NamedTuple):
     def empty(rows: Longs) -> Entries:
         """Return the operations of these rows, with None for everything else."""
         return Entries(rows, *(np.empty(len(rows), object) for _ in Entries._fields[1:]))
-
-
-class Lines(NamedTuple):
-    """What is known about each line without reading it."""
-
-    row: Longs
-    time: Times  # nanoseconds
-    process: Longs
-    type: Codes
 
 
 class _Ext(msgspec.Struct, gc=False):
@@ -73,7 +64,7 @@ def write_events(file: BinaryIO, entries: Entries, spans: Spans, events: Longs) 
     names = np.array(TYPES, object)
     for first in range(0, len(events), AT_ONCE):
         part = slice(first, first + AT_ONCE)
-        rows, own = lines.row[part].tolist(), events[part]
+        rows, own = lines.number[part].tolist(), events[part]
         columns = (
             times[part],
             lines.process[part],

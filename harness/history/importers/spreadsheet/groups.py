@@ -16,9 +16,10 @@ from quorumquake.harness.history.importers.spreadsheet.columns import CellError
 from quorumquake.harness.history.importers.spreadsheet.events import Entries, packed
 from quorumquake.harness.history.importers.spreadsheet.moments import Times
 from quorumquake.harness.history.importers.spreadsheet.order import Spans
-from quorumquake.harness.history.importers.spreadsheet.sheet import Doubt, Sheet
+from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
 from quorumquake.harness.history.importers.spreadsheet.values import TRANSACTION, are_transactions
-from quorumquake.harness.history.importers.spreadsheet.words import BOUNDS
+from quorumquake.harness.history.importers.translation import Doubt
+from quorumquake.harness.history.importers.words import BOUNDS
 
 # What the outcome of a transaction depends on. Each row is one of these; "write" stands for all other operations.
 _STEPS: Final = tuple((f, outcome) for f in ("write", "read", *sorted(BOUNDS)) for outcome in (OK, FAIL, INFO))
@@ -40,7 +41,7 @@ def join_transactions(sheet: Sheet, entries: Entries, spans: Spans, step: int) -
         return entries, spans
     has_commits = bool((entries.f == "commit").any())
     question = "a transaction without a row for its commit may end after its last row"
-    ends_later = not has_commits and sheet.choose("commit", question) == "later"
+    ends_later = not has_commits and sheet.doubts.choose("commit", question) == "later"
     first = rows[starts]
     last = rows[_first_maxima(spans.after[rows], starts)]
     outcomes = _outcomes(entries, rows, starts, (has_name[first] & has_commits).tolist())

@@ -10,15 +10,14 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
-from quorumquake.harness.history.importers.spreadsheet import words
+from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.spreadsheet.alike import Objects, first_alike, firsts
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Column
 from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
-from quorumquake.harness.history.importers.spreadsheet.words import CAS, DELETES, is_missing, outcome_of, plain
+from quorumquake.harness.history.importers.words import is_missing, outcome_of, plain
 
-_NO_ERROR: Final = words.NULLS | {"", "0", "no", "false", "-", "ok"}
 _BETWEEN: Final = re.compile(r"""[][(),;|/\s"']+|->|=>|→""")
-_COUNTING: Final = words.INCREMENTS | {"add"}
+_COUNTING: Final = frozenset(("increment", "add"))
 
 
 class Outcomes:
@@ -48,7 +47,7 @@ class Outcomes:
         sheet = self._sheet
         written = self._of_changes(sheet["value"])
         written |= self._of_changes(sheet["expected"])
-        changes = [text for text, name in zip(sheet["value"].cells, sheet.names, strict=True) if name in CAS]
+        changes = [text for text, name in zip(sheet["value"].cells, sheet.names, strict=True) if name == "cas"]
         written.update(_BETWEEN.split(" ".join(changes)))
         return written
 
@@ -64,13 +63,17 @@ class Outcomes:
         if "outcome" not in sheet and "error" not in sheet:
             sheet.assume("ok for each operation with an end")
         unusual = [text for text in stated if text not in ("0", "1") and not outcome_of(text)]
-        if unusual and "outcome" in sheet:
-            sheet.assume(f"unknown outcome for {words.listed(unusual)}", needed=True)
+        if "outcome" not in sheet:  # a read that is left out may have found its key absent
+            errors = (sheet["error"].cells[at] for at in decided if sheet.names[at] == "read" and found[at] == INFO)
+            unusual = [text for text in dict.fromkeys(errors) if text and not outcome_of(text)]
+        if unusual:
+            texts = words.listed(repr(text) if text else "empty cells" for text in unusual)
+            sheet.assume(f"unknown outcome for {texts}", needed=True)
         if self._absent:
             sheet.assume("a key that is not found is absent")
         for at, column in list(self._unclear.items())[:1]:
             cell = f"{column.cells[at]!r:.60} in row {sheet.rows[at]}, column {column.name!r}"
-            if sheet.choose("unclear", f"{cell}, may mean that the operation did not succeed") == INFO:
+            if sheet.doubts.choose("unclear", f"{cell}, may mean that the operation did not succeed") == INFO:
                 found[list(self._unclear)] = INFO
         return found[first]
 
@@ -86,7 +89,7 @@ class Outcomes:
             name, text = names[at], outputs[at]
             if name in words.RETURNS:
                 telling[at] = (telling[at], text) if has_aside else telling[at]
-            elif name in CAS:
+            elif name == "cas":
                 telling[at] = text, text == expected[at]
             elif outcome_of(text) or plain(text) == "0":
                 telling[at] = text
@@ -94,9 +97,9 @@ class Outcomes:
 
     def _outcome(self, at: int) -> OpType:
         name, status, error = self._sheet.names[at], self._sheet["outcome"].cells[at], self._sheet["error"].cells[at]
-        stated, erred, output = self._stated(at), error.lower() not in _NO_ERROR, self._output.cells[at]
+        stated, erred, output = self._stated(at), error.lower() not in words.NO_ERROR, self._output.cells[at]
         aside = output if name in words.RETURNS and self._results is not self._output else ""
-        if name in words.RETURNS and (is_missing(status) or is_missing(error) or is_missing(aside)):
+        if name in words.RETURNS and any(map(self._is_absent, (status, error, aside))):
             return self._not_found(at)
         if stated not in (OK, None) or (erred and stated is None):
             return stated or INFO
@@ -107,6 +110,11 @@ class Outcomes:
         if name in words.RETURNS:
             return self._of_read(at, stated=stated is not None)
         return OK if not output or (name in words.IDS and output.isdecimal()) else self._of_change(at, name, output)
+
+    def _is_absent(self, text: str) -> bool:
+        if is_missing(text) or not words.says_absent(text):
+            return is_missing(text)
+        return self._sheet.doubts.is_absent(text)
 
     def _stated(self, at: int) -> OpType | None:
         """Return what the column of outcomes says; None if there is none."""
@@ -144,17 +152,17 @@ class Outcomes:
     def _of_change(self, at: int, name: str, text: str) -> OpType:
         """Return the outcome of a change, which may have returned an outcome, a value, a count or a version."""
         outcome = None if text in self._written or (text.isdecimal() and name in _COUNTING) else outcome_of(text)
-        is_no = text not in self._written and plain(text) in ("false", "no", "0")
-        if is_no and (text != "0" or name in CAS or name == "acquire"):
-            return OK if name in DELETES else INFO if name in ("add", "insert") else FAIL
+        is_no = text not in self._written and plain(text) in words.NO
+        if is_no and (text != "0" or name in ("cas", "acquire")):
+            return words.after_no(name)
         if outcome not in (OK, None) and (self._has_statuses or not text.isdecimal()):
             return INFO if text.isdecimal() else outcome or INFO
-        if name in CAS:
+        if name == "cas":
             is_yes = outcome_of(text) == OK or (text == "1" and text not in self._written)
             is_unclear = not is_yes and text not in ("", self._sheet["expected"].cells[at])
         else:
             may_be_status = outcome is not None and text[0] in "45" and "outcome" not in self._sheet
-            is_unclear = may_be_status or (is_no and name not in DELETES | _COUNTING)
+            is_unclear = may_be_status or (is_no and name not in {"delete", *_COUNTING})
         if is_unclear:
             self._unclear[at] = self._output
         return OK

@@ -10,15 +10,18 @@ import itertools
 import re
 from array import array
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from typing import Any, Final
 from unicodedata import normalize
 
+import msgspec
 import numpy as np
 
 from quorumquake.harness.core.input_limits import LINE, NAME, SHEET_COLUMNS, SHEET_LINES
+from quorumquake.harness.history.importers.names import meanings
+from quorumquake.harness.history.importers.records import Syntax, as_map
 from quorumquake.harness.history.importers.spreadsheet.alike import AT_ONCE
-from quorumquake.harness.history.importers.spreadsheet.columns import TableError, meanings
-from quorumquake.harness.history.importers.spreadsheet.words import is_operation
+from quorumquake.harness.history.importers.spreadsheet.columns import TableError
+from quorumquake.harness.history.importers.words import operation_of
 from quorumquake.harness.history.source import Source
 
 _SEPARATORS: Final = ",;\t|"
@@ -192,7 +195,7 @@ def _has_operations(rows: Sequence[Sequence[str]]) -> bool:
     """Whether rows of the same length have names of operations, so that only the names of the columns are unknown."""
     full = [row for row in rows if len(row) > 3 and all(row[:3])]
     is_table = len({len(row) for row in full}) == 1 and not any(cell[0] in ":{[" for row in full for cell in row[:3])
-    return is_table and not any(map(is_operation, full[0])) and any(any(map(is_operation, row)) for row in full)
+    return is_table and not any(map(operation_of, full[0])) and any(any(map(operation_of, row)) for row in full)
 
 
 def _check_lines(source: Source) -> None:
@@ -219,7 +222,7 @@ def read_rows(source: Source, table: Table) -> tuple[list[str], Body]:
     separator, top = table
     reader = Rows(text, separator)
     *above, header = map(_cleaned, reader.take(top + 1))
-    if any(len(row) == len(header) and any(map(is_operation, row)) and all(row[:3]) for row in above):
+    if any(len(row) == len(header) and any(map(operation_of, row)) and all(row[:3]) for row in above):
         raise TableError(f"it has operations above row {reader.count}, which has the names of the columns")
     body, before, first = Body(header), header, reader.count + 1
     rows = reader.take(AT_ONCE)
@@ -243,3 +246,27 @@ def read_rows(source: Source, table: Table) -> tuple[list[str], Body]:
     if len(longest := max(header, key=len)) > NAME.most:
         raise TableError(f"the name of column {header.index(longest) + 1} is longer than {NAME}")
     return header, body
+
+
+def rows_of_records(source: Source, syntax: Syntax) -> tuple[list[str], Body]:
+    """Return the records of JSON or EDN as a table. The first one is row 1."""
+    try:
+        maps = [as_map(record) for block in syntax.records(source) for record in block.values]
+    except ValueError as error:
+        raise TableError(str(error)) from None
+    header = list(dict.fromkeys(itertools.chain.from_iterable(maps)))
+    if len(header) > SHEET_COLUMNS.most:
+        raise TableError(f"its records have more than {SHEET_COLUMNS}")
+    body = Body(header)
+    nothing = ["null" if meanings(name)[-1:] in (("value",), ("output",)) else "" for name in header]
+    for first in range(0, len(maps), AT_ONCE):
+        rows = [list(map(_cell, map(each.get, header), nothing)) for each in maps[first : first + AT_ONCE]]
+        body.add(rows, first + 1, is_clean=True)
+    return header, body
+
+
+def _cell(value: Any, nothing: str) -> str:
+    if value is None or isinstance(value, str):
+        return nothing if value is None else value
+    text = msgspec.json.encode(value).decode().removesuffix(".0")
+    return f"{text}0" if type(value) is float and text[-4:-3] == "." and "e" not in text else text  # no thousands

@@ -1,38 +1,36 @@
-"""A table that is being read, and the questions that it leaves open.
-
-The reader follows one answer and records the others. A verdict counts only if these give it, too.
-"""
+"""A table that is being read, and the doubts about its columns and cells."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Final
 
-from quorumquake.harness.history.importers.spreadsheet.columns import SETTINGS, Column
-from quorumquake.harness.history.importers.spreadsheet.words import INCREMENTS, READS, is_outcome, plain
+from quorumquake.harness.history.importers.names import SKIP, Given, may_be_key, role_of
+from quorumquake.harness.history.importers.spreadsheet.columns import Column
+from quorumquake.harness.history.importers.translation import Doubt, Doubts
+from quorumquake.harness.history.importers.words import NULLS, RETURNS, UNCHECKED, is_outcome, plain
 from quorumquake.harness.history.source import Source
 
-
-class Doubt(NamedTuple):
-    """Another way to read a table."""
-
-    question: str  # what is open, and the option that settles it
-    columns: Mapping[str, str] | None  # what this reading adds to ``--columns``; None: it is known to be invalid
-    against: tuple[bool, ...] = (True, False)  # the verdicts that it calls into question
+# Spreadsheet programs show an integer of 12 digits or more with an exponent, and keep only 15 digits of it.
+_ROUNDED: Final = re.compile(r"-?\d(?:[.,]\d{1,14}[eE]\+?|[eE]\+)(?:1[1-9]|[23]\d)")
+_DIGITS: Final = 15
 
 
 class Sheet(dict[str, Column]):
     """The columns by meaning; one that the table lacks is empty. ``given`` is from ``--columns``."""
 
-    def __init__(
-        self, columns: Mapping[str, Column], rows: Sequence[int], given: Mapping[str, str], file: Source
-    ) -> None:
+    def __init__(self, columns: Mapping[str, Column], rows: Sequence[int], given: Given, file: Source) -> None:
         super().__init__(columns)
-        self.rows, self.given, self.assume = rows, given, file.assume
-        names = {text: plain(text) for text in set(self["operation"].cells)}
+        self.rows, self.given, self.assume = rows, given.columns, file.assume
+        names = {text: given.operation(text) or plain(text) for text in set(self["operation"].cells)}
         self.names, self.known = list(map(names.__getitem__, self["operation"].cells)), set(names.values())
-        self.doubts: list[Doubt] = []
+        if self.known <= {"acquire", "release"} and "value" in self and "output" not in self:
+            self["output"] = self.pop("value")  # these take nothing
+        self.doubts = Doubts(given)
         self._empty = Column("value", "value", [""] * len(rows))
+        for name in (name for name in sorted(UNCHECKED.intersection(names)) if not given.operation(name)):
+            self.doubts.of_operation(name, f"no checker reads the operation {name}", f"{SKIP}={name}")
 
     def __missing__(self, role: str) -> Column:
         return self._empty
@@ -42,31 +40,43 @@ class Sheet(dict[str, Column]):
         self.update({role: column._replace(cells=()) for role, column in self.items()})
         self.names, self._empty = [], self._empty._replace(cells=())
 
-    def choose(self, setting: str, question: str) -> str:
-        """Return the user's answer, or else the first one. Except for values, the second one is only stricter."""
-        first, second = SETTINGS[setting]
-        if setting not in self.given:
-            question = f"{question}: say --columns {setting}={first} or {setting}={second}"
-            self.doubts.append(Doubt(question, {setting: second}, (True, False) if setting == "values" else (True,)))
-        return self.given.get(setting, first)
-
     def doubt_columns(self, unused: Sequence[Column]) -> None:
-        """Add the readings in which an unused column is the outcome or a part of the key, or the values are sums."""
-        settled = {*self, *self.given}
+        """Add the readings in which an unused column is the outcome, the output or a part of the key."""
+        settled, keys = {*self, *self.doubts.given.fields}, dict[str, str]()
+        part = "namespace" if "key" in self else "key"
         for column in unused:
-            texts = set(column.cells)
-            changed = (text for text, name in zip(column.cells, self.names, strict=True) if name not in READS)
-            is_key = 1 < len(texts) < len(self.names) and "" not in texts and set(changed) == texts
+            texts, hint = set(column.cells), role_of(column.name)
+            rows = zip(column.cells, self.names, self["value"].cells, strict=True)
+            answers = (text for text, name, own in rows if name in RETURNS and (not own or own.lower() in NULLS))
             has_outcomes = all(map(is_outcome, texts)) and ("200" in texts or not any(map(str.isdecimal, texts)))
-            role = "outcome" if has_outcomes else "namespace" if "key" in self else "key"
-            if (has_outcomes or is_key) and role not in settled:
-                say = f"say --columns {role}={column.label}, or {role}= if it is not"
-                question = f"the column {column.name!r} may be the {role}: {say}"
-                self.doubts.append(Doubt(question, {role: column.label}, (False, has_outcomes)))
+            is_output = hint == "output?" or (not hint and "" in texts and any(answers))
+            role = "outcome" if has_outcomes or hint == "outcome?" else "output" if is_output else part
+            question = f"the column {column.name!r} may be the {role}: say {{}}, or {role}= if it is not"
+            if role in settled:
+                continue
+            if role != part:
+                self.doubts.append(
+                    Doubt(question.replace("{}", f"--columns {role}={column.label}"), {role: column.label})
+                )
+            elif (hint or "" not in texts) and may_be_key(column.name, texts, len(self.names)):
+                keys[column.label] = question
+        self.doubts.of_keys(keys, part)
+
+    def doubt_cells(self) -> None:
+        """Doubt numbers that have lost digits, and add the reading in which the values of increments are sums."""
+        for column in (self[role] for role in ("key", "value", "output", "expected") if role in self):
+            long = [text for text in column.cells if 4 <= len(text) <= 25 and not text.isdecimal()]
+            whole = [text for text in column.cells if len(text) > _DIGITS + 1 and text.isdecimal()]
+            is_cut = max((len(text.rstrip("0")) for text in whole), default=0) in (_DIGITS - 1, _DIGITS)
+            if "values" not in self.given and (
+                text := whole[0] if is_cut else next(filter(_ROUNDED.fullmatch, long), "")
+            ):
+                question = f"{text!r} in the column {column.name!r} may have lost its last digits: save the column"
+                self.doubts.append(Doubt(f"{question} as text, or say --columns values=numbers if it has not", None))
         value = self["value"]
-        pairs = zip(value.cells, self.names, strict=True) if self.known & INCREMENTS else ()
-        amounts = [text for text, name in pairs if name in INCREMENTS and text]
-        if len(set(amounts)) == len(amounts) > 1 and not {"amount", "output"} & settled:
+        pairs = zip(value.cells, self.names, strict=True) if "increment" in self.known else ()
+        amounts = [text for text, name in pairs if name == "increment" and text]
+        if len(set(amounts)) == len(amounts) > 1 and not {"amount", "output"} & {*self, *self.given}:
             say = f"say --columns output= for amounts, or value=,output={value.label} for results"
             question = f"the column {value.name!r} may have the amounts or the results of increments: {say}"
             self.doubts.append(Doubt(question, {"value": "", "output": value.label}, (False,)))

@@ -14,11 +14,12 @@ from quorumquake.harness.history.importers.spreadsheet.alike import pick
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Column
 from quorumquake.harness.history.importers.spreadsheet.literals import all_json, read_number, structured
 from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
-from quorumquake.harness.history.importers.spreadsheet.words import NULLS
+from quorumquake.harness.history.importers.words import NULLS
 
 OPENING: Final = ("[", "{", "(", "#{", '"')
 _DECIMAL: Final = re.compile(r""""(?:[^"\\]|\\.)*+"?|'[^']*+'?|(?<![\w.+-])(-?\d++\.\d++)(?![\w.])""")
 _MOST_DIGITS: Final = 18
+_UNSIGNED_DIGITS: Final = 20  # of 64 bits
 
 
 class Spellings:
@@ -55,7 +56,7 @@ class Spellings:
     def value(self, column: Column, at: int, text: str | None = None) -> Any:
         """Return the value of a cell, or of a ``text`` in it."""
         text = column.cells[at] if text is None else text
-        if not text.startswith(OPENING):
+        if not text.startswith(OPENING) or text.lower() in NULLS:
             return self._single(text, self._sign)
         try:
             return structured(_DECIMAL.sub(self._as_single, text) if "." in text else text)
@@ -83,7 +84,7 @@ class Spellings:
             answer = sheet.given.get("values", "text")
         else:
             one, other, *_ = self._noted[clashes[0][0]]
-            answer = sheet.choose("values", f"{one!r} and {other!r} may be one value or two")
+            answer = sheet.doubts.choose("values", f"{one!r} and {other!r} may be one value or two")
         return {text for value, texts, _ in clashes for text in texts if answer == "text" and text != str(value)}
 
     def _clashes(self) -> list[tuple[Any, list[str], list[str]]]:
@@ -92,7 +93,7 @@ class Spellings:
         for value, texts in (each for each in self._noted.items() if len(each[1]) > 1):
             written = [text for text in texts if texts[text]]
             if value is None:
-                matters = {"none", "nil", "undefined"} & {text.lower() for text in written}
+                matters = {text.lower() for text in written} - {"", "null", r"\n"}
             else:  # programs often print 5 as 5.0
                 matters = isinstance(value, float) or written[1:] or "e" in "".join(texts).lower()
             if matters:
@@ -115,7 +116,7 @@ class Spellings:
                 return value
         elif text and text.lower() not in NULLS:
             number = read_number(text, sign)
-            if number is None or number.adjusted() >= _MOST_DIGITS:
+            if number is None or number.adjusted() >= (_UNSIGNED_DIGITS if text.isdecimal() else _MOST_DIGITS):
                 return text
             value = int(number) if number == number.to_integral_value() else float(number)
             self._has_whole_float |= isinstance(value, float) and value.is_integer()

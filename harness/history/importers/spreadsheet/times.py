@@ -13,18 +13,21 @@ import numpy as np
 from numpy.typing import NDArray
 
 from quorumquake.harness.core.arrays import Longs
+from quorumquake.harness.history.importers.names import UNIT_OF
 from quorumquake.harness.history.importers.spreadsheet.alike import groups, objects, part
-from quorumquake.harness.history.importers.spreadsheet.columns import UNIT_OF, Cell, CellError, Column
+from quorumquake.harness.history.importers.spreadsheet.columns import Cell, CellError, Column
 from quorumquake.harness.history.importers.spreadsheet.dates import Shaped, read_dates
 from quorumquake.harness.history.importers.spreadsheet.literals import decimal_sign, read_number
 from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, Moments, with_resolution
-from quorumquake.harness.history.importers.spreadsheet.sheet import Doubt, Sheet
+from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
+from quorumquake.harness.history.importers.translation import Doubt
+from quorumquake.harness.history.importers.words import NULLS
 
 SIZES: Final = {"s": SECOND, "ms": 10**9, "us": 10**6, "ns": 10**3}
 _SINCE_1970: Final = range(1_262_304_000 * SECOND, 2_208_988_800 * SECOND)  # the years 2010 to 2039
 _MOST_DIGITS: Final = 20
 _PLAIN: Final = {sign: re.compile(rf"[0-9]+(?:[{sign}]([0-9]+))?") for sign in ".,"}
-_NO_TIME: Final = frozenset(("null", "nil", "none", "nan", "nat", "n/a", "na", "-"))
+_NO_TIME: Final = NULLS | {"nat", "na", "-"}
 _LEAST_ROOM: Final = 0.5  # 1 if a process calls without a pause; less is allowed for rounding
 _CLOSE: Final = 20  # with more room, the pauses say nothing about the unit
 

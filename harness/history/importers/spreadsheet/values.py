@@ -11,7 +11,7 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, OK, OpType
-from quorumquake.harness.history.importers.spreadsheet import words
+from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.spreadsheet.alike import first_alike, firsts, groups, objects, pick
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, cells_of, has_results
 from quorumquake.harness.history.importers.spreadsheet.events import Entries, packed
@@ -19,7 +19,7 @@ from quorumquake.harness.history.importers.spreadsheet.literals import decimal_s
 from quorumquake.harness.history.importers.spreadsheet.outcomes import Outcomes
 from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
 from quorumquake.harness.history.importers.spreadsheet.spellings import OPENING, Spellings
-from quorumquake.harness.history.importers.spreadsheet.words import CAS, DELETES, INCREMENTS, NULLS, READS, WRITES
+from quorumquake.harness.history.importers.words import NULLS
 
 _BETWEEN: Final = re.compile(r"[,;|\s]+")
 _GROUPED: Final = re.compile(r"\d{1,3}([,.]\d{3}){1,250}")
@@ -43,21 +43,24 @@ class Values:
         self._rows = firsts(outcomes.first)  # each stands for others with the same operation and outcome
         self._row_of = np.searchsorted(self._rows, outcomes.first)
         is_ok = (self._outcomes[self._rows] == OK)[self._row_of]
-        reads: list[int] = np.flatnonzero(self._named(READS) & is_ok & ~self._absent).tolist()
+        reads: list[int] = np.flatnonzero(self._named({"read"}) & is_ok & ~self._absent).tolist()
         returned = pick(self._results.cells, reads)
         self._of_lists = self._has_list(returned)
         self._of_strings = "append" in self._known and not self._of_lists
-        self._counts = not self._of_lists and bool(self._known & {"add", *INCREMENTS})
+        self._counts = not self._of_lists and bool(self._known & {"add", "increment"})
         self._keys, self._sign = self._read_keys(), self._read_sign()
-        if "" in returned and not self._of_lists and not self._of_strings and (self._named(WRITES) & is_ok).any():
+        if "" in returned and not self._of_lists and not self._of_strings and (self._named({"write"}) & is_ok).any():
             self._check_empty_results(reads[returned.index("")], returned)
         self._spellings = Spellings(self._sign)
 
     def entries(self) -> Entries:
         """Return all operations."""
         sheet, names = self._sheet, self._names
-        tests = [at for _, at, _ in cells_of(sheet["expected"]) if names[at] in WRITES] if "expected" in sheet else []
-        if tests and sheet.choose("writes", f"the write in row {sheet.rows[tests[0]]} has an expected value") == "cas":
+        tests = [at for _, at, _ in cells_of(sheet["expected"]) if names[at] == "write"] if "expected" in sheet else []
+        if (
+            tests
+            and sheet.doubts.choose("writes", f"the write in row {sheet.rows[tests[0]]} has an expected value") == "cas"
+        ):
             for at in tests:
                 names[at] = "cas"
             self._rows, self._row_of = list(range(len(names))), np.arange(len(names))
@@ -82,7 +85,8 @@ class Values:
 
     def _has_list(self, texts: Sequence[str]) -> bool:
         """Whether a read returned a list. It may lack brackets if elements are added."""
-        if re.search(r"[\[{(]", "".join(texts)) and any(text.startswith(OPENING[:-1]) for text in texts):
+        lists = (text for text in texts if text.startswith(OPENING[:-1]) and text.lower() not in NULLS)
+        if re.search(r"[\[{(]", "".join(texts)) and any(lists):
             return True
         adds = bool({"add", "insert"} & self._known)
         return adds and any(_BETWEEN.search(text) and not _GROUPED.fullmatch(text) for text in texts)
@@ -99,7 +103,7 @@ class Values:
 
     def _read_sign(self) -> str:
         """Return the decimal sign of the cells that may be single numbers."""
-        lists = (READS if self._of_lists else set[str]()) | (set() if "expected" in self._sheet else CAS)
+        lists = ["read"] * self._of_lists + ["cas"] * ("expected" not in self._sheet)
         own = [self._given, self._results, *(self._sheet[role] for role in ("expected", "amount"))]
         columns = {id(column): column for column in own if not self._of_strings and any(column.cells)}.values()
         places: list[int] = np.flatnonzero(~self._named(lists)).tolist()
@@ -164,9 +168,9 @@ class Values:
 
     def _operations(self, name: str, rows: _Places, outcome: OpType) -> _Operations:
         """Return the operations without their keys."""
-        if name in ("txn", "transaction"):
+        if name == "txn":
             return self._transactions(rows, outcome)
-        if name in READS:
+        if name == "read":
             return self._reads(rows, outcome)
         if name in words.RETURNS or name in words.IDS:  # these take nothing and return something
             nothing = [None] * len(rows)
@@ -191,18 +195,18 @@ class Values:
 
     def _writes(self, name: str, rows: _Places) -> tuple[str, list[Any]]:
         """Return the name and the arguments of operations that change something."""
-        if name in CAS:
+        if name == "cas":
             return "cas", self._changes(rows)
-        if name in ("acquire", "release", *words.BOUNDS) or (name in DELETES and not self._of_lists):
-            return "write" if name in DELETES else name, [None] * len(rows)
+        if name in ("acquire", "release", *words.BOUNDS) or (name == "delete" and not self._of_lists):
+            return "write" if name == "delete" else name, [None] * len(rows)
         amount = self._sheet["amount"]
         amounts = pick(amount.cells, rows)
-        if name in INCREMENTS or (name == "add" and all(amounts)):
+        if name == "increment" or (name == "add" and all(amounts)):
             texts = [text or self._given.cells[at] or "1" for at, text in zip(rows, amounts, strict=True)]
             return "add", self._spellings.values(amount, rows, texts)
         if name == "add" and any(amounts):
             return "add", [self._writes(name, [at])[1][0] for at in rows]
-        if name in WRITES or (name == "insert" and "key" in self._sheet and not self._of_lists):
+        if name == "write" or (name == "insert" and "key" in self._sheet and not self._of_lists):
             return "put" if self._of_strings else "write", self._arguments(rows)
         known = {"insert": "add", "add": "add", "append": name, "enqueue": name, "transfer": name}
         return known.get(name, self._sheet["operation"].cells[rows[0]]), self._arguments(rows)
@@ -215,6 +219,8 @@ class Values:
                 return [self._arguments([at])[0] for at in rows]
             column = self._given if True in are_outcomes else self._output
         texts = pick(column.cells, rows)
+        if "output" in self._sheet and self._names[rows[0]] != "cas":
+            texts = list(map(self._learnt, rows, texts))
         if "" in texts and self._outcomes[at := rows[texts.index("")]] != FAIL:
             hint = "" if "value" in self._sheet else ": name its column with --columns value=NAME"
             raise CellError(column, at, f"the {self._sheet['operation'].cells[at]} has no value{hint}")
@@ -222,18 +228,23 @@ class Values:
             list(map(self._spellings.text, texts)) if self._of_strings else self._spellings.values(column, rows, texts)
         )
 
+    def _learnt(self, at: int, text: str) -> str:
+        """Return the value of a change, which only its output may have."""
+        output = self._output.cells[at]
+        if (text and text.lower() not in NULLS) or output.lower() in words.NO_ERROR or words.is_outcome(output):
+            return text
+        question = f"the change in row {self._sheet.rows[at]} has no value, and the output {output!r:.40}"
+        return text if text and self._sheet.doubts.choose("written", question) == "invocation" else output
+
     def _reads(self, rows: _Places, outcome: OpType) -> _Operations:
-        is_absent = self._absent[rows[0]]
-        texts = [""] * len(rows) if is_absent else pick(self._results.cells, rows)
+        texts = [""] * len(rows) if self._absent[rows[0]] else pick(self._results.cells, rows)
         values = nothing = list[Any]([None]) * len(rows)
         if outcome == OK and self._of_strings:
             values = list(map(self._spellings.text, texts))
         elif outcome == OK and self._of_lists:
             values = packed(self._lists(rows, texts))
         elif outcome == OK:
-            values = (
-                [0] * len(rows) if self._counts and is_absent else self._spellings.values(self._results, rows, texts)
-            )
+            values = self._spellings.values(self._results, rows, texts)
         if "append" in self._known and self._of_lists:
             keys = pick(self._keys, rows)
             answered = [[["r", key, value]] for key, value in zip(keys, values, strict=True)]
@@ -277,7 +288,7 @@ class Values:
         return list(map(self._list, rows, texts))
 
     def _list(self, at: int, text: str) -> Any:
-        if text.startswith(OPENING):
+        if text.startswith(OPENING) or text.lower() in NULLS:
             return self._spellings.value(self._results, at, text)
         if _GROUPED.fullmatch(text):
             raise CellError(self._results, at, f"{text!r} can be one number or several: write [1, 2] for several")

@@ -10,7 +10,8 @@ from collections.abc import Callable
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.history.format import Malformed
-from quorumquake.harness.history.importers.spreadsheet.reader import Spreadsheet, SpreadsheetRows
+from quorumquake.harness.history.importers.detection import format_of, with_meaning
+from quorumquake.harness.history.importers.names import Given
 from quorumquake.harness.history.importers.spreadsheet.rows import decode, find_table
 from quorumquake.harness.history.source import Source
 
@@ -127,17 +128,16 @@ def readings(content: bytes, given: dict[str, str], *, others: bool = True) -> l
     if table is None:
         return []
     try:
-        sheet = Spreadsheet(Source.of(content, "it"), table, given)
+        sheet = with_meaning(lambda translation: translation, Source.of(content, "it"), Given(given))
     except UsageError as error:
         return [str(error)]
     lines = sheet.read(0, sheet.size)
-    rows = [sheet.row(at) for at in range(lines.count(b"\n"))]
-    found: list[object] = [lines, rows, sheet.assumed, sheet.needed, sheet.warnings, sheet.columns, sheet.doubts]
+    rows = sheet.numbers.tolist()
+    found: list[object] = [lines, rows, sheet.assumed, sheet.needed, sheet.warnings, sheet.mapping, sheet.doubts]
     try:
-        for block in SpreadsheetRows().blocks(sheet):
+        for block in format_of(sheet).blocks(sheet):
             found += [block.ops, block.start, *(each.tolist() for each in (*block[1:4], block.lengths))]
     except Malformed as error:
         found.append((sheet.line_of(error.at), str(error)))
-    found.append([sheet.position(row) for row in range(5)])
     columns = [doubt.columns for doubt in sheet.doubts if doubt.columns and others]
     return found + [readings(content, {**given, **other}, others=False) for other in columns]

@@ -87,9 +87,9 @@ def test_files_are_never_overwritten_or_incomplete(tmp_path):
             assert list(tmp_path.iterdir()) == []
 
 
-def test_values_that_edn_cannot_hold_are_errors(tmp_path):
-    with pytest.raises(UsageError, match="cannot write operation 0 of it: a number is beyond 64 bits"):
-        convert(Source.of(lines([Op(0, 0, 0, "invoke", "f", {"a": 2**63})]), "it"), str(tmp_path / "a.edn"))
+def test_long_integers_survive_in_edn(tmp_path):
+    convert(Source.of(lines([Op(0, 0, 0, "invoke", "f", {"a": 2**63})]), "it"), str(tmp_path / "a.edn"))
+    assert History.load(tmp_path / "a.edn").op(0).value == {"a": 2**63}
 
 
 @pytest.mark.long

@@ -12,13 +12,17 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.convert import _ops
 from quorumquake.harness.history.edn_writer import edn_line
 from quorumquake.harness.history.format import JsonLines, Malformed
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.importers import jepsen as edn_history
+from quorumquake.harness.history.importers.detection import with_meaning
 from quorumquake.harness.history.importers.edn import END, EdnError, Unfinished, read_value
 from quorumquake.harness.history.importers.edn_spelling import respell
 from quorumquake.harness.history.importers.jepsen import Edn
+from quorumquake.harness.history.importers.names import Given
+from quorumquake.harness.history.reader import each_op
 from quorumquake.harness.history.source import Source
 from tests.harness.history.histories import random_ops
 from tests.harness.history.importers.edn_texts import edn_histories, edn_ops, edn_values, json_ops
@@ -229,13 +233,19 @@ def test_maps_of_plain_values_are_read_fast(value, expected):
     assert [each["value"] for each in respelt_values(line + odd + line)] == [expected, expected]
 
 
+def fields_of(record):
+    """Return a record without the fields that an ``Entry`` may lack."""
+    record = msgspec.to_builtins(record)
+    return {name: it for name, it in record.items() if it not in (None, -1, "")} if isinstance(record, dict) else record
+
+
 def all_of(text: bytes):
     """Return the operations, the error, the warnings and the spans."""
     source = Source.of(text, "it")
     ops, spans, error = [], [], None
     try:
-        for block in Edn().blocks(source):
-            ops += map(msgspec.to_builtins, block.ops)
+        for block in Edn().records(source):
+            ops += map(fields_of, block.values)
             at = block.start
             for length in block.lengths.tolist():
                 spans.append((at, at + length))
@@ -261,8 +271,8 @@ def test_respelling_agrees_with_parsing_tokens(text):
     assert fast[2] == slow[2]
     assert fast[3] == slow[3] or fast[2] is not None
     form = Edn()
-    for index, ((start, end), op) in enumerate(zip(fast[1], fast[0], strict=True)):
-        assert msgspec.to_builtins(form.op(text[start:end], index)) == op
+    for (start, end), op in zip(fast[1], fast[0], strict=True):
+        assert fields_of(form.record(text[start:end])) == op
         assert text[start:end][form.lead(text[start:end]) :][:1] in (b"{", b"#")
 
 
@@ -297,11 +307,16 @@ def test_the_block_size_does_not_change_the_result(text):
 # Our own, as EDN and back.
 
 
+def read_to_the_end(source):
+    list(each_op(source))
+    return source
+
+
 @given(json_ops())
 @THOROUGH
 def test_json_survives_the_conversion_to_edn_and_back(ops):
     text = b"".join(map(edn_line, ops))
-    found = [op for block in Edn().blocks(Source.of(text, "it")) for op in block.ops]
+    found = list(_ops(with_meaning(read_to_the_end, Source.of(text, "it"), Given(is_literal=True))))
     assert [msgspec.json.encode(op) for op in found] == [msgspec.json.encode(op) for op in ops]
     again = b"".join(msgspec.json.encode(op) + b"\n" for op in found)
     assert [op for block in JsonLines().blocks(Source.of(again, "it")) for op in block.ops] == ops
@@ -322,7 +337,7 @@ def test_edn_is_written_like_jepsens():
     assert b":ext {:index 5}" in edn_line(op.replace(ext={"index": 5}))
     with pytest.raises(ValueError, match="not a JSON value"):
         edn_line(op.replace(value={1}))
-    assert math.pi == Edn().op(edn_line(op.replace(value=math.pi)), 3).value
+    assert math.pi == Edn().record(edn_line(op.replace(value=math.pi)))["value"]
 
 
 def test_malformed_edn_is_a_usage_error():

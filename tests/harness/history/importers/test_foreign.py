@@ -57,13 +57,13 @@ def test_the_whole_corpus_is_read(path):
         assert f":{op.f}" in line or path.name == "no-processes.edn"
 
 
-@pytest.mark.parametrize("path", [FORMATS / "no-processes.edn", FORMATS / "register.log"])
+@pytest.mark.parametrize("path", [FORMATS / "write-skew.edn", FORMATS / "register.log"])
 def test_the_first_operations_can_be_read_alone(path):
     source = Source.open(path)
-    assert list(each_op(source))[:3] == list(History.load(path).ops())[:3]
+    assert [op.value for op in each_op(source)] == [op.value for op in History.load(path).ops()]
     assert len(list(each_op(source))) == History.load(source).n
     with pytest.raises(UsageError, match="line 1"):
-        next(each_op(Source.of(b"{:a 1}", "it")))
+        next(each_op(Source.of(b"{:a 1]", "it")))
 
 
 def test_the_corpus_exists():

@@ -84,8 +84,7 @@ def test_clients_with_names_never_share_a_number_with_others():
     text = '{"type":"invoke","f":"read","process":"ann"}\n%s{"type":"invoke","f":"read","process":%s}\n'
     assert load(text % ("", '"ben"')).process.tolist() == [0, 1]
     assert load(text % ("", 0)).process.tolist() == [1_000_000, 0]
-    with pytest.raises(UsageError, match="its process has a number, and others have names"):
-        load(text % (" " * 70_000, 0))
+    assert load(text % (" " * 70_000, 0)).process.tolist() == [1_000_000, 0]
 
 
 def test_times_that_go_back_and_gaps_in_the_indices():

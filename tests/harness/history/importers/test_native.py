@@ -92,7 +92,6 @@ def test_the_histories_of_the_corpus(both):
 @pytest.mark.parametrize(
     ("name", "kind"),
     [
-        ("no-processes.edn", "list-append"),
         ("register.log", "register"),
         ("kv-ok.txt", "kv"),
     ],

@@ -463,7 +463,7 @@ def test_names_of_columns_can_be_given(tmp_path):
             judge_file(path, columns=columns | wrong)
     with pytest.raises(UsageError, match="choose with --columns operation=NAME,start=NAME,end=NAME from 'Wer', 'Was'"):
         judge_file(path)
-    with pytest.raises(UsageError, match="--columns is for spreadsheets"):
+    with pytest.raises(UsageError, match="no entry has a field"):
         judge_file(tmp_path / "history.jsonl", columns=columns)
 
 

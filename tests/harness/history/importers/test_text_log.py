@@ -7,11 +7,11 @@ import random
 import pytest
 
 from quorumquake.harness.history import source
-from quorumquake.harness.history.dialect import Dialect
 from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.importers import text_log
 from quorumquake.harness.history.importers.edn import read_value
+from quorumquake.harness.history.importers.records import as_map, error_of
 from quorumquake.harness.history.importers.text_log import TextLog
 from quorumquake.harness.history.source import Source
 
@@ -41,15 +41,20 @@ def draw_text(draw: random.Random) -> bytes:
     return "".join(lines).encode()[: draw.choice([None, None, -1, -3])]
 
 
+def fields_of(record) -> list:
+    fields = as_map(record)
+    return [*map(fields.get, ("process", "type", "f", "value", "timestamp")), error_of(fields.get("error"))]
+
+
 def read(text: bytes) -> str:
     """Return all that a reader finds in the text."""
-    file, dialect, found = Source.of(text, "it"), Dialect(has_numbers=True), []
+    file, found = Source.of(text, "it"), []
     try:
-        for block in TextLog(dialect).blocks(file):
-            found += zip(block.ops, block.lengths.tolist(), strict=True)
+        for block in TextLog().records(file):
+            found += zip(map(fields_of, block.values), block.lengths.tolist(), strict=True)
     except Malformed as error:
         found.append((error.at, str(error)))
-    return repr((found, file.warnings, file.assumed, dialect.highest, dialect.clients, dialect.fields.moments))
+    return repr((found, file.warnings, file.assumed))
 
 
 def test_lines_together_give_the_same_as_one_by_one(monkeypatch):
@@ -102,7 +107,7 @@ def test_values_read_together_are_those_of_edn():
 def test_usual_lines_are_not_read_token_by_token(monkeypatch):
     lines = [f"3\t:fail\t:txn\t{value}{error}\n" for value in VALUES for error in ("", "\t:conflict")]
     expected = read("".join(lines).encode())
-    monkeypatch.delattr(TextLog, "op")
+    monkeypatch.delattr(TextLog, "record")
     assert read("".join(lines).encode()) == expected
 
 

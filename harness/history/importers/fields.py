@@ -1,0 +1,217 @@
+"""Finds what each field of an entry means: by its name, or by ``--columns``.
+
+The fields that are not read stay in ``ext``, and the result names them. One that may say something else than the fields
+that are read raises a doubt.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.op import INVOKE, OK
+from quorumquake.harness.history.format import FIELDS
+from quorumquake.harness.history.importers import words
+from quorumquake.harness.history.importers.names import Given, may_be_key, role_of, unit_in
+from quorumquake.harness.history.importers.records import UNDERSTOOD
+from quorumquake.harness.history.importers.spreadsheet.dates import instant_of
+from quorumquake.harness.history.importers.translation import Doubt, Doubts
+
+_STANDARD: Final = {"operation": "f", "value": "value", "key": "key", "time": "time", "error": "error"}
+_SHAPES: Final = 1000  # sets of names whose meaning is remembered
+_WATCHED: Final = 256  # fields whose values are compared
+
+
+class Layout(NamedTuple):
+    """The meaning of the fields of some entries.
+
+    Attributes:
+        named: the field of each role that has one.
+        types: the fields that may have the type; the first that has one counts.
+        clients: those that together name the process.
+        others: the fields that are not read, without those that mean nothing.
+    """
+
+    named: dict[str, str]
+    types: list[str]
+    clients: list[str]
+    others: list[str]
+
+    def cells(self, record: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the values of an entry by their roles."""
+        return {role: record[name] for role, name in self.named.items()}
+
+
+def moment_of(name: str, value: Any) -> tuple[str, float] | None:
+    """Return the scale and the time in a field: a number, or a date with a time. Times on one scale can be compared."""
+    if isinstance(value, str):
+        try:
+            value = int(value) if value.isdigit() else float(value)
+        except ValueError:
+            return instant_of(value)
+    return (unit_in(name), value) if type(value) is int or (type(value) is float and math.isfinite(value)) else None
+
+
+class Fields:
+    """The fields of one file.
+
+    Attributes:
+        unread: the clients' fields that are not read, in the order of their appearance.
+        renamed: for each role, those that are read although they do not have Jepsen's name.
+        clocks: those that have given a start or an end.
+    """
+
+    def __init__(self, given: Given, doubts: Doubts) -> None:
+        self._given, self._doubts = given, doubts
+        self._ignored = UNDERSTOOD.union(given.ignored)
+        self._layouts: dict[tuple[str, ...], Layout] = {}
+        self._unseen = {name: role for role, (name, _) in given.fields.items() if name}
+        self.unread: dict[str, None] = {}
+        self.renamed: dict[str, dict[str, None]] = {}
+        self.clocks: dict[str, None] = {}
+        self._values: dict[str, set[Any]] = {}  # of each field at the beginning of operations
+        self._counts = Counter[str]()  # of these operations
+        self._changing: set[str] = set()  # fields that differ between an invocation and its completion
+        self._answers: dict[str, str] = {}  # fields that may have a result or an outcome, with that role
+        self._of_others: set[str] = set()  # fields of entries that return nothing
+        self._operations = 0
+        self._has_results = False
+
+    def layout(self, names: tuple[str, ...]) -> Layout:
+        """Return the meaning of the fields of an entry."""
+        if (layout := self._layouts.get(names)) is None:
+            if len(self._layouts) > _SHAPES:
+                self._layouts.clear()
+            layout = self._layouts[names] = self._assign(names)
+        return layout
+
+    def _assign(self, names: tuple[str, ...]) -> Layout:
+        given = self._given.fields
+        named = {role: name for role, (name, _) in given.items() if name in names}
+        self._unseen = {name: role for name, role in self._unseen.items() if name not in names}
+        free = [name for name in names if name not in self._ignored and name not in named.values()]
+        named |= {role: name for role, name in _STANDARD.items() if role not in given and name in free}
+
+        def others(role: str) -> list[str]:
+            return [name for name in free if role_of(name) == role and name not in FIELDS and role not in given]
+
+        wanted = ["operation", "expected", "start", "end", *["namespace"] * ("key" in named)]
+        wanted += ["value", "amount", "from", "to"] * ("value" not in named) + ["error"] * ("type" not in names)
+        for role in wanted:
+            if found := others(role):
+                named.setdefault(role, found[0])
+        if "start" in named and "return" in free:
+            named.setdefault("end", "return")  # as in Porcupine
+        types = ["type"] if "type" in free else others("outcome")
+        has_process = "process" in named or ("process" in names and "process" not in given)
+        clients = [named.get("process", "process")] if has_process else sorted(others("process"))
+        read = {*named.values(), *clients, *types, "ext"} - {named.get(role) for role in ("start", "end")}
+        for role, name in [*named.items(), *(("process", name) for name in clients)]:
+            if name in read and name not in FIELDS:
+                self.renamed.setdefault(role, {})[name] = None
+        types += [name for name in [named.get("outcome")] if name]
+        return Layout(named, types, clients, [name for name in free if name not in read])
+
+    def moment(self, record: Mapping[str, Any], layout: Layout, role: str) -> tuple[str, float] | None:
+        """Return the ``start`` or the ``end`` of an operation, or the ``time`` in another field than this."""
+        names = [layout.named[role]] if role in layout.named else []
+        for name in names if role != "time" else [name for name in layout.others if role_of(name) == role]:
+            if (moment := moment_of(name, record[name])) is not None:
+                self.clocks[name] = None
+                return moment
+        return None
+
+    def note(self, record: Mapping[str, Any], layout: Layout, asked: Mapping[str, Any] | None) -> None:
+        """Look at the other fields of a client's entry. ``asked`` is its invocation, if the file has one."""
+        self._operations += asked is None
+        for name in layout.others:
+            if (value := record[name]) is None:
+                continue
+            self.unread[name] = None
+            if asked is not None and (name in asked or role_of(name) not in ("key", "key?", "namespace")):
+                if value != asked.get(name):
+                    self._changing.add(name)
+            elif type(value) in (int, float, str) and (name in self._values or len(self._values) < _WATCHED):
+                self._values.setdefault(name, set()).add(value)
+                self._counts[name] += 1
+
+    def compare(self, record: Mapping[str, Any], layout: Layout, entry_type: str, word: str | None, own: Any) -> None:
+        """Note the fields that have a value or an outcome that the entry itself does not have."""
+        is_answer = entry_type == OK and (word in words.RETURNS or word in words.IDS)
+        self._has_results |= is_answer and own is not None
+        self._of_others.update(() if is_answer else layout.others)
+        for name in layout.others if entry_type in (INVOKE, OK) else ():
+            value, role = record[name], role_of(name).rstrip("?")
+            is_same = any(type(value) is type(it) and value == it for it in (None, own, record.get("value")))
+            if is_same or name in self.clocks:
+                continue
+            said = words.type_of(value)
+            may_be_outcome = role == "outcome" or (role == "output" and not is_answer)
+            is_no = word in ("cas", "acquire") and (value is False or (value == 0 and may_be_outcome))
+            if entry_type == OK and ((may_be_outcome and said not in (OK, None)) or (is_no and role != "remark")):
+                self._answers.setdefault(name, "outcome")
+            elif said == OK and type(value) is not int:
+                continue
+            elif is_answer and role in ("output", "value", ""):
+                if own is None or (role == "output" and not isinstance(value, dict)):
+                    self._answers.setdefault(name, "output")
+            elif own is None and role in ("output", "value") and word in ("write", "cas", "add", "enqueue"):
+                self._answers.setdefault(name, "output" if entry_type == OK else "value")
+
+    def add_doubts(self, *, has_keys: bool, has_transactions: bool, has_processes: bool) -> None:
+        """Add the doubts about the whole file.
+
+        Raises:
+            UsageError: ``--columns`` names a field that the file does not have.
+        """
+        for name, role in self._unseen.items():
+            raise UsageError(f"--columns {role}={name}: no entry has a field {name!r}")
+        self._doubt_answers()
+        doubts, given = self._doubts, self._given.fields
+        keys: dict[str, str] = {}
+        for name, values in self._values.items():
+            role, count = role_of(name), self._counts[name]
+            lacks = [None] * (count < self._operations and role.rstrip("?") in ("key", "namespace"))
+            if role == "transaction" and len(values) < count and not has_transactions:
+                doubts.append(Doubt(_unread([name], "which operations form a transaction: record one txn"), None))
+            elif not has_processes and not role and len(values) < count:
+                doubts.append(Doubt(_unread([name], f"the client: say --columns process={name}"), None, (True,)))
+            if name in self._changing or float in map(type, values) or (has_transactions and not role):
+                continue
+            if may_be_key(name, [*values, *lacks], count):
+                keys[name] = _unread([name], "which key is meant: say {}")
+                if role == "key" and not has_keys:
+                    doubts.append(Doubt(keys[name].replace("{}", f"--columns key={name}"), None, (True,)))
+        if (role := "namespace" if has_keys else "key") not in given:
+            doubts.of_keys(keys, role)
+
+    def _doubt_answers(self) -> None:
+        for name, role in self._answers.items():
+            if role not in self._given.fields:
+                question, named = _unread([name], f"the {role}: say --columns {role}={name}"), role_of(name)
+                is_only_result = role == "output" and not self._has_results and name not in self._of_others
+                if named in ("output", "value", "outcome") or is_only_result:
+                    self._doubts.append(Doubt(question, None, (True,)))
+                self._doubts.append(Doubt(question, {role: name}, (True, False) if named else (False,)))
+
+    def doubt_of_times(self, *, has_time: bool) -> Doubt | None:
+        """Return the doubt for a file without invocations whose fields may say when operations ran."""
+        times = [name for name in self.unread if role_of(name) in ("start", "duration") or name in self.clocks]
+        numbers = [
+            name
+            for name, values in self._values.items()
+            if role_of(name) in ("", "time", "remark") and len(values) > 1
+            if all(moment_of("", value) for value in values)
+        ]
+        if any(role_of(name) != "end" for name in times) or (times and has_time) or len(times + numbers) > 1:
+            meaning = "when operations ran: record start and end in one unit, without overlaps in a process"
+            return Doubt(_unread(list(dict.fromkeys(times + numbers)), meaning), None, (True,))
+        return None
+
+
+def _unread(names: list[str], meaning: str) -> str:
+    fields = f"the fields {words.listed(names)} are" if names[1:] else f"the field {names[0]} is"
+    return f"{fields} not read, but may say {meaning}, or use --ignore-fields {','.join(names)}"

@@ -1,0 +1,165 @@
+"""The names that people and programs use for the columns of a table and the fields of JSON or EDN.
+
+``--columns`` and ``--ignore-fields`` say what the names of one file mean.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from quorumquake.harness.core.errors import UsageError, unknown_name
+from quorumquake.harness.history.importers.words import OPERATIONS, operation_of, plain
+
+# The usual names of each field, without spaces and punctuation. The first one is what ``--columns`` calls it.
+_NAMES: Final = {
+    "process": "process proc processid pid client clientid clientname worker workerid workername thread threadid "
+    "threadname tid session sessionid connection conn actor goroutine",
+    "operation": "operation op f function func action command cmd method verb optype operationtype operationname",
+    "key": "key k register object obj item keyname",
+    "namespace": "namespace table tablename keyspace tenant",
+    "transaction": "transaction transactionid txn txnid tx txid trx trxid xid",
+    "value": "value val v argument arg args input newvalue new written element payload data",
+    "output": "output out returnvalue returnedvalue readvalue valueread observed balances",
+    "expected": "expected expect old oldvalue expectedvalue compare previous",
+    "outcome": "outcome status state ok success succeeded successful code resultcode responsecode statuscode "
+    "httpstatus httpcode",
+    "error": "error err errormessage errormsg exception",
+    "start": "start started begin began beginning invoke invoked invocation issued sent called t0",
+    "end": "end ended finish stop stopped completion t1",
+    "duration": "duration latency elapsed took taken rtt runtime",
+    "from": "fromaccount source sender",
+    "to": "toaccount target receiver",
+    "amount": "amount delta",
+    "date": "",
+    "node": "node server host replica region",
+}
+ROLES: Final = tuple(_NAMES)
+_ROLE_OF: Final = {name: role for role, names in _NAMES.items() for name in names.split()}
+_INSTANT: Final = ("start", "end")
+# Names with several meanings. A column gets the first one that no other column has, and that its cells allow.
+_EITHER: Final = {
+    **dict.fromkeys(("type", "event"), ("operation", "outcome")),
+    **dict.fromkeys(("request", "call"), ("operation", "start")),
+    **dict.fromkeys(("response", "return", "returned", "ret"), ("end", "outcome", "output")),
+    **dict.fromkeys(("done", "complete", "completed", "finished"), ("end", "outcome")),
+    "result": ("outcome", "output"),
+    "responsetime": ("end", "duration"),
+    "from": ("from", "start"),
+    "to": ("to", "end"),
+    **dict.fromkeys(("time", "timestamp", "ts", "date", "datetime", "at", "when", "t", "clock"), _INSTANT),
+}
+# What ``--columns`` takes besides names of fields and of operations.
+SETTINGS: Final = {"order": ("times", "rows"), "missing": ("absent", "fail"), "unclear": ("info", "ok"),
+                   "values": ("numbers", "text"), "writes": ("plain", "cas"), "commit": ("later", "last-row"),
+                   "sums": ("ignored",), "written": ("invocation", "completion")}  # fmt: skip
+_UNITS: Final = {
+    "s": "s sec secs second seconds",
+    "ms": "ms msec msecs milli millis millisecond milliseconds",
+    "us": "us µs μs usec micro micros microsecond microseconds",
+    "ns": "ns nsec nano nanos nanosecond nanoseconds",
+}
+UNIT_OF: Final = {name: unit for unit, names in _UNITS.items() for name in names.split()}
+_OF_TIMES: Final = {"t", "time", "timestamp", "ts", "at", "date", "datetime", "utc", "epoch", "unix", "in", "since"}
+_WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-zµμ]+|\d+")
+# Words in the names of fields that are not read. The last such word says what a field is about.
+_HINTS: Final = {
+    "key": "key doc document entity resource path var variable reg queue counter set lock account topic bucket "
+    "collection coll database db schema ns namespace space table tenant object obj item register record",
+    "output": "answer reply retval got res resp response result output returned",
+    "outcome": "applied committed swapped acquired granted acked success succeeded status",
+    "remark": "node server host hostname replica peer endpoint addr address ip port leader coordinator gateway member "
+    "instance pod dc datacenter zone az site via latency duration dur elapsed took rtt timeout deadline attempt "
+    "attempts try tries retry retries trace span request req msg message seq sequence index idx line log level debug "
+    "note comment remark exception error err final phase stage mode consistency isolation term epoch revision rev "
+    "version bytes size client thread worker process session conn connection",
+}
+_HINT_OF: Final = {word: hint for hint, words in _HINTS.items() for word in words.split()}
+_HOST: Final = re.compile(r"(?i)(n|node|server|host|replica)[-_]?\d+|[\w.:/-]+:\d{2,5}|\d+(\.\d+){3}")
+SKIP: Final = "skip"  # in ``--columns``: operations that are left out
+
+
+@functools.lru_cache(maxsize=1024)
+def meanings(name: str) -> tuple[str, ...]:
+    """Return what a field with this name may mean; empty if the name is not known."""
+    words = _words(name)
+    without_unit = [word for word in words if word not in UNIT_OF]
+    for kept in (words, [word for word in without_unit if word not in _OF_TIMES], without_unit):
+        if (joined := "".join(kept)) in _ROLE_OF or joined in _EITHER:
+            return _EITHER.get(joined) or (_ROLE_OF[joined],)
+    return ()
+
+
+def unit_in(name: str) -> str:
+    """Return the unit that a name states, as in ``start_ms`` or ``Start (ms)``."""
+    words = _words(name)
+    return next((UNIT_OF[word] for word in reversed(words[1:]) if word in UNIT_OF), "")
+
+
+def _words(name: str) -> list[str]:
+    return [word.lower() for word in _WORD.findall(name)]
+
+
+@functools.lru_cache(maxsize=1024)
+def role_of(name: str) -> str:
+    """Return the one meaning of a field in a file that has an entry for each invocation or completion.
+
+    Besides ``ROLES`` it may be ``time`` or a ``remark``. A name that only resembles a usual one has a question mark
+    behind its role, as ``key?``. The result is empty if the name says nothing.
+    """
+    found, words = meanings(name), _words(name)
+    is_timely = bool(_OF_TIMES.intersection(words)) or bool(unit_in(name))
+    if found == _INSTANT:
+        return "time"
+    if "end" in found and "output" in found:
+        return "end" if is_timely else "output"
+    if found:
+        return {"type": "outcome", "event": "outcome", "result": "output", "call": "start"}.get(plain(name), found[0])
+    hint = "remark" if is_timely else next(filter(None, map(_HINT_OF.get, reversed(words))), "")
+    return hint if hint in ("", "remark") else f"{hint}?"
+
+
+def may_be_key(name: str, values: Collection[object], count: int) -> bool:
+    """Whether a field that is not read may be a part of the key. ``count`` operations have these different values."""
+    if role_of(name) in ("key", "namespace", "key?"):
+        return len(values) > 1
+    is_open = role_of(name) in ("", "from", "to")
+    return is_open and 1 < len(values) < count and not all(_HOST.fullmatch(str(value)) for value in values)
+
+
+class Given:
+    """What the user says about a file.
+
+    Attributes:
+        columns: the value of ``--columns``.
+        ignored: the value of ``--ignore-fields``.
+        is_literal: whether the entries keep the names of their operations and their values, as for ``convert``.
+        fields: the name and the unit of the field for each role in ``columns``. An empty name says that there is none.
+        nemeses: the processes that are no clients.
+    """
+
+    def __init__(
+        self, columns: Mapping[str, str] | None = None, ignored: Collection[str] = (), *, is_literal: bool = False
+    ) -> None:
+        """Raise a UsageError if ``columns`` has an unknown word."""
+        self.columns, self.ignored, self.is_literal = columns or {}, ignored, is_literal
+        self.fields: dict[str, tuple[str, str]] = {}
+        self.nemeses = self.columns.get("nemesis", "").split("+")
+        self._operations: dict[str, str] = {}
+        for meaning, name in self.columns.items():
+            if meaning in SETTINGS:
+                if name not in SETTINGS[meaning] and not name.isdecimal():  # a number is a process, see ``Order``
+                    raise UsageError(f"--columns {meaning}={name}: {meaning} takes {' or '.join(SETTINGS[meaning])}")
+            elif meaning in (*OPERATIONS, SKIP) and not meanings(meaning):
+                self._operations |= dict.fromkeys(map(plain, name.split("+")), meaning)
+            elif meaning != "nemesis":
+                role = meaning if meaning in (*ROLES, "time") else next(iter(meanings(meaning)), "")
+                if not role:
+                    raise unknown_name("column in --columns", meaning, [*ROLES, *SETTINGS, "read", "write", SKIP])
+                self.fields[role] = name.strip(), unit_in(meaning)
+
+    def operation(self, name: str) -> str | None:
+        """Return what the name of an operation means: one of ``OPERATIONS``, ``SKIP``, or None."""
+        return self._operations.get(plain(name)) or operation_of(name)

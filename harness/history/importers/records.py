@@ -1,0 +1,254 @@
+"""What the readers of JSON, EDN and Jepsen's text produce: records, without a meaning.
+
+Most files are plain: they say everything in Jepsen's words, so their records are operations as they stand. At the first
+record that is not plain, ``Unusual`` hands the whole file to ``survey`` and ``entries``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple, Protocol
+
+import msgspec
+import numpy as np
+
+from quorumquake.harness.core.arrays import Integers
+from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
+from quorumquake.harness.history.columns import INVOKE_CODE, NEMESIS_CODE
+from quorumquake.harness.history.format import FIELDS, Block, ints, make_block
+from quorumquake.harness.history.importers import words
+from quorumquake.harness.history.importers.names import role_of
+from quorumquake.harness.history.source import Source
+
+UNSET: Final = -1
+HALVES: Final = "halves of characters as codes"  # see ``edn.without_halves``
+GAPS: Final = "gaps in the indices"
+NO_TIMES: Final = "order of the file instead of times"
+UNDERSTOOD: Final = frozenset(("index", "process", "node", "final", "final?"))  # in ``ext``
+_NOTES: Final = frozenset(("origin", "row"))  # in ``ext``, from ``qq.record`` and from a converted table
+_SAMPLE: Final = 1 << 16  # bytes at each end of a file
+# Notes that only our clients make, or the last operation of our nemesis, in JSON or EDN.
+_OURS: Final = re.compile(
+    rb'[":](?:committed_by|read_sources|staleness_ms)[" ]|[":]writer"?[: ]+"\d+\.\d+"|'
+    rb'[":]commit_ts"?[: ]+\d+, ?[":]written[" ]|[":]heal-all"?, ?[":]value"?[: ]+\{\}'
+)
+_ECHOED: Final = frozenset(("write", "cas", "add", "enqueue", "acquire", "release"))  # a completion adds nothing
+_HARMLESS: Final = frozenset(("remark", "node", "error", "duration", "process"))
+_CLOCKS: Final = frozenset(("start", "end", "time"))
+
+
+class Unusual(Exception):
+    """The file is not plain."""
+
+
+class Entry(Op, kw_only=True, forbid_unknown_fields=True):
+    """A record that has only the fields of ``Op``, with their types. It is quicker to decode than a map."""
+
+    index: int = UNSET
+    time: int = UNSET
+    process: int | str  # pyright: ignore[reportGeneralTypeIssues]
+    type: OpType  # pyright: ignore[reportGeneralTypeIssues]
+    f: str | None = None  # pyright: ignore[reportIncompatibleVariableOverride]
+
+
+ENTRY: Final = msgspec.json.Decoder(Entry)
+
+
+class Records(NamedTuple):
+    """Consecutive records, each an ``Op`` or any value, with their spans as in ``Block``."""
+
+    values: Sequence[Any]
+    start: int
+    lengths: Integers
+
+
+class Syntax(Protocol):
+    """How a file spells its records."""
+
+    title: str
+
+    def records(self, source: Source, start: int = 0) -> Iterator[Records]:
+        """Yield the records from the byte ``start`` on. Raise ``Malformed`` after the last one before a problem."""
+        ...
+
+    def record(self, text: bytes) -> Any:
+        """Parse a span again."""
+        ...
+
+    def lead(self, text: bytes) -> int:
+        """Return the number of bytes in a span before the record itself."""
+        ...
+
+
+def is_ours(source: Source) -> bool:
+    """Whether the content shows that a run of this harness has written the history, in whatever format it is now."""
+    return any(_OURS.search(source.read(at, at + _SAMPLE)) for at in (0, max(source.size - _SAMPLE, 0)))
+
+
+def as_map(record: Any) -> dict[str, Any]:
+    """Return the fields of a record, with those in ``ext``. Raise a ValueError if it has none."""
+    if isinstance(record, Op):
+        record = {name: it for name, it in msgspec.structs.asdict(record).items() if it is not None or name == "value"}
+    if not isinstance(record, dict):
+        raise ValueError("not an operation: it is not a map")  # noqa: TRY004 (the file is wrong, not a type in the program)
+    ext = record.get("ext")
+    if ext is not None and not isinstance(ext, dict):
+        raise ValueError("not an operation: its ext is not a map")
+    return {**record, **{name: ext[name] for name in ext if name not in FIELDS}} if ext else record
+
+
+def is_transaction(value: Any) -> bool:
+    """Whether the value is a list of micro-operations."""
+    return type(value) is list and all(type(each) is list and each[1:] and type(each[0]) is str for each in value)
+
+
+def is_plain_name(f: str) -> bool:
+    """Whether the name of a client's operation means what it says to the checkers."""
+    word = words.operation_of(f)
+    return f not in words.UNCHECKED and word in (f, None) and word not in ("delete", "increment", "insert", "append")
+
+
+class Plain:
+    """The ``Format`` of a plain file.
+
+    Attributes:
+        is_literal: whether operations and values mean what they say, whatever their words.
+        unread: the names of the clients' other fields, which go to ``ext``.
+    """
+
+    def __init__(self, syntax: Syntax, source: Source, *, foreign: bool = True) -> None:
+        self.syntax, self.title, self.foreign = syntax, syntax.title, foreign
+        self._is_ours = is_ours(source)
+        self.is_literal = self._is_ours or source.is_literal
+        self.unread: dict[str, None] = {}
+        self._ignored = UNDERSTOOD.union(source.ignored_fields)
+
+    def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
+        """See ``Format``. Raise ``Unusual`` if the file is not plain."""
+        last, asked, has_begun = first - 1, dict[Any, Any](), first > 0
+        has_gaps = is_untimed = False
+        for records in self.syntax.records(source, start):
+            ops = records.values
+            if not set(map(type, ops)) <= {Entry, Op}:
+                ops = list(map(self.entry, ops))
+            block = self._block(ops, records, asked)
+            clients = block.type[block.process != NEMESIS_CODE]
+            if not has_begun and len(clients) and clients[0] != INVOKE_CODE:
+                raise Unusual
+            has_begun |= len(clients) > 0
+            indices = [op.index for op in ops]
+            if last == first - 1 and indices == list(range(first, first + len(ops))):
+                last = indices[-1]
+            else:
+                given = self._number(ops, [last, *(index for index in indices if index != UNSET)], first)
+                last, has_gaps = int(given[-1]), has_gaps or bool((np.diff(given[given != UNSET]) > 1).any())
+            if (block.time == UNSET).any():
+                is_untimed = True
+                for op in ops:
+                    op.time = max(op.time, 0)
+            self.foreign |= bool((np.diff(block.time, prepend=time) < 0).any())
+            first, time = first + len(ops), int(block.time[-1])
+            yield block
+        self.add_assumptions(source, has_gaps=has_gaps, is_untimed=is_untimed)
+
+    def _block(self, ops: Sequence[Op], records: Records, asked: dict[Any, Any]) -> Block:
+        for op in [op for op in ops if op.f is None or op.process == NEMESIS]:
+            self.foreign |= op.f is None or op.type != INFO
+            self.complete(op)
+        try:
+            block = make_block(ops, records.start, records.lengths)
+        except (OverflowError, TypeError):
+            raise Unusual from None
+        is_nemesis = np.flatnonzero(block.process < 0).tolist()
+        if (block.time < UNSET).any() or any(ops[at].process != NEMESIS for at in is_nemesis):
+            raise Unusual
+        self.screen([op for op in ops if op.process != NEMESIS] if is_nemesis else ops, asked)
+        return block
+
+    def screen(self, ops: Sequence[Op], asked: dict[Any, Any]) -> None:
+        """Raise ``Unusual`` unless these entries of clients are plain. ``asked`` has the open changes."""
+        if self.is_literal:
+            return
+        names, notes = {op.f for op in ops}, set[str]().union(*filter(None, [op.ext for op in ops])) - self._ignored
+        if not all(map(is_plain_name, names)) or not {*map(role_of, notes - _NOTES)} <= _HARMLESS | _CLOCKS:
+            raise Unusual
+        for op in ops if names != {"txn"} else ():
+            if op.type == INVOKE:
+                asked[op.process] = op.value
+                continue
+            value, given = op.value, asked.pop(op.process, op.value)
+            if op.f == READ:
+                value = value[1] if type(value) is list and len(value) == 2 else value
+                if (type(value) is str and words.is_nothing(value)) or (op.type != OK and words.says_absent(op.error)):
+                    raise Unusual
+            elif value != given and value is not None and op.f in _ECHOED:
+                raise Unusual
+
+    def _number(self, ops: Sequence[Op], indices: list[int], first: int) -> Integers:
+        """Give the operations their positions. Return the indices of the file, which must increase."""
+        self.foreign = True
+        try:
+            given = ints(indices)
+        except OverflowError:
+            raise Unusual from None
+        if (np.diff(given) <= 0).any():
+            raise Unusual
+        for index, op in enumerate(ops, first):
+            if op.index not in (UNSET, index):
+                op.ext = {**(op.ext or {}), "index": op.index}
+            op.index = index
+        return given
+
+    def entry(self, record: Any) -> Op:
+        """Return a record as an operation. Raise ``Unusual`` if it has a field that may mean something."""
+        if isinstance(record, Op):
+            return record
+        if not isinstance(record, dict) or "key" in record:
+            raise Unusual
+        others = {name: value for name, value in record.items() if name not in FIELDS}
+        try:
+            op = msgspec.convert({name: record[name] for name in record.keys() & FIELDS - {"error"}}, Entry)
+        except msgspec.ValidationError:
+            raise Unusual from None
+        op.error = error_of(record.get("error"))
+        op.ext = {**others, **(op.ext or {})} if others else op.ext
+        for name in others if op.process != NEMESIS else ():
+            if others[name] is not None and name not in self._ignored:
+                role = role_of(name)
+                if not (self._is_ours or role in _HARMLESS or (role in _CLOCKS and op.time != UNSET)):
+                    raise Unusual
+                self.unread[name] = None
+        return op
+
+    def add_assumptions(self, source: Source, *, has_gaps: bool, is_untimed: bool) -> None:
+        """Let the result say what was assumed for the whole file."""
+        for phrase in [GAPS] * has_gaps + [NO_TIMES] * is_untimed + ([without([*self.unread])] if self.unread else []):
+            source.assume(phrase)
+
+    def complete(self, op: Op) -> None:
+        """Fill in the name of a transaction and the type of the nemesis."""
+        if op.f is None and op.value is not None and not is_transaction(op.value):
+            raise Unusual
+        op.f, op.type = "txn" if op.f is None else op.f, INFO if op.process == NEMESIS else op.type
+
+    def op(self, text: bytes, index: int) -> Op:
+        """See ``Format``."""
+        op = self.entry(self.syntax.record(text))
+        self.complete(op)
+        ext = op.ext if op.index in (UNSET, index) else {**(op.ext or {}), "index": op.index}
+        return Op(index, max(op.time, 0), op.process, op.type, op.f, op.value, op.error, op.node, ext)
+
+    def lead(self, text: bytes) -> int:
+        """See ``Format``."""
+        return self.syntax.lead(text)
+
+
+def error_of(value: Any) -> str | list[Any] | None:
+    """Return an error as ``Op`` has it."""
+    return value if value is None or isinstance(value, (str, list)) else [value]
+
+
+def without(names: Sequence[str]) -> str:
+    """Return the assumption that these fields mean nothing."""
+    return f"without the field{'s' * (len(names) > 1)} {words.listed(names)}"

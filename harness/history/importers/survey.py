@@ -1,0 +1,322 @@
+"""The first pass over a file with invocations or completions that is not plain.
+
+It reads each record as far as that is possible by itself or beside its invocation, and learns what only the whole file
+shows. ``entries`` makes the second pass.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, READ, OpType
+from quorumquake.harness.history.format import FIELDS
+from quorumquake.harness.history.importers import words
+from quorumquake.harness.history.importers.fields import Fields, Layout, moment_of
+from quorumquake.harness.history.importers.names import SKIP, Given
+from quorumquake.harness.history.importers.records import UNSET, as_map, error_of, is_transaction
+from quorumquake.harness.history.importers.translation import Doubt, Doubts
+
+SECONDS: Final = 1 << 32  # a fraction above it is in nanoseconds: as seconds since 1970 it would be after 2106
+_DIGITS: Final = re.compile(r"0|[1-9][0-9]{0,17}")
+_MAX: Final = 2**63 - 1
+_RETURN: Final = frozenset(("return", "response", "complete", "completion"))  # types that leave the outcome open
+_WITH_VALUES: Final = frozenset(("write", "cas", "add", "insert", "append", "enqueue"))
+_CHANGES: Final = _WITH_VALUES | {"acquire", "release", "delete"}
+_JSON_TYPES: Final = {float: "a fraction", bool: "a boolean", list: "a list", dict: "a map", str: "a string"}
+
+
+class Draft(msgspec.Struct, array_like=True, gc=False):
+    """An entry whose fields have a meaning."""
+
+    at: int  # its first byte in the file
+    index: int
+    time: int | float | None
+    process: int | str | None
+    type: OpType
+    f: str
+    word: str | None  # one of ``words.OPERATIONS``, or ``SKIP``
+    key: list[Any]  # empty if no field has one
+    space: list[Any]  # the same for the namespace
+    value: Any
+    error: Any = None
+    node: str | None = None
+    ext: dict[str, Any] | None = None
+    start: tuple[str, int | float] | None = None  # from other fields than ``time``, see ``moment_of``
+    end: tuple[str, int | float] | None = None
+
+
+def is_pair(value: Any) -> bool:
+    """Whether the value may be a key with its value."""
+    return type(value) is list and len(value) == 2
+
+
+class Survey:
+    """What the entries of a file have shown.
+
+    Attributes:
+        has_invocations: whether a client has one.
+        has_pairs: whether values are lists of a key and the value itself.
+        in_seconds: whether the times are seconds, also the whole numbers among them.
+        highest: the highest number of a process; -1 if there is none.
+        named: the operations of each process that has a name, with their types.
+        words: the meaning of each name of the clients' operations.
+        written: the texts that operations write.
+        types: the types of all values of reads and writes.
+        learnt: the invocations whose completion has said more, by their first byte.
+        blank: the first bytes of the entries of changes that did not succeed, and whose value no entry has.
+    """
+
+    def __init__(self, given: Given, *, is_ours: bool) -> None:
+        self.given, self._is_ours, self.is_literal = given, is_ours, is_ours or given.is_literal
+        self.doubts = Doubts(given)
+        self.fields = Fields(given, self.doubts)
+        self.has_invocations = self.has_pairs = self.has_keys = self.has_transactions = self.in_seconds = False
+        self.lacks_process = self.has_time = False
+        self.highest = UNSET
+        self.named: dict[str, dict[tuple[str, OpType], None]] = {}
+        self.words: dict[str, str | None] = {}
+        self.written: set[str] = set()
+        self.types: set[type] = set()
+        self.learnt: dict[int, Draft] = {}
+        self.blank: dict[int, OpType] = {}
+        self._learns = False  # whether completions have the values of changes
+        self._open: dict[Any, tuple[Draft, Mapping[str, Any]]] = {}
+        self._scales: set[str] = set()
+
+    def draft(self, record: Any, at: int) -> Draft:
+        """Read a record. Raise a ValueError if it is no entry."""
+        record = as_map(record)
+        layout = self.fields.layout(tuple(record))
+        cells = layout.cells(record)
+        value, entry_type = cells.get("value"), _type(record, layout)
+        f = cells.get("operation")
+        f = "txn" if f is None and (value is None or is_transaction(value)) else f
+        if not isinstance(f, str):
+            raise ValueError("it has no f: name its field with --columns operation=NAME")  # noqa: TRY004 (as above)
+        process = self._process(record, layout, f, entry_type)
+        word = None if self.is_literal or process == NEMESIS else self.given.operation(f)
+        if (
+            word != SKIP and not self.is_literal and value and is_transaction(value) and len(value[0]) == 3
+        ):  # Elle does not look at f
+            word, f = "txn", word if word and f in words.UNCHECKED else f
+        key, space = ([cells[role]] if role in cells else [] for role in ("key", "namespace"))
+        ext = {name: record[name] for name in record if name not in FIELDS} | (record.get("ext") or {})
+        node = record.get("node")
+        if node is not None and not isinstance(node, str):
+            ext["node"], node = node, None
+        if isinstance(process, str) and process != NEMESIS:
+            ext["process"] = process
+        index = _natural("index", record.get("index"))
+        error, time = error_of(cells.get("error")), self._time(cells.get("time"))
+        draft = Draft(at, UNSET if index is None else index, time, process, entry_type, f, word, key, space, value)
+        draft.error, draft.node, draft.ext = error, node, ext or record.get("ext")
+        if process != NEMESIS and word != SKIP:
+            self._of_client(draft, record, layout)
+        return draft
+
+    def _process(self, record: Mapping[str, Any], layout: Layout, f: str, entry_type: OpType) -> int | str | None:
+        found = [_whole(record[name]) for name in layout.clients if record[name] is not None]
+        process = "/".join(map(str, found)) if found[1:] else next(iter(found), None)  # the threads of a client
+        if process is None:
+            self.lacks_process = True
+        elif not isinstance(process, str):
+            self.highest = max(self.highest, _natural("process", process, unset=None) or 0)
+        elif process != NEMESIS:
+            self.named.setdefault(process, {})[f, entry_type] = None
+        return process
+
+    def _time(self, value: Any) -> int | float | None:
+        if value is None or value == UNSET:
+            return None
+        scale, time = moment_of("", value) or ("", None)
+        if time is None or not 0 <= time <= _MAX:
+            raise ValueError(f"the time {value!a:.40} is neither a date nor a number within 0 and 2^63")
+        self._scales.add(scale)
+        if len(self._scales) > 1:
+            raise ValueError("some times are dates with a time zone, and others are not")
+        self.in_seconds |= type(time) is float and time < SECONDS
+        self.has_time = True
+        return time
+
+    def _of_client(self, draft: Draft, record: Mapping[str, Any], layout: Layout) -> None:
+        word, fields = draft.word, self.fields
+        asked, asked_record = (None, None) if draft.type == INVOKE else self._open.pop(draft.process, (None, None))
+        if draft.type == INVOKE:
+            self._open[draft.process] = draft, record
+        if not isinstance(draft.process, str) or self.given.operation(draft.f):
+            self.has_invocations |= draft.type == INVOKE
+            self.words[draft.f] = word
+        draft.value = _value(draft, layout.cells(record))
+        if asked is not None:
+            self._share_keys(asked, draft)
+        if draft.type != INVOKE:
+            self._of_completion(asked, draft, record, layout)
+        own = self._note_value(draft)
+        if layout.others:
+            draft.start, draft.end = (fields.moment(record, layout, role) for role in ("start", "end"))
+            if draft.time is None and (moment := fields.moment(record, layout, "time")):
+                draft.start, draft.end = (moment, None) if draft.type == INVOKE else (draft.start, draft.end or moment)
+        if not self._is_ours:
+            fields.note(record, layout, asked_record)
+            fields.compare(record, layout, draft.type, word, own)
+
+    def _of_completion(self, asked: Draft | None, done: Draft, record: Mapping[str, Any], layout: Layout) -> None:
+        output, outcome = map(layout.cells(record).get, ("output", "outcome"))
+        if done.word in _CHANGES:
+            self._of_change(asked, done, outcome if str(outcome).lower() in words.NO else output)
+        elif output is not None and done.type == OK:
+            done.value = [done.value[0], output] if self.has_pairs and is_pair(done.value) else output
+        elif done.word == READ and done.type != OK:
+            self._of_failed_read(asked, done, [done.error, *(record[name] for name in layout.types)])
+        if done.word == "txn" and asked is not None and _lacks(_writes(asked.value), _writes(done.value)):
+            steps = zip(asked.value, done.value, strict=True)
+            asked.value, self.learnt[asked.at] = [old if old[0] in ("r", READ) else new for old, new in steps], asked
+
+    def _share_keys(self, asked: Draft, done: Draft) -> None:
+        """Give both entries the key that one of them has."""
+        if (done.key and asked.key in ([], [None])) or (done.space and not asked.space):
+            asked.key, asked.space = done.key or asked.key, done.space or asked.space
+            self.learnt[asked.at] = asked
+        done.key, done.space = done.key or asked.key, done.space or asked.space
+
+    def _note_value(self, draft: Draft) -> Any:
+        """Learn from the value of an entry. Return it without its key."""
+        own, word = draft.value, draft.word
+        if is_pair(own) and not draft.key and word != "txn" and (word != "cas" or is_pair(own[1])):
+            self.has_pairs |= word in _CHANGES or (word == READ and draft.type == INVOKE)
+            own = own[1] if self.has_pairs else own
+        self.has_keys |= bool(draft.key) or self.has_pairs or word == "txn"
+        self.has_transactions |= word in ("txn", "transfer")
+        if word in _WITH_VALUES:
+            self.written.update(it for it in (own if word == "cas" and is_pair(own) else [own]) if type(it) is str)
+        if word in (READ, "write", "append") and draft.type in (INVOKE, OK):
+            self.types.add(type(own))
+        return own
+
+    def _of_change(self, asked: Draft | None, done: Draft, output: Any) -> None:
+        """Read what the completion of a change says: nothing new, whether it happened, or the value that it wrote."""
+        word, is_test = done.word or "", done.word in ("cas", "acquire")
+        said = _answer(asked, done) if output is None else output
+        text = str(said).lower() if type(said) in (bool, str) or (is_test and type(said) is int) else ""
+        outcome = OK if is_test and text == "1" else words.outcome_of(text) if not text.isdecimal() else None
+        if (
+            asked is not None
+            and word == "write"
+            and _is_blank(asked)
+            and outcome
+            and self._takes_completion(asked, done)
+        ):
+            outcome, text = None, ""  # it has written this word
+        if text in words.NO and (is_test or text != "0") and done.type != FAIL:
+            done.type = words.after_no(word)
+        elif outcome is not None:
+            done.type = INFO if outcome != OK and done.type == OK else done.type
+        elif asked is not None and said is not None and done.type != FAIL and word in _WITH_VALUES:
+            self._of_value(asked, done, said)
+        if asked is not None and done.type != OK and _is_blank(asked):
+            self.blank |= dict.fromkeys((asked.at, done.at), done.type)
+
+    def _of_value(self, asked: Draft, done: Draft, said: Any) -> None:
+        """Read a value in the completion of a change that its invocation does not have."""
+        new = [asked.value[0], said] if self.has_pairs and is_pair(asked.value) else said
+        is_other = type(said) is not dict and done.value == new != asked.value
+        if _lacks(asked.value, new):
+            asked.value, self.learnt[asked.at], self._learns = new, asked, True
+        elif done.word == "cas" and not is_pair(said):
+            question = f"a cas answered {said!a:.40}, which may mean that it did not succeed"
+            done.type = INFO if self.doubts.choose("unclear", question) == INFO else done.type
+        elif done.word in ("write", "cas") and is_other and self._takes_completion(asked, done):
+            asked.value, self.learnt[asked.at] = new, asked
+
+    def _takes_completion(self, asked: Draft, done: Draft) -> bool:
+        question = f"a {done.word} was invoked with {asked.value!a:.40} and completed with {done.value!a:.40}"
+        return self.doubts.choose("written", question) == "completion"
+
+    def finish(self) -> None:
+        """Doubt anomalies if a change may have happened whose value only its completion would have said."""
+        self.blank |= {asked.at: INFO for asked, _ in self._open.values() if _is_blank(asked)}
+        if not self._learns:
+            self.blank = {}  # nil is what they write
+        if INFO in self.blank.values():
+            question = "a change of unknown outcome has no value: record the value in its invocation"
+            self.doubts.append(Doubt(question, None, (False,)))
+
+    def _of_failed_read(self, asked: Draft | None, done: Draft, reasons: list[Any]) -> None:
+        """Let a read that failed because its key is absent return nil, if the user says so."""
+        reason = next((each for each in reasons if each is not None and words.says_absent(each)), None)
+        if reason is not None and self.doubts.is_absent(reason):
+            pair = (asked or done).value
+            done.type, done.value = OK, [pair[0], None] if is_pair(pair) and not done.key else None
+
+
+def _type(record: Mapping[str, Any], layout: Layout) -> OpType:
+    """Return the type of an entry. The field that ``--columns`` calls the outcome may take back an ``ok``."""
+    values = [record[name] for name in layout.types if record[name] is not None]
+    if not values:
+        raise ValueError("not an operation: it has no type: name its field with --columns outcome=NAME")
+    found: list[OpType] = [each for each in map(words.type_of, values) if each]
+    if found:
+        return INVOKE if INVOKE in found else next((each for each in found if each != OK), OK)
+    if words.plain(str(values[0])) not in _RETURN:
+        raise ValueError(f"not an operation: its type is {values[0]!a:.40}, none of invoke, ok, fail, info")
+    return OK if str(layout.cells(record).get("error")).lower() in words.NO_ERROR else INFO
+
+
+def _value(draft: Draft, cells: Mapping[str, Any]) -> Any:
+    """Return the value of an entry, of which other fields may have parts. ``cells`` has the fields by their roles."""
+    if draft.word == "cas" and "expected" in cells and not is_pair(draft.value) and type(draft.value) is not bool:
+        return [cells["expected"], draft.value]
+    if draft.value is None and draft.word == "transfer":
+        return {role: cells[role] for role in ("from", "to", "amount") if role in cells} or None
+    return cells.get("amount") if draft.value is None and draft.word else draft.value
+
+
+def _answer(asked: Draft | None, done: Draft) -> Any:
+    """Return the value of a change's completion without its key; None if it only says what the change was."""
+    value, is_cas = done.value, done.word == "cas"
+    if asked is None:
+        return (
+            None if done.word in _WITH_VALUES and not is_cas else value[1] if is_pair(value) and not is_cas else value
+        )
+    if value == asked.value and type(value) is type(asked.value):
+        return None
+    has_key = is_pair(asked.value) and not asked.key and (not is_cas or is_pair(asked.value[1]))
+    return value[1] if has_key and is_pair(value) and value[0] == asked.value[0] else value
+
+
+def _is_blank(asked: Draft) -> bool:
+    value = asked.value[1] if is_pair(asked.value) else asked.value
+    return value is None and asked.word in _WITH_VALUES and asked.word != "cas"
+
+
+def _lacks(asked: Any, done: Any) -> bool:
+    """Whether the values differ, and only where the first one has nil."""
+    if type(asked) is list and type(done) is list and len(asked) == len(done):
+        return asked != done and all(old == new or old is None or (type(old) is list and _lacks(old, new))
+                                     for old, new in zip(asked, done, strict=True))  # fmt: skip
+    return asked is None and done is not None
+
+
+def _writes(transaction: Any) -> list[Any]:
+    return [each[:2] if each[0] in ("r", READ) else each for each in transaction] if is_transaction(transaction) else []
+
+
+def _whole(value: Any) -> Any:
+    """Return the integer that a text or a fraction stands for; other values as they are."""
+    if isinstance(value, str) and _DIGITS.fullmatch(value):
+        return int(value)
+    return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+def _natural(name: str, value: Any, unset: int | None = UNSET) -> int | None:
+    if value is None or (value := _whole(value)) == unset:
+        return None
+    if type(value) is not int:
+        raise ValueError(f"not an operation: its {name} is {_JSON_TYPES[type(value)]}, not an integer")
+    if not 0 <= value <= _MAX:
+        raise ValueError(f"the {name} {value} is not within 0 and 2^63")
+    return value
