@@ -13,7 +13,7 @@ from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
-from quorumquake.harness.history.interning import NIL, Interner
+from quorumquake.harness.history.interning import NIL, Interner, whole
 
 _REQUEST: Final = {"from", "to", "amount"}
 _MOST: Final = 1 << 53  # the largest balance, so that sums stay within 64 bits
@@ -72,7 +72,7 @@ class TotalsEncoder:
         if not isinstance(found, dict):
             raise ValueError(f"{value!r:.80} is no map of balances")  # noqa: TRY004 (see Raises)
         rows: list[int] = []
-        for account, balance in found.items():
+        for account, balance in zip(found, map(whole, found.values()), strict=True):
             if balance is not None and (type(balance) is not int or abs(balance) > _MOST):
                 raise ValueError(f"{balance!r:.80} is no balance")
             rows += (self._account(account), NIL if balance is None else balance)

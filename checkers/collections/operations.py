@@ -143,7 +143,8 @@ class TimestampEncoder:
         self._in_parts = in_parts
         if in_parts:
             return (_integer(op.value[0]), _integer(op.value[1])), ()
-        return (_integer(op.value), 0), ()
+        beyond = max(op.value - NIL, 0) if type(op.value) is int else 0  # of 64 bits without a sign
+        return (_integer(NIL if beyond else op.value), _integer(beyond)), ()
 
 
 def _integer(value: Any) -> int:

@@ -31,7 +31,15 @@ from quorumquake.harness.history.foreign_faults import is_of_fault
 from quorumquake.harness.history.format import Malformed, ints
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import SKIP, Given
-from quorumquake.harness.history.importers.records import GAPS, NO_TIMES, UNSET, Records, Syntax, is_ours
+from quorumquake.harness.history.importers.records import (
+    GAPS,
+    NO_TIMES,
+    UNSET,
+    Records,
+    Syntax,
+    is_ours,
+    is_transaction,
+)
 from quorumquake.harness.history.importers.survey import SECONDS, Draft, Survey, is_pair
 from quorumquake.harness.history.importers.translation import Lines, Translation
 from quorumquake.harness.history.source import Dialect, Source
@@ -116,6 +124,9 @@ class _Writer:
         self._of_strings = are_texts or ("append" in meant and not self._of_lists)
         if self._alone and survey.words:
             self._assume(NO_INVOCATIONS)
+        digits = min(survey.digits, default="") if int in survey.types else ""
+        question = f"{digits!a} and {digits} may be one value or two"
+        self._reads_digits = bool(digits) and survey.doubts.choose("values", question) == "numbers"
         if survey.in_seconds:
             self._assume("times in seconds")
         if survey.lacks_process:
@@ -219,10 +230,10 @@ class _Writer:
             key = [value]
         if word == SKIP or self._is_unknown(draft, value):
             return None
-        if word == "txn":
+        if word == "txn" and (value is None or is_transaction(value)):
             space = draft.space or draft.key
-            value = [[f, [*space, key], *rest] for f, key, *rest in value] if space and value else value
-            return draft.f if draft.f == READ or not words.operation_of(draft.f) else "txn", value
+            steps = [[f, [*space, key] if space else key, *map(self._single, rest)] for f, key, *rest in value or ()]
+            return draft.f if draft.f == READ or not words.operation_of(draft.f) else "txn", value and steps
         is_keyless = not key and "key" not in survey.given.fields and "namespace" not in survey.given.fields
         key = [[*draft.space, *key]] if key and draft.space else key or draft.space or [""]
         f, value = self._meaning(draft, value)
@@ -238,18 +249,27 @@ class _Writer:
             return draft.type == FAIL and not is_pair(value)
         return draft.at in self._survey.blank
 
+    def _single(self, value: Any) -> Any:
+        """Return what a text stands for: nil, a number, or itself."""
+        if not words.is_odd(value):
+            return value
+        if value.isdecimal():
+            return int(value) if self._reads_digits and value in self._survey.digits else value
+        if value in self._survey.written or (self._of_strings and not value):
+            return value
+        self._assume(f"{value!a} for an absent key")
+        return None
+
     def _meaning(self, draft: Draft, value: Any) -> tuple[str, Any]:
         word = draft.word
-        if word in words.RETURNS and type(value) is str and value not in self._survey.written:
-            if words.is_nothing(value) and (value or not self._of_strings):
-                self._assume(f"{value!a} for an absent key")
-                return word, None
-        elif word == "delete" and "add" not in self._meant:
+        if word in (*words.RETURNS, "write", "cas"):
+            return word, list(map(self._single, value)) if word == "cas" and is_pair(value) else self._single(value)
+        if word == "delete" and "add" not in self._meant:
             return "write", "" if self._of_strings else None
-        elif word == "increment" and (value is None or not self._alone):  # otherwise it may be the sum
+        if word == "increment" and (value is None or not self._alone):  # otherwise it may be the sum
             return "add", 1 if value is None else value
-        elif word == "insert":
+        if word == "insert":
             return "add" if list in self._survey.types else "write", value
-        elif word in ("acquire", "release") and type(value) is bool:
+        if word in ("acquire", "release") and type(value) is bool:
             return word, None
         return draft.f if word in (None, "delete", "increment") else word, value

@@ -134,8 +134,8 @@ class Fields:
             if asked is not None and (name in asked or role_of(name) not in ("key", "key?", "namespace")):
                 if value != asked.get(name):
                     self._changing.add(name)
-            elif type(value) in (int, float, str) and (name in self._values or len(self._values) < _WATCHED):
-                self._values.setdefault(name, set()).add(value)
+            elif type(value) in (int, float, str, list) and (name in self._values or len(self._values) < _WATCHED):
+                self._values.setdefault(name, set()).add(str(value) if type(value) is list else value)
                 self._counts[name] += 1
 
     def compare(self, record: Mapping[str, Any], layout: Layout, entry_type: str, word: str | None, own: Any) -> None:
@@ -158,7 +158,7 @@ class Fields:
             elif is_answer and role in ("output", "value", ""):
                 if own is None or (role == "output" and not isinstance(value, dict)):
                     self._answers.setdefault(name, "output")
-            elif own is None and role in ("output", "value") and word in ("write", "cas", "add", "enqueue"):
+            elif own is None and role in ("output", "value", "") and word in ("write", "cas", "add", "enqueue"):
                 self._answers.setdefault(name, "output" if entry_type == OK else "value")
 
     def add_doubts(self, *, has_keys: bool, has_transactions: bool, has_processes: bool) -> None:

@@ -72,7 +72,7 @@ _HINTS: Final = {
     "outcome": "applied committed swapped acquired granted acked success succeeded status",
     "remark": "node server host hostname replica peer endpoint addr address ip port leader coordinator gateway member "
     "instance pod dc datacenter zone az site via latency duration dur elapsed took rtt timeout deadline attempt "
-    "attempts try tries retry retries trace span request req msg message seq sequence index idx line log level debug "
+    "attempts try tries retry retries trace span request req seq sequence index idx line log level debug "
     "note comment remark exception error err final phase stage mode consistency isolation term epoch revision rev "
     "version bytes size client thread worker process session conn connection",
 }
@@ -118,6 +118,7 @@ def role_of(name: str) -> str:
     if found:
         return {"type": "outcome", "event": "outcome", "result": "output", "call": "start"}.get(plain(name), found[0])
     hint = "remark" if is_timely else next(filter(None, map(_HINT_OF.get, reversed(words))), "")
+    hint = "key" if words == ["name"] else hint
     return hint if hint in ("", "remark") else f"{hint}?"
 
 

@@ -108,11 +108,15 @@ def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:
         f, types, is_client = columns["f"], columns["type"], columns["process"] >= 0
         if not all(is_plain_name(header.f_names[code]) for code in np.flatnonzero(np.bincount(f[is_client])).tolist()):
             raise Unusual
-        if READ not in header.f_names or "field.value" not in columns:
-            continue
-        values, is_read = columns["field.value"].astype(np.int64), is_client & (f == header.f_names.index(READ))
-        written.update(values[(values < FIRST_INTEGER) & ~is_read].tolist())
-        returned.update(values[(values < FIRST_INTEGER) & is_read].tolist())
+        is_read = is_client & np.isin(f, [code for code, name in enumerate(header.f_names) if name == READ])
+        values = columns["field.value" if "field.value" in columns else "row.value"]
+        if values.dtype == np.int64:  # the codes of texts need all bits
+            is_text = values < FIRST_INTEGER
+            is_asked = (
+                types == INVOKE_CODE if "field.value" in columns else np.repeat(types == INVOKE_CODE, columns["rows"])
+            )
+            written.update(values[is_text & is_asked].tolist())
+            returned.update(values[is_text & ~is_asked].tolist())
         ends = header.start + np.cumsum(columns["length"], dtype=np.int64)
         for at in np.flatnonzero(is_read & (types != INVOKE_CODE) & (types != OK_CODE)).tolist():
             span = source.read(int(ends[at]) - int(columns["length"][at]), int(ends[at]))

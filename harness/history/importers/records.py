@@ -167,23 +167,23 @@ class Plain:
         return block
 
     def screen(self, ops: Sequence[Op], asked: dict[Any, Any]) -> None:
-        """Raise ``Unusual`` unless these entries of clients are plain. ``asked`` has the open changes."""
+        """Raise ``Unusual`` unless these entries of clients are plain. ``asked`` has the last invocations."""
         if self.is_literal:
             return
         names, notes = {op.f for op in ops}, set[str]().union(*filter(None, [op.ext for op in ops])) - self._ignored
         if not all(map(is_plain_name, names)) or not {*map(role_of, notes - _NOTES)} <= _HARMLESS | _CLOCKS:
             raise Unusual
-        for op in ops if names != {"txn"} else ():
+        for op in ops:
+            value = op.value
             if op.type == INVOKE:
-                asked[op.process] = op.value
-                continue
-            value, given = op.value, asked.pop(op.process, op.value)
-            if op.f == READ:
-                value = value[1] if type(value) is list and len(value) == 2 else value
-                if (type(value) is str and words.is_nothing(value)) or (op.type != OK and words.says_absent(op.error)):
-                    raise Unusual
-            elif value != given and value is not None and op.f in _ECHOED:
+                asked[op.process] = value
+            elif op.f in _ECHOED and value is not None and value != asked.get(op.process, value):
                 raise Unusual
+            elif op.type != OK:
+                if op.f == READ and words.says_absent(op.error):
+                    raise Unusual
+            elif type(value) is str or (type(value) is list and value and type(value[-1]) is not int):
+                _screen_texts(value)
 
     def _number(self, ops: Sequence[Op], indices: list[int], first: int) -> Integers:
         """Give the operations their positions. Return the indices of the file, which must increase."""
@@ -242,6 +242,14 @@ class Plain:
     def lead(self, text: bytes) -> int:
         """See ``Format``."""
         return self.syntax.lead(text)
+
+
+def _screen_texts(value: Any) -> None:
+    """Raise ``Unusual`` if a value, one with its key, or a micro-operation has a text that may mean something else."""
+    for each in value if type(value) is list and type(value[0]) is list else [value]:
+        last = each[-1] if type(each) is list and each else each
+        if type(last) is str and words.is_odd(last):
+            raise Unusual
 
 
 def error_of(value: Any) -> str | list[Any] | None:

@@ -65,6 +65,7 @@ class Survey:
         named: the operations of each process that has a name, with their types.
         words: the meaning of each name of the clients' operations.
         written: the texts that operations write.
+        digits: the texts among all values of reads and writes that spell an integer.
         types: the types of all values of reads and writes.
         learnt: the invocations whose completion has said more, by their first byte.
         blank: the first bytes of the entries of changes that did not succeed, and whose value no entry has.
@@ -80,6 +81,7 @@ class Survey:
         self.named: dict[str, dict[tuple[str, OpType], None]] = {}
         self.words: dict[str, str | None] = {}
         self.written: set[str] = set()
+        self.digits: set[str] = set()
         self.types: set[type] = set()
         self.learnt: dict[int, Draft] = {}
         self.blank: dict[int, OpType] = {}
@@ -193,8 +195,11 @@ class Survey:
         self.has_transactions |= word in ("txn", "transfer")
         if word in _WITH_VALUES:
             self.written.update(it for it in (own if word == "cas" and is_pair(own) else [own]) if type(it) is str)
+        elif word == "txn" and is_transaction(own):
+            self.written.update(each[-1] for each in own if each[0] not in ("r", READ) and type(each[-1]) is str)
         if word in (READ, "write", "append") and draft.type in (INVOKE, OK):
             self.types.add(type(own))
+            self.digits.update([own] if type(own) is str and _DIGITS.fullmatch(own) else ())
         return own
 
     def _of_change(self, asked: Draft | None, done: Draft, output: Any) -> None:
@@ -226,7 +231,7 @@ class Survey:
         is_other = type(said) is not dict and done.value == new != asked.value
         if _lacks(asked.value, new):
             asked.value, self.learnt[asked.at], self._learns = new, asked, True
-        elif done.word == "cas" and not is_pair(said):
+        elif done.word == "cas" and (not is_pair(said) or any(each is False for each in said)):
             question = f"a cas answered {said!a:.40}, which may mean that it did not succeed"
             done.type = INFO if self.doubts.choose("unclear", question) == INFO else done.type
         elif done.word in ("write", "cas") and is_other and self._takes_completion(asked, done):

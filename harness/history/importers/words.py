@@ -106,6 +106,11 @@ def is_nothing(text: str) -> bool:
     return not text or text.lower() in NULLS or (not text.isdecimal() and is_missing(text))
 
 
+def is_odd(value: Any) -> bool:
+    """Whether a value is a text that may stand for nil or for a number."""
+    return type(value) is str and (value.isdecimal() or is_nothing(value))
+
+
 @functools.lru_cache
 def outcome_of(text: str) -> OpType | None:
     """Return the outcome that the text names, if any. "error" and "false" do not prove that nothing happened."""

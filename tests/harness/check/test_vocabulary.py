@@ -221,6 +221,8 @@ WITH_INVOCATIONS = {
     "a learnt value is lost": ([write(1), write(5, asked=None), read(None)], "", False),
     "a learnt word": ([write("done", asked=None), read("done")], "written=completion", True),
     "another value": ([write(5, asked=0), read(5)], "written=completion", True),
+    "a number as a text": ([write(1), read("1")], "values=numbers", True),
+    "a field has the written value": ([write(None, done={"wrote": 5}), read(5)], "output=wrote", True),
     "an acknowledgement": ([write("OK", asked=5), read(5)], "", True),
     **{f"a cas answers {no!r}": ([write(1), call("cas", no, asked=[2, 3]), read(1)], "", True) for no in (False, 0)},
     "a cas answers false, and writes": ([write(1), call("cas", False, asked=[1, 3]), read(3)], "", False),
@@ -238,6 +240,15 @@ OTHER_KINDS = {
     "a learnt element": ([call("add", 5, asked=None), call("add", asked=None, type="fail"), read([5])], True),
     "a learnt micro-operation": (
         [call("txn", [["w", 1, 5]], asked=[["w", 1, None]]), call("txn", [["r", 1, 5]], asked=[["r", 1, None]])],
+        True,
+    ),
+    "a word for absent in a transaction": (
+        [call("txn", [["r", 1, "(nil)"]], asked=[["r", 1, None]]), call("txn", [["r", 2, None], ["w", 1, 1]])],
+        True,
+    ),
+    "long timestamps": ([call("timestamp", 2**63 + late, asked=None) for late in (-2, 2, 1)], False),
+    "balances as fractions": (
+        [read({"a": 5.0}), call("transfer", {"from": "a", "to": "a", "amount": 1.0}), read({"a": 5})],
         True,
     ),
     "a value that nobody knows": ([write(5, asked=None), write(None, type="info"), read(6)], "unknown"),
