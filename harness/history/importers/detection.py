@@ -112,7 +112,7 @@ def _has_rows(source: Source, syntax: Syntax, given: Given) -> bool:
     records = itertools.islice((each for block in syntax.records(head) for each in block.values), _FIRST)
     try:
         maps = list(map(as_map, records))
-    except (ValueError, Malformed):
+    except ValueError:
         return False
     clocks = {name for each in maps for name in each if {"start", "end", "duration"}.intersection(meanings(name))}
     clocks |= {name for role, (name, _) in given.fields.items() if role in ("start", "end", "duration")}

@@ -6,6 +6,7 @@ record that is not plain, ``Unusual`` hands the whole file to ``survey`` and ``e
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple, Protocol
@@ -140,20 +141,22 @@ class Plain:
             indices = [op.index for op in ops]
             if last == first - 1 and indices == list(range(first, first + len(ops))):
                 last = indices[-1]
+            elif indices.count(UNSET) == len(ops):
+                self.foreign = True
+                for index, op in enumerate(ops, first):
+                    op.index = index
             else:
                 given = self._number(ops, [last, *(index for index in indices if index != UNSET)], first)
                 last, has_gaps = int(given[-1]), has_gaps or bool((np.diff(given[given != UNSET]) > 1).any())
-            if (block.time == UNSET).any():
-                is_untimed = True
-                for op in ops:
-                    op.time = max(op.time, 0)
+            for op in itertools.compress(ops, (block.time == UNSET).tolist()):
+                op.time, is_untimed = 0, True
             self.foreign |= bool((np.diff(block.time, prepend=time) < 0).any())
             first, time = first + len(ops), int(block.time[-1])
             yield block
         self.add_assumptions(source, has_gaps=has_gaps, is_untimed=is_untimed)
 
     def _block(self, ops: Sequence[Op], records: Records, asked: dict[Any, Any]) -> Block:
-        for op in [op for op in ops if op.f is None or op.process == NEMESIS]:
+        for op in [op for op in ops if op.f is None or type(op.process) is str]:
             self.foreign |= op.f is None or op.type != INFO
             self.complete(op)
         try:
@@ -170,7 +173,7 @@ class Plain:
         """Raise ``Unusual`` unless these entries of clients are plain. ``asked`` has the last invocations."""
         if self.is_literal:
             return
-        names, notes = {op.f for op in ops}, set[str]().union(*filter(None, [op.ext for op in ops])) - self._ignored
+        names, notes = {op.f for op in ops}, {name for op in ops if op.ext for name in op.ext} - self._ignored
         if not all(map(is_plain_name, names)) or not {*map(role_of, notes - _NOTES)} <= _HARMLESS | _CLOCKS:
             raise Unusual
         for op in ops:
@@ -180,9 +183,11 @@ class Plain:
             elif op.f in _ECHOED and value is not None and value != asked.get(op.process, value):
                 raise Unusual
             elif op.type != OK:
-                if op.f == READ and words.says_absent(op.error):
+                if op.f == READ and op.error and words.says_absent(op.error):
                     raise Unusual
-            elif type(value) is str or (type(value) is list and value and type(value[-1]) is not int):
+            elif type(value) is str or (
+                type(value) is list and value and (type(value[-1]) is str or type(value[0]) is list)
+            ):
                 _screen_texts(value)
 
     def _number(self, ops: Sequence[Op], indices: list[int], first: int) -> Integers:

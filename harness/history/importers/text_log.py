@@ -189,7 +189,7 @@ def _with_stamps(lines: _Lines, kept: Sequence[int]) -> list[Any]:
     for at in itertools.compress(kept, map(lines.loggers.__getitem__, kept)):
         if stamp := _STAMP.match(lines.loggers[at]):
             records[at] = {**as_map(records[at]), "timestamp": int(b"".join(stamp.groups()))}
-    return [records[at] for at in kept]
+    return [records[at] for at in kept] if lines.skipped else records[: len(kept)]
 
 
 def _split(text: bytes, *, tabs: bool, may_fail: bool) -> tuple[bytes, bytes]:
