@@ -111,15 +111,17 @@ class Source:
             yield buffer[:count]
             start += count
 
-    def line_blocks(self, start: int) -> Iterator[bytes]:
+    def line_blocks(self, start: int, first: int = _BLOCK) -> Iterator[bytes]:
         """Yield the lines from ``start`` on, many at a time. The last line may lack its line break.
+
+        The first block has about ``first`` bytes.
 
         Raises:
             UsageError: a line is too long.
         """
         rest = b""  # the beginning of an incomplete line
-        while block := self.read(start, start + _BLOCK):
-            start += len(block)
+        while block := self.read(start, start + min(first, _BLOCK)):
+            start, first = start + len(block), _BLOCK
             end = block.rfind(b"\n") + 1
             if len(rest) + (block.find(b"\n") + 1 or len(block)) > LINE.most:
                 raise too_long(self.name, self.line_of(start - len(block)))

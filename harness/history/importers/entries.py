@@ -28,7 +28,7 @@ from quorumquake.harness.core.op import FAIL, FINAL, INFO, INVOKE, NEMESIS, OK, 
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.columns import NEMESIS_CODE, TYPE_CODES
 from quorumquake.harness.history.foreign_faults import is_of_fault
-from quorumquake.harness.history.format import Malformed, ints
+from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import SKIP, Given
 from quorumquake.harness.history.importers.records import (
@@ -159,7 +159,7 @@ class _Writer:
 
     def write(self, drafts: IO[bytes], file: IO[bytes]) -> Lines:
         """Write the JSON lines."""
-        columns = numbers, times, processes, types = array("q"), array("q"), array("q"), array("b")
+        numbers, times, processes, types = array("q"), array("q"), array("q"), array("b")
         for line in drafts:
             ops: list[Op] = []
             for draft in _DRAFTS.decode(line):
@@ -175,7 +175,7 @@ class _Writer:
                 ops += found
                 self._count += 1
             file.write(_ENCODER.encode_lines(ops))
-        return Lines(*map(ints, columns[:3]), np.frombuffer(types, np.int8))
+        return Lines(np.asarray(numbers), np.asarray(times), np.asarray(processes), np.asarray(types))
 
     def _ops(self, draft: Draft) -> list[Op]:
         """Return the entry, after the invocation that it implies; nothing if it is left out."""

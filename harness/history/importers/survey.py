@@ -264,8 +264,9 @@ def _type(record: Mapping[str, Any], layout: Layout) -> OpType:
     if not values:
         raise ValueError("not an operation: it has no type: name its field with --columns outcome=NAME")
     found: list[OpType] = [each for each in map(words.type_of, values) if each]
-    if found:
-        return INVOKE if INVOKE in found else next((each for each in found if each != OK), OK)
+    for entry_type in (INVOKE, FAIL, INFO, OK):
+        if entry_type in found:
+            return entry_type
     if words.plain(str(values[0])) not in _RETURN:
         raise ValueError(f"not an operation: its type is {values[0]!a:.40}, none of invoke, ok, fail, info")
     return OK if str(layout.cells(record).get("error")).lower() in words.NO_ERROR else INFO

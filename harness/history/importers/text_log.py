@@ -34,6 +34,7 @@ _MESSAGE: Final = re.compile(_LEVEL + rb"(?!.*\t:)", re.DOTALL)
 _STAMP: Final = re.compile(rb"(?:[A-Z]+ +\[)?(\d{4})-(\d\d)-(\d\d)[ T](\d\d):(\d\d):(\d\d)[,.](\d{3})")
 _MISSHAPEN: Final = "not a line of Jepsen's log: PROCESS, :type, :f and a value, separated by tabs"
 _NUMBER: Final = re.compile(rb"0|[1-9]\d{0,17}")
+_FIRST_BLOCK: Final = 1 << 16  # bytes; it is read twice, because it shows the kind of the history
 _WORD: Final = re.compile(rb"\t:([\w-]+)\s*")
 
 
@@ -60,7 +61,7 @@ class TextLog:
         source.assume(NO_TIMES)
         self._may_continue = False
         end = start  # of the last span
-        for text in source.line_blocks(start):
+        for text in source.line_blocks(start, _FIRST_BLOCK):
             lines = _Lines(text)
             count, problem = self._read_unusual(lines, source)
             kept = [at for at in range(count) if at not in lines.skipped] if lines.skipped else range(count)
