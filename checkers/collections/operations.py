@@ -32,6 +32,7 @@ class _ElementEncoder:
     adds: ClassVar[str]
     returns_all: ClassVar[str]  # a list of elements
     returns_one: ClassVar[str | None] = None
+    nil_is_empty: ClassVar[bool] = False
 
     def __init__(self) -> None:
         self._code = Interner().code
@@ -53,9 +54,10 @@ class _ElementEncoder:
             return (NIL,), ()
         if op.f == self.returns_one:
             return (NIL,), [] if op.value is None else [self._element(op.value)]
-        if op.value is not None and not isinstance(op.value, list):
-            raise ValueError(f"{op.value!r:.80} is not a list of elements")
-        return (NIL,), [self._element(each) for each in op.value or ()]
+        elements = [] if op.value is None and self.nil_is_empty else op.value
+        if not isinstance(elements, list):
+            raise ValueError(f"{op.value!r:.80} is not a list of elements")  # noqa: TRY004 (see Raises)
+        return (NIL,), [self._element(each) for each in elements]
 
     def _element(self, value: Any) -> int:
         if value is None:
@@ -69,6 +71,7 @@ class SetEncoder(_ElementEncoder):
     name = "set"
     adds = "add"
     returns_all = "read"
+    nil_is_empty = True
 
 
 class QueueEncoder(_ElementEncoder):

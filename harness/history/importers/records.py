@@ -29,10 +29,11 @@ NO_TIMES: Final = "order of the file instead of times"
 UNDERSTOOD: Final = frozenset(("index", "process", "node", "final", "final?"))  # in ``ext``
 _NOTES: Final = frozenset(("origin", "row"))  # in ``ext``, from ``qq.record`` and from a converted table
 _SAMPLE: Final = 1 << 16  # bytes at each end of a file
-# Notes that only our clients make, or the last operation of our nemesis, in JSON or EDN.
+# Notes that only our clients make, the last operation of our nemesis, or one of our readbacks, in JSON or EDN.
 _OURS: Final = re.compile(
     rb'[":](?:committed_by|read_sources|staleness_ms)[" ]|[":]writer"?[: ]+"\d+\.\d+"|'
-    rb'[":]commit_ts"?[: ]+\d+, ?[":]written[" ]|[":]heal-all"?, ?[":]value"?[: ]+\{\}'
+    rb'[":]commit_ts"?[: ]+\d+, ?[":]written[" ]|[":]heal-all"?, ?[":]value"?[: ]+\{\}|'
+    rb'[":]readback"?, ?[":]value"?[: ]+\{(?:[":]id"?[: ]+\d+, ?)?[":]of[" ]'
 )
 _ECHOED: Final = frozenset(("write", "cas", "add", "enqueue", "acquire", "release"))  # a completion adds nothing
 _HARMLESS: Final = frozenset(("remark", "node", "error", "duration", "process"))
