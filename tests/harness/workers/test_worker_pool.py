@@ -259,7 +259,7 @@ def test_client_processes_end_with_a_killed_harness(f):
                 client = await pool.open_client(0)
                 asyncio.create_task(client.invoke(Op(0, 0, 0, INVOKE, {f!r}, 60)))
                 await asyncio.sleep(0.1)
-                print(*pids(pool), pool._host._process.pid, flush=True)
+                print(*pids(pool), pool._forker._process.pid, flush=True)
                 os.kill(os.getpid(), signal.SIGKILL)
 
         asyncio.run(main())
