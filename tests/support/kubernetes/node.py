@@ -23,7 +23,7 @@ from tests.support.hosts.bed import wait_for
 from tests.support.needs import missing, need_go, need_program, need_root
 
 HERE = Path(__file__).parent
-ROOT = HERE.parents[1]
+ROOT = HERE.parents[2]
 IMAGE = "localhost/quorumquake:test"
 USER = "alice"  # has only the rights that a test gives her
 PATH = "/usr/sbin:/usr/bin"
