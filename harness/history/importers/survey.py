@@ -106,7 +106,8 @@ class Survey:
         ):  # Elle does not look at f
             word, f = "txn", word if word and f in words.UNCHECKED else f
         key, space = ([cells[role]] if role in cells else [] for role in ("key", "namespace"))
-        ext = {name: record[name] for name in record if name not in FIELDS} | (record.get("ext") or {})
+        own = record.get("ext") or {}
+        ext = {name: record[name] for name in record if name not in FIELDS and name not in own} | own
         node = record.get("node")
         if node is not None and not isinstance(node, str):
             ext["node"], node = node, None

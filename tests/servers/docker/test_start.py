@@ -40,10 +40,11 @@ TINY = ("--pd", "1", "--kv", "1", "--subnet", SUBNET)
 SHORT = ("--nemesis", "none", "--time-limit", "10", "--rate", "40", "--concurrency", "4")
 GIB = 1 << 30
 CONNECT = """
-import asyncio, sys, quorumquake
+import asyncio, os, sys, quorumquake
 async def main(url, *clients):
     for client in clients:
         await quorumquake.connect(url, client).current_timestamp()
+    os._exit(0)  # a thread of tikv-client can crash an interpreter that ends in order
 asyncio.run(main(*sys.argv[1:]))
 """
 

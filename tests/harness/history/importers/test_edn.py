@@ -313,6 +313,7 @@ def read_to_the_end(source):
 
 
 @given(json_ops())
+@example([Op(0, 0, 0, "ok", "", ext={"value": None, "": None})])
 @THOROUGH
 def test_json_survives_the_conversion_to_edn_and_back(ops):
     text = b"".join(map(edn_line, ops))
