@@ -164,11 +164,11 @@ def test_a_write_that_is_dropped_above_the_safe_point_is_still_found(fake_cluste
     assert details["half"] > 0 < details["below_safe_point"]
     history = History.load(summary["run"])
     safe_point = max((op.ext or {}).get("safe_point", 0) for op in history.ops())  # the first readbacks may precede it
-    for anomaly in summary["anomalies"]:
-        if anomaly["name"] == "half-commit":
-            readback = history.op(int(history.pair[anomaly["ops"][1]]))
-            assert readback.ext["safe_point"] <= safe_point
-            assert 0 < safe_point < max(commit["ts"] for commit in readback.value["commits"])
+    halves = [anomaly for anomaly in summary["anomalies"] if anomaly["name"] == "half-commit"]
+    readbacks = [history.op(int(history.pair[anomaly["ops"][1]])) for anomaly in halves]
+    read_at = [max(commit["ts"] for commit in readback.value["commits"]) for readback in readbacks]
+    assert all(readback.ext["safe_point"] < ts for readback, ts in zip(readbacks, read_at, strict=True))
+    assert 0 < safe_point < max(read_at)
 
 
 def test_dropped_readbacks_excuse_no_lost_update(fake_cluster, tmp_path):
