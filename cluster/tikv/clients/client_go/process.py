@@ -11,7 +11,7 @@ import socket
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, cast
+from typing import BinaryIO, Final, cast
 
 import msgspec
 
@@ -112,16 +112,23 @@ class GoProcess(asyncio.Protocol):
         addresses: PD's addresses.
         routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
         access: the certificates and the keyspace.
+        log: the file for its log instead.
     """
 
     def __init__(
-        self, program: Path, addresses: Sequence[str], routes: Sequence[str] = (), access: Access = PLAIN
+        self,
+        program: Path,
+        addresses: Sequence[str],
+        routes: Sequence[str] = (),
+        access: Access = PLAIN,
+        log: BinaryIO | None = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         here, there = socket.socketpair()
         with there:
             command = [program, *access.words(), ",".join(addresses), *routes]
-            self._process = subprocess.Popen(command, stdin=there.fileno(), env=go_environment(addresses[0]))  # noqa: S603
+            environment = go_environment(addresses[0])
+            self._process = subprocess.Popen(command, stdin=there.fileno(), stderr=log, env=environment)  # noqa: S603
         self._frames = Frames()
         self._outbox: list[bytes] = []
         self._flush_is_planned = False

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import itertools
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import BinaryIO, Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
 from quorumquake.cluster.api.store import ReplicaRead
@@ -74,6 +74,7 @@ class GoStores:
         self.txn_timeout_s = txn_timeout_s
         self.numbers = itertools.count(1)  # of requests, clients and transactions
         self.pd_addresses: Sequence[str] = list(addresses)
+        self.log: BinaryIO | None = None  # see ``GoProcess``
         self._program = build_program()
         self._process: GoProcess | None = None
 
@@ -84,7 +85,7 @@ class GoStores:
     def process(self) -> GoProcess:
         """Return the process; start another one if it has ended."""
         if self._process is None or self._process.has_ended:
-            self._process = GoProcess(self._program, self.pd_addresses, self._routes, self._access)
+            self._process = GoProcess(self._program, self.pd_addresses, self._routes, self._access, self.log)
         return self._process
 
     async def close(self) -> None:
