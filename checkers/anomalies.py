@@ -257,6 +257,8 @@ _OF_DATA: Final = {
         "A read returned a value whose padding is not the one that was written."),
     "old-data-changed": Description("old-data", "Old data changed",
         "A key of an earlier epoch of a long run was lost or has changed, although nothing wrote it."),
+    "cold-key-changed": Description("cold-keys", "Cold key changed",
+        "An old key beside the workload was lost, has changed or has come back, although nothing wrote it."),
     "lost-row": Description("rows", "Lost row", "A row was acknowledged, but a later read does not have it."),
     "doubled-row": Description("rows", "Doubled row", "A row was written once, but it is there twice."),
     "sold-twice": Description("stock", "Sold twice", "The same piece was sold to two customers."),

@@ -125,7 +125,7 @@ class _Total:
 
     def finish(self) -> Results:
         check, outline, context = self._check, self.outline, self._check.context()
-        old_data = self._old_data.verdict(_why_reads_may_lag(check.spec, check.models))
+        old_data = self._old_data.verdict(why_reads_may_lag(check.spec, check.models))
         added_up = [
             Verdict(Stats.name, valid=True, details=outline.stats(check.spec.concurrency)),
             check.coverage(check.workload.MINIMUMS).judge(outline.shown, faults_of(outline.skeleton)),
@@ -212,7 +212,7 @@ class _OldData:
         return verdict
 
 
-def _why_reads_may_lag(spec: RunSpec, models: Sequence[str]) -> str:
+def why_reads_may_lag(spec: RunSpec, models: Sequence[str]) -> str:
     """Return why a read need not return the newest committed value; empty if it must."""
     if models and not any(
         model.startswith(("strict-", "linearizable", "strong-")) and "session" not in model for model in models

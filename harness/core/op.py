@@ -43,7 +43,8 @@ UPGRADE: Final = "upgrade"  # the operation of the nemesis that replaces a node
 LEAD_FROM: Final = "lead-from"
 AWAIT_REPLICAS: Final = "await-replicas"
 COLLECT: Final = "collect-garbage"  # a round during a deep run; see ``harness.features.deep.safe_point``
-REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLLECT)
+COLD_KEYS: Final = "cold-keys"  # a step during a deep run; see ``harness.features.deep.cold_keys``
+REQUESTS: Final = (LEAD_FROM, AWAIT_REPLICAS, COLD_KEYS, COLLECT)
 
 
 class Op(msgspec.Struct, omit_defaults=True):

@@ -1,0 +1,93 @@
+"""Compares each read of the cold keys of a deep run with the writes before it.
+
+The steps are operations of the nemesis, and never overlap. ``harness.features.deep.cold_keys`` carries them out. A
+write with an error may have happened or may still happen, for each of its keys, until a later write of that key
+succeeds: that one began later, so the two conflict. A step with an error proves nothing else.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from quorumquake.checkers.invariants import Finding
+from quorumquake.harness.core.op import COLD_KEYS, Op
+from quorumquake.harness.core.text import count, either
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.history import History
+
+NAME: Final = "cold-keys"
+CHANGED: Final = "cold-key-changed"
+# What a read records for a key, besides the id of the step that wrote its value.
+ABSENT: Final = 0
+DAMAGED: Final = -1
+
+
+class Ledger:
+    """Knows which versions each cold key may have. It takes the entries of the steps in order."""
+
+    def __init__(self) -> None:
+        self._allowed: dict[int, set[int]] = {}
+        self._written: dict[int, Op] = {}  # the last successful write of each key
+        self._reported: set[tuple[int, int]] = set()
+
+    def observe(self, op: Op) -> list[Finding]:
+        """Take an invocation or a completion, and return the anomalies that it is the first to show."""
+        step, succeeded = op.value, "ts" in op.value and op.error is None
+        if step["do"] in ("put", "delete"):
+            version = step["id"] if step["do"] == "put" else ABSENT
+            for key in step["keys"]:
+                self._allowed.setdefault(key, {ABSENT}).add(version)
+                if succeeded:
+                    self._allowed[key], self._written[key] = {version}, op
+        if not succeeded:
+            return []
+        if "lost" in step:
+            return [(CHANGED, [op.index], f"{_reader(op)} found a version without its value: {step['lost']}")]
+        wrong = [
+            (key, version)
+            for key, version in enumerate(step.get("versions", ()))
+            if version not in self._allowed.get(key, {ABSENT}) and (key, version) not in self._reported
+        ]
+        self._reported.update(wrong)
+        return [self._explain(op, key, version) for key, version in wrong]
+
+    def _explain(self, read: Op, key: int, version: int) -> Finding:
+        allowed = either([_in_words(each) for each in sorted(self._allowed.get(key, {ABSENT}))])
+        text = f"{_reader(read)} found {_in_words(version)} in cold key {key}, and not {allowed}"
+        if (write := self._written.get(key)) is None:
+            return CHANGED, [read.index], text
+        did = "deleted" if write.value["do"] == "delete" else "written"
+        age = f"{(read.time - write.time) / SECOND:.0f} s before"
+        return CHANGED, [write.index, read.index], f"{text}: step {write.value['id']} had {did} the key {age}"
+
+
+def _reader(read: Op) -> str:
+    stores = read.value.get("stores")
+    return f"the {read.value['do']} of step {read.value['id']}" + (f" at {' and '.join(stores)}" if stores else "")
+
+
+def _in_words(version: int) -> str:
+    return {ABSENT: "nothing", DAMAGED: "a damaged value"}.get(version, f"the value of step {version}")
+
+
+def steps_of(history: History) -> list[Op]:
+    """Return the invocations and the completions of the steps."""
+    return [op for op in history.nemesis_ops() if op.f == COLD_KEYS] if COLD_KEYS in history.f_names else []
+
+
+def find_changed_keys(history: History) -> Iterator[Finding]:
+    """Find each wrong version of a cold key, at the first read that returned it."""
+    ledger = Ledger()
+    for op in steps_of(history):
+        yield from ledger.observe(op)
+
+
+def what_was_missed(steps: list[Op]) -> str:
+    """Return a warning if the steps have shown less than they should; else nothing."""
+    done = [op for op in steps if "ts" in op.value and op.error is None]
+    if not any(op.value["do"] == "put" for op in done):
+        return f"the cold keys could not be written in {count(len(steps) // 2, 'step')}"
+    if any(op.is_final for op in steps) and not any(op.is_final and "versions" in op.value for op in done):
+        return "the cold keys could not be read at the end"
+    return ""

@@ -1,0 +1,251 @@
+"""Cold keys: a deep run in Docker keeps old data beside its workload, and reads it again.
+
+A workload overwrites its keys before a bug in a compaction or in garbage collection can show. The cold keys are written
+first. Ballast then pushes them to the lowest level of RocksDB, and lets a level above it appear. So each later change
+of a cold key lies above its older version, and passes compactions that see only one of the two.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import hashlib
+import itertools
+import secrets
+from collections.abc import AsyncIterator, Iterator, Mapping
+from typing import Any, Final, cast
+
+from quorumquake.checkers.invariants import Invariant
+from quorumquake.checkers.store import cold_keys
+from quorumquake.checkers.store.cold_keys import ABSENT, DAMAGED, Ledger
+from quorumquake.cluster.api import LOGICAL_BITS, Store
+from quorumquake.cluster.api.errors import Aborted, KeyExists, LostValue, StoreError, TooOld
+from quorumquake.cluster.api.store import Compacts, ReadsReplicas
+from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.client_go.store import GoStores
+from quorumquake.harness.check.whole_run import why_reads_may_lag
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.generators import NextOp, Wrapper, each, is_taken, later, phases, time_limit
+from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Generator
+from quorumquake.harness.core.interpreter import words
+from quorumquake.harness.core.op import COLD_KEYS, FINAL, INFO, NEMESIS, Op
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.harness.feature import Case, Feature, Phase
+from quorumquake.harness.features.deep.safe_point import LEAST_REACH_MS
+from quorumquake.workloads.parts.registry import traits_of
+
+Step = dict[str, Any]
+
+KEYS: Final = 144
+SIZES: Final = (16, 100, 255, 256, 600)  # of values; TiKV keeps one of more than 255 bytes apart from its version
+# A change takes every 48th key, beginning with one of 1 to 41; the other keys are written once. 41 is no multiple of
+# the number of changes, so a key gets the next kind of change in the next lap.
+STRIDE: Final = 48
+CHANGED_GROUPS: Final = 41
+CHANGES: Final = ("delete", "put", "delete", "rollback", "lock")
+READS: Final[tuple[Step, ...]] = (
+    {"do": "get", "replica": 0},
+    {"do": "scan", "from": "leader"},
+    {"do": "get", "replica": 1},
+    {"do": "scan", "from": "follower"},
+    {"do": "get", "replica": 2},
+)
+# Keys of ballast, with 255 bytes each. Those at the start exceed ``max-bytes-for-level-base`` of tikv-deep.toml. Those
+# of a round fill a level more slowly than the safe point passes a change, and then overwrite the oldest ones.
+FIRST_BALLAST: Final = (200,) * 8
+ROUND_BALLAST: Final = 48
+ALL_BALLAST: Final = 2_400
+PAUSE_NS: Final = SECOND  # after a step
+STEP_S: Final = 6.0  # the healing waits for the last step
+FINAL_NS: Final = 10 * SECOND  # in which the steps after the faults may begin
+
+
+def value_of(key: int, version: int) -> bytes:
+    """Return the value that a step writes. It names the step, and does not compress."""
+    head = b"%d " % version
+    return head + hashlib.shake_128(b"%d %d" % (key, version)).digest(SIZES[(key + version) % len(SIZES)] - len(head))
+
+
+def version_of(key: int, value: bytes | None) -> int:
+    """Return the step that has written a value, or ``ABSENT`` or ``DAMAGED``."""
+    if value is None:
+        return ABSENT
+    head = value[:10].partition(b" ")[0]
+    return int(head) if head.isdigit() and value == value_of(key, int(head)) else DAMAGED
+
+
+class ColdStore:
+    """Carries out the steps, on keys that no workload scans."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._prefix = b"qq/cold-keys/%b/" % secrets.token_hex(6).encode()
+        self._keys = [self._prefix + b"key/%03d" % key for key in range(KEYS)]
+        self._ballast = itertools.cycle(range(ALL_BALLAST))
+
+    async def carry_out(self, op: Op) -> Op:
+        """Return the completion of a step: with ``ts`` and what it has read, or with an error."""
+        try:
+            async with asyncio.timeout(STEP_S):
+                ts = await self._store.current_timestamp()
+                found = await self._do(op.value, ts)
+                # The safe point stays that far behind PD's time, which a clock fault can move forward at once.
+                if await self._store.current_timestamp() - ts >= LEAST_REACH_MS << LOGICAL_BITS:
+                    raise TooOld(f"garbage collection may have passed the timestamp {ts}")  # noqa: TRY301
+        except (StoreError, TimeoutError) as error:
+            return op.replace(error=words(error) if isinstance(error, StoreError) else "timeout")
+        return op.replace(value={**op.value, "ts": ts, **found})
+
+    async def _do(self, step: Step, ts: int) -> Step:
+        if step["do"] in ("get", "scan"):
+            try:
+                return await self._read(step, ts)
+            except LostValue as error:
+                return {"lost": str(error)}
+        if step["do"] == "compact":
+            await cast("Compacts", self._store).compact()
+        elif step["do"] == "ballast":
+            txn = await self._store.begin("optimistic", "one-phase")  # the cheapest way
+            for slot in itertools.islice(self._ballast, step["count"]):
+                await txn.put(self._prefix + b"load/%04d" % slot, secrets.token_bytes(255))
+            await txn.commit()
+        else:
+            await self._change(step)
+        return {}
+
+    async def _change(self, step: Step) -> None:
+        txn, guard = await self._store.begin("optimistic"), self._keys[0]
+        await txn.get(guard)  # now it has its start_ts, which the checker needs to be below those of all later steps
+        for key in step["keys"]:
+            if step["do"] == "lock":
+                await txn.lock_keys([self._keys[key]])
+            elif step["do"] == "delete":
+                await txn.delete(self._keys[key])
+            else:
+                await txn.put(self._keys[key], value_of(key, step["id"]))
+        if step["do"] != "rollback":
+            await txn.commit()
+            return
+        with contextlib.suppress(KeyExists):  # the prewrite fails, and the client writes a rollback for each key
+            await txn.insert(guard, value_of(0, step["id"]))
+            await txn.commit()
+            raise Aborted("the transaction has inserted a key that exists")  # the next read shows it
+
+    async def _read(self, step: Step, ts: int) -> Step:
+        values: Mapping[bytes, bytes]
+        if step["do"] == "get":
+            read = await cast("ReadsReplicas", self._store).read_replica(step["replica"], self._keys, ts)
+            values, stores = read.values, set(read.stores.values())
+        else:
+            snapshot = await self._store.snapshot(ts, step["from"])
+            values = dict(await snapshot.scan(self._keys[0], self._keys[-1] + b"\0", 2 * KEYS))
+            stores = {source.store for source in snapshot.read_sources}
+        versions = [version_of(key, values.get(name)) for key, name in enumerate(self._keys)]
+        return {"stores": sorted(stores), "versions": versions}
+
+
+def main_steps() -> Iterator[tuple[Step, bool]]:
+    """Yield the steps of the main phase, each with whether it must succeed before the next one."""
+    yield {"do": "put", "keys": list(range(KEYS))}, True
+    for count in FIRST_BALLAST:
+        yield {"do": "ballast", "count": count}, True
+    for number in itertools.count():
+        keys = list(range(1 + number % CHANGED_GROUPS, KEYS, STRIDE))
+        yield {"do": CHANGES[number % len(CHANGES)], "keys": keys}, False
+        yield {"do": "ballast", "count": ROUND_BALLAST}, False
+        yield READS[number % len(READS)], False
+
+
+class Steps(Wrapper):
+    """Adds steps to a phase, one at a time, as long as it lasts. They need a thread of the nemesis for themselves."""
+
+    def __init__(self, phase: Generator, steps: Iterator[tuple[Step, bool]], ids: Iterator[int], pause_ns: int) -> None:
+        super().__init__(phase)
+        self._steps, self._ids, self._pause_ns = steps, ids, pause_ns
+        self._step = next(steps, None)
+        self._entries = self._due = 0  # a step has two entries
+        self._is_open = False
+
+    def next(self, ctx: Context) -> NextOp:
+        """Return the next operation of the phase, or a step; None after the last one of either."""
+        answer = self.inner.next(ctx) if self._step else None
+        is_free = not self._is_open and any(isinstance(thread, str) for thread in ctx.free)
+        if answer is None or self._step is None or is_taken(answer, ctx) or not is_free:
+            return answer
+        if ctx.time < self._due:
+            return answer if isinstance(answer, Op) and answer.time < self._due else later(ctx, self._due)
+        self._is_open = True
+        return Op(-1, ctx.time, NEMESIS, INFO, COLD_KEYS, {"id": next(self._ids), **self._step[0]})
+
+    def update(self, op: Op) -> None:
+        """Receive the entries of the steps; the phase gets all others."""
+        if op.process != NEMESIS or op.f != COLD_KEYS:
+            super().update(op)
+            return
+        self._entries += 1
+        if self._entries % 2 or self._step is None:
+            return
+        self._is_open, is_needed = False, self._step[1]
+        self._due = op.time + (PAUSE_NS if op.error else 0 if is_needed else self._pause_ns)
+        if not (op.error and is_needed):
+            self._step = next(self._steps, None)
+
+
+class ColdKeys(Feature):
+    """Adds the steps and their checker. A client of its own keeps them apart from the faults of the clients."""
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.deep and spec.docker is not None and spec.operations is None
+
+    def join(self) -> bool:
+        if not traits_of(self.run.workload).has_transactions:
+            return False
+        self._ledger, self._ids = Ledger(), itertools.count(1)
+        self.run.nemesis_ops[COLD_KEYS] = lambda op: self._store.carry_out(op)  # noqa: PLW0108 (there is none yet)
+        return True
+
+    @contextlib.asynccontextmanager
+    async def beside(self) -> AsyncIterator[None]:
+        run = self.run
+        assert run.folder is not None
+        access = dataclasses.replace(Access.of(self.spec), names=facilities_of(run.cluster).names)
+        stores = GoStores(run.cluster.pd_addresses, access=access)
+        async with contextlib.AsyncExitStack() as stack:
+            stores.log = stack.enter_context(run.folder.clients.open("ab"))
+            stack.push_async_callback(stores.close)
+            self._store = ColdStore(stores.open())
+            yield
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        if phase == "main":
+            return Steps(generator, main_steps(), self._ids, PAUSE_NS)
+        if phase != "final":
+            return generator
+        last = (({**step, FINAL: True}, False) for step in ({"do": "compact"}, *READS))
+        steps = Steps(each(lambda _: PENDING), last, self._ids, 0)
+        return phases(generator, time_limit(steps, FINAL_NS))
+
+    def observe(self, op: Op) -> None:
+        if op.process == NEMESIS and op.f == COLD_KEYS:
+            for name, ops, text in self._ledger.observe(op):
+                for receive in self.run.on_anomaly:
+                    receive(Anomaly(name, list(ops), f"{name}: {text}."))
+
+    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+        """The history of an epoch lacks the steps before it; the common history has all."""
+        if not case.is_whole or COLD_KEYS not in case.history.f_names:
+            return checkers
+        return [*checkers, Invariant(cold_keys.NAME, cold_keys.find_changed_keys)]
+
+    def amend(self, results: Results, case: Case) -> Results:
+        for verdict in results.verdicts:
+            if verdict.checker != cold_keys.NAME:
+                continue
+            if verdict.valid is False and (may_lag := why_reads_may_lag(self.spec, case.context.models)):
+                verdict.valid, verdict.note = "unknown", f"a cold key has changed, but {may_lag}"
+            results.warnings += filter(None, [cold_keys.what_was_missed(cold_keys.steps_of(case.history))])
+        return results
