@@ -1,6 +1,5 @@
 """Programs in C, Go and Rust that read clocks all the time, or wait, while their clocks are changed."""
 
-import asyncio
 import random
 import select
 import time
@@ -142,13 +141,47 @@ def test_the_wait_for_a_handler_is_limited_and_necessary(start, alternative, mon
     assert program.line() == "left"
 
 
+def in_readme(language, case):
+    output = [[cell.strip() for cell in line.strip("|").split("|")] for line in WAITS.splitlines()]
+    cells = {row[1]: dict(zip(measure.CASES, row[2:], strict=True))[case] for row in output if row[0] == language}
+    assert len(cells) > 3
+    return cells
+
+
+def measured(program, case):
+    return {name: measure.words(wait) for name, wait in measure.one_case(program, *measure.CASES[case]).items()}
+
+
 @pytest.mark.servers
 @pytest.mark.parametrize("language", measure.LANGUAGES)
 def test_waits_last_as_long_as_the_readme_says(programs, language):
     program = programs(measure.LANGUAGES[language])
-    output = [[cell.strip() for cell in line.strip("|").split("|")] for line in WAITS.splitlines()]
-    rows = {row[1]: dict(zip(measure.CASES, row[2:], strict=True)) for row in output if row[0] == language}
-    assert len(rows) > 3
-    for case, skews in measure.CASES.items():
-        found = asyncio.run(measure.one_case(program, *skews))
-        assert {name: measure.words(*how) for name, how in found.items()} == {name: rows[name][case] for name in rows}
+    for case in measure.CASES:
+        assert measured(program, case) == in_readme(language, case), case
+
+
+AHEAD = "goes 2 s ahead meanwhile"
+
+
+@pytest.mark.servers
+@pytest.mark.parametrize("delay_s", [0.4, 0.9])  # late, and after the waits have ended
+def test_a_late_step_does_not_change_the_table(programs, monkeypatch, delay_s):
+    delays = [delay_s]
+
+    def change_late(pid, update):
+        time.sleep(delays.pop() if delays else 0)
+        return change_clocks(pid, update)
+
+    monkeypatch.setattr("quorumquake.cluster.linux.clock.clocks.change_clocks", change_late)
+    assert measured(programs("go"), AHEAD) == in_readme("Go", AHEAD)
+
+
+@pytest.mark.servers
+def test_a_step_without_effect_changes_the_table(programs, monkeypatch):
+    monkeypatch.setattr(type(TRUE), "with_step", lambda clocks, _: clocks)
+    assert measured(programs("go"), AHEAD)["time.Sleep"] == "1 s" != in_readme("Go", AHEAD)["time.Sleep"]
+
+
+def test_a_thread_that_hardly_gets_a_processor_still_spins():
+    assert measure.words(measure.Wait(took=1, used=0.02, queued=0.9)) == "1 s, spins"
+    assert measure.words(measure.Wait(took=1.1, used=0, queued=0.1)) == "1 s"

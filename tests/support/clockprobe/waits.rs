@@ -19,6 +19,12 @@ fn true_ms(clock: i64) -> i64 {
     at[0] * 1000 + at[1] / 1_000_000
 }
 
+/// How long this thread has waited for a processor; 0 if the kernel does not count that.
+fn queued_ms() -> i64 {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    text.split(' ').nth(1).map_or(0, |ns| ns.parse::<i64>().unwrap() / 1_000_000)
+}
+
 fn once(span: Duration) {
     let (mutex, condition) = (Mutex::new(()), Condvar::new());
     drop(condition.wait_timeout(mutex.lock().unwrap(), span));
@@ -56,12 +62,12 @@ fn main() {
             thread::spawn(move || {
                 let (start, used) = (true_ms(MONOTONIC), true_ms(THREAD_CPU));
                 wait(span);
-                (name, true_ms(MONOTONIC) - start, true_ms(THREAD_CPU) - used)
+                (name, true_ms(MONOTONIC) - start, true_ms(THREAD_CPU) - used, queued_ms())
             })
         });
         for thread in threads {
-            let (name, took, used) = thread.join().unwrap();
-            println!("{name}\t{took}\t{used}");
+            let (name, took, used, queued) = thread.join().unwrap();
+            println!("{name}\t{took}\t{used}\t{queued}");
         }
         println!("done");
     }

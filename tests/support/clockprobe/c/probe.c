@@ -4,7 +4,7 @@
  *   probe hammer OFFSET_MS...   many threads read clocks until stdin ends, interrupted by signals all the time
  *   probe handler ALT           a handler, on a stack of its own if ALT is 1, interrupts the vDSO once and stays until
  *                               there is input; says "inside" and "left"
- *   probe waits                 as in ../main.go; processor time is of each way alone
+ *   probe waits                 as in ../main.go; processor time and time in the run queue are of each way alone
  */
 #define _GNU_SOURCE
 #include <pthread.h>
@@ -239,7 +239,7 @@ static void timer_file(int64_t ns)
 static struct way {
     const char *name;
     void (*wait)(int64_t);
-    int64_t ns, took, used;
+    int64_t ns, took, used, queued;
 } ways[] = {
     {.name = "nanosleep, relative", .wait = relative_sleep},
     {.name = "clock_nanosleep, absolute", .wait = absolute_sleep},
@@ -251,6 +251,18 @@ static struct way {
 };
 #define WAYS (int)(sizeof ways / sizeof *ways)
 
+/* How long this thread has waited for a processor; 0 if the kernel does not count that. */
+static int64_t queued_time(void)
+{
+    long long ns = 0;
+    FILE *file = fopen("/proc/thread-self/schedstat", "r");
+    if (file) {
+        (void)!fscanf(file, "%*s %lld", &ns);
+        fclose(file);
+    }
+    return ns;
+}
+
 static void *wait_one_way(void *argument)
 {
     struct way *way = argument;
@@ -258,6 +270,7 @@ static void *wait_one_way(void *argument)
     way->wait(way->ns);
     way->took = true_time(CLOCK_MONOTONIC) - start;
     way->used = true_time(CLOCK_THREAD_CPUTIME_ID) - used;
+    way->queued = queued_time();
     return NULL;
 }
 
@@ -275,7 +288,8 @@ static int waits(void)
         for (int n = 0; n < WAYS; n++)
             pthread_join(each[n], NULL);
         for (int n = 0; n < WAYS; n++)
-            printf("%s\t%lld\t%lld\n", ways[n].name, (long long)ways[n].took / 1000000, (long long)ways[n].used / 1000000);
+            printf("%s\t%lld\t%lld\t%lld\n", ways[n].name, (long long)ways[n].took / 1000000,
+                   (long long)ways[n].used / 1000000, (long long)ways[n].queued / 1000000);
         puts("done");
         fflush(stdout);
     }
