@@ -15,7 +15,16 @@ from typing import Any, Final, Literal, TypeVar
 
 import msgspec
 
-from quorumquake.cluster.api import PLACE_REPLICAS, Capability, CombinedFaults, Evidence, Node, OnStep, ignore_step
+from quorumquake.cluster.api import (
+    PLACE_REPLICAS,
+    SET_FAILPOINTS,
+    Capability,
+    CombinedFaults,
+    Evidence,
+    Node,
+    OnStep,
+    ignore_step,
+)
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.hosts.clocks import HARMLESS_MS, TRUE_MS, ServerClocks
@@ -41,6 +50,7 @@ from quorumquake.cluster.linux.process import require_memory
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
+from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec, config_of
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
@@ -71,6 +81,8 @@ class DockerCluster(TikvCluster):
 
     Attributes:
         upgrades: upgrades the nodes; None if they cannot be upgraded.
+        needs_failpoints: whether ``start`` refuses stores that were built without failpoints.
+        varied_settings: lines of TOML that new stores get on top of their configuration.
     """
 
     name = "docker"
@@ -104,8 +116,12 @@ class DockerCluster(TikvCluster):
                 self.clocks.traceable = self.disks.unhindered
         self.delays = Delays(self.networks, self.reachable)
         self.zoned: ZonedCluster | None = None
+        self.failpoints = StoreFailpoints(self.servers, self._read_log)
+        self.needs_failpoints = False
+        self.varied_settings: Sequence[str] = ()
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
-        self.faults = CombinedFaults(self.delays, *self.faults.parts, self.clocks, self.disks, _Membership(self))
+        own = (self.clocks, self.disks, self.failpoints, _Membership(self))
+        self.faults = CombinedFaults(self.delays, *self.faults.parts, *own)
         self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
@@ -189,6 +205,7 @@ class DockerCluster(TikvCluster):
     def capabilities(self) -> Mapping[str, Capability]:
         """Placement needs enough stores."""
         found = dict(super().capabilities()) | disk_capabilities(self._why_no_disks())
+        found[SET_FAILPOINTS] = Capability(available=True)  # only a running store can say more
         if len(self.servers.of("tikv")) <= ZONES:
             create = "use `quorumquake cluster up` with" if self._origin == "existing" else "add"
             reason = f"placement needs more than {ZONES} stores; {create} --kv {ZONES + 1}"
@@ -222,6 +239,8 @@ class DockerCluster(TikvCluster):
             await self._create(on_step)
         self._logs_since = time.time()
         await self.get_ready(split_keys, on_step, boot=self._origin != "existing")
+        if self.needs_failpoints:
+            await self.failpoints.require(self.layout.image("tikv"))
         if self.disks:
             await self.disks.sync()
         self.facts |= await self._image_ids()
@@ -252,7 +271,7 @@ class DockerCluster(TikvCluster):
         self._created = True  # set in this thread, because an interrupted caller does not wait for it
 
     async def _create_host(self, host: DockerHost) -> None:
-        config = config_of(self.layout.options, host.role)
+        config = config_of(self.layout.options, host.role, self.varied_settings)
         await host.create(CONFIG, config, disk_size(host.role, config))
 
     async def _image_ids(self, tag: str = "") -> dict[str, str]:
@@ -309,12 +328,14 @@ class DockerCluster(TikvCluster):
             await self._remote.connect()
 
     async def residue(self, least_ms: float = TRUE_MS) -> list[str]:
-        """Add the rules that delay packets."""
-        return await super().residue(least_ms) + (await self.delays.residue() if self.shares_machine else [])
+        """Add the rules that delay packets, and failpoints."""
+        found = await super().residue(least_ms) + (await self.delays.residue() if self.shares_machine else [])
+        return found + await self.failpoints.residue()
 
     async def heal(self) -> list[str]:
-        """Also remove the rules that delay packets."""
-        return (await self.delays.clear() if self.shares_machine else []) + await super().heal()
+        """Also remove the rules that delay packets, and failpoints."""
+        failures = (await self.delays.clear() if self.shares_machine else []) + await super().heal()
+        return failures + await self.failpoints.clear()
 
     async def add_host(self, node: str) -> None:
         """Create the containers of a new store."""
@@ -339,6 +360,9 @@ class DockerCluster(TikvCluster):
         """Replace the container of a stopped server by one of this image; keep its log and its files."""
         await self._keep_log(node)
         await self.servers[node].alone(partial(self.hosts[node].replace, image))
+
+    async def _read_log(self, node: str, since_ns: int) -> bytes:
+        return await self.hosts[node].read_log(since_ns + (self._remote.ahead_ns if self._remote else 0))
 
     async def _keep_log(self, node: str) -> None:
         """Keep the log of a container that is about to be removed."""
@@ -372,6 +396,7 @@ class DockerCluster(TikvCluster):
             "nodes": common["nodes"],
             "images": self.layout.images(),
             "configuration": {"pd": options.pd_config or "small", "kv": kv_config},
+            **({"varied_settings": list(self.varied_settings)} if self.varied_settings else {}),
             "client": common["client"],
             "engine": self._engine.version + ("" if self.shares_machine else " (remote)"),
             **self.facts,

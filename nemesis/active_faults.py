@@ -19,6 +19,7 @@ from quorumquake.harness.system.aio import all_of
 from quorumquake.nemesis.effects import (
     CLOCKS,
     DISKS,
+    Armed,
     Effect,
     Resource,
     Severed,
@@ -60,12 +61,17 @@ class ActiveFaults:
         self._unverified: set[Resource] = set()  # processes and their clocks whose last change was not verified
 
     def down(self) -> dict[str, str]:
-        """The nodes whose process a fault holds down, each with ``paused`` or ``dead``."""
+        """The nodes whose process a fault holds down, each with ``paused`` or ``dead``.
+
+        A store that may panic at a failpoint counts as dead, because no other fault could rely on its process.
+        """
         held: dict[str, list[Effect]] = {}
         for _, effect in self._effects:
             if effect.resource[0] == "process":
                 held.setdefault(effect.resource[1], []).append(effect)
-        return {node: "dead" if is_dead(effects) else "paused" for node, effects in held.items()}
+        armed = [node for _, each in self._effects if isinstance(each, Armed) and each.may_panic for node in each.nodes]
+        states = {node: "dead" if is_dead(effects) else "paused" for node, effects in held.items()}
+        return states | dict.fromkeys(armed, "dead")
 
     def has_majority(self, nodes: Sequence[str]) -> bool:
         """Whether one of these nodes can exchange messages with more than half of them, itself included."""

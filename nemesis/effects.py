@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final, cast
 import msgspec
 
 from quorumquake.cluster.api import ClientNetwork, Cut, Degradation, Evidence, Faults
-from quorumquake.cluster.api.faults import OwnFaults
+from quorumquake.cluster.api.faults import Failpoint, Failpoints, OwnFaults
 
 Resource = tuple[str, ...]  # the kind of resource, then what identifies it
 
@@ -153,6 +153,23 @@ class Commanded(msgspec.Struct, frozen=True, tag=True):
         return ("own", self.name)
 
 
+class Armed(msgspec.Struct, frozen=True, tag=True):
+    """Some stores have failpoints set."""
+
+    nodes: tuple[str, ...]
+    points: tuple[Failpoint, ...]
+
+    @property
+    def resource(self) -> Resource:
+        """These points of these stores: the cluster itself handles sets that overlap."""
+        return ("failpoints", *self.nodes, *(f"{each.name}={each.action}" for each in self.points))
+
+    @property
+    def may_panic(self) -> bool:
+        """Whether the stores may end at any moment."""
+        return any(each.action == "panic" for each in self.points)
+
+
 _DiskEffect = Stalled | Slowed | Filled
 Effect = (
     Dead
@@ -167,6 +184,7 @@ Effect = (
     | Shuffling
     | _DiskEffect
     | Commanded
+    | Armed
 )
 
 CLOCKS: Final = ("wall", "rate", "monotonic")  # the resources that are clocks of a node
@@ -191,7 +209,7 @@ def label(effect: Effect) -> str:
             return effect.name
         case Shuffling():
             return f"{word} {effect.what}"
-        case Degraded() | Unreachable():
+        case Degraded() | Unreachable() | Armed():
             return f"{word} {','.join(effect.nodes)}"
     return f"{word} {effect.node}"
 
@@ -219,6 +237,9 @@ async def reconcile(  # noqa: PLR0911 (one for each kind of resource)
             return await faults.shuffle(what, on=bool(after))
         case ("clients", *nodes):
             return await cast("ClientNetwork", faults).cut_off_clients(nodes, on=bool(after))
+        case ("failpoints", *_):
+            armed = cast("Armed", (after or before)[-1])
+            return await cast("Failpoints", faults).set_failpoints(armed.nodes, armed.points, on=bool(after))
         case ("network",):
             return await _reconcile_network(faults, before, after)
     return await _reconcile_cut(faults, before, after)

@@ -25,6 +25,7 @@ _ORDER: Final = (
     "network",
     *DISKS,
     "process",
+    "failpoints",
     "wall",
     "rate",
     "monotonic",

@@ -17,6 +17,7 @@ from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline, L
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
 from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow, DiskStall, PowerLoss, StorePowerLoss
 from quorumquake.nemesis.effects import Commanded
+from quorumquake.nemesis.failpoint_faults import FailpointDelay, FailpointPanic
 from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLoss
@@ -29,6 +30,7 @@ T = TypeVar("T")
 ALL: Final = "all"
 CONNECTION_CUT: Final = "connection-cut"
 CLIENT_PARTITION: Final = "client-partition"
+FAILPOINTS: Final = "failpoints"
 
 Capabilities = Mapping[str, Capability]  # of a cluster, see ``Cluster.capabilities``
 
@@ -136,6 +138,7 @@ _BUILT_IN: Final = {
         Nemesis("zone-loss", "all servers of a zone are killed or cut off; needs --zones", (ZoneLoss(),)),
         Nemesis("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", (ClockStep(),)),
         Nemesis("stale-lease", "a leader is cut off, and then its monotonic clock goes back", (StaleLease(),)),
+        Nemesis(FAILPOINTS, "stores sleep or panic at failpoints of their build", (FailpointDelay(), FailpointPanic())),
     )
 }
 NEMESES: Final[Mapping[str, Nemesis]] = _WithOwn(lambda name: Nemesis(name, "", (Own(name),)), _BUILT_IN)

@@ -56,6 +56,8 @@ _SENTENCES: Final = {
     "disk-stall": "{nodes} had a stalled disk {when}",
     "disk-slow": "{nodes} had a slow disk {when}",
     "disk-full": "{nodes} ran short of disk space {when}",
+    "failpoint-delay": "{nodes} slept at failpoints {when}",
+    "failpoint-panic": "{nodes} panicked at a failpoint {span}",
 }
 
 

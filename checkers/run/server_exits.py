@@ -12,7 +12,7 @@ from quorumquake.checkers.run.upgrade_steps import UPGRADE
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Validity, Verdict
-from quorumquake.harness.history.faults import BAD_DISK, FULL_DISK, OF_DISKS, InjectedFault, faults_of
+from quorumquake.harness.history.faults import BAD_DISK, FAILPOINT_PANIC, FULL_DISK, OF_DISKS, InjectedFault, faults_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.server_exits import DISK_FULL, DISK_HANGS, ServerExit
 
@@ -37,21 +37,23 @@ class ServerExits:
 
         A crash is no failure if it follows a fault that TiKV does not promise to survive. A server that gives up while
         it starts has not crashed: TiKV does so when PD has no leader, and relies on being started again.
-        ``DiskExits`` says what the faults of disks change.
+        ``DiskExits`` says what the faults of disks change. A panic at a failpoint that this run has set is a fault.
         """
         del context
         faults = faults_of(history)
         beyond = [fault.start_ns for fault in faults if fault.exceeds_assumptions]
-        disks = DiskExits(faults, self._exits)
-        expected = [each for each in self._exits if disks.excuses(each)]
-        unreadable = [each for each in self._exits if disks.cannot_start(each)]
-        rest = [each for each in self._exits if each not in expected and each not in unreadable]
+        ordered = _at_our_failpoints(self._exits, faults)
+        exits = [each for each in self._exits if each not in ordered or each.restarted is None]
+        disks = DiskExits(faults, exits)
+        expected = [each for each in exits if each in ordered or disks.excuses(each)]
+        unreadable = [each for each in exits if disks.cannot_start(each)]
+        rest = [each for each in exits if each not in expected and each not in unreadable]
         panics = [each for each in rest if each.cause == "crash" and not each.failed_starts and not disks.doubts(each)]
         excused = [each for each in panics if min(beyond, default=each.time) < each.time]
         crashes = [each for each in panics if each not in excused]
         others = [each for each in rest if each not in panics and not each.recovered]
         others += [each for each in expected if each.restarted is None]
-        failed_starts = sum(each.failed_starts for each in self._exits if each.recovered)
+        failed_starts = sum(each.failed_starts for each in exits if each.recovered)
         valid: Validity = False if crashes or unreadable else "unknown" if others else True
         down = others or any(each.restarted is None for each in crashes)  # it could not crash again
         notes = [_describe(each) for each in (*crashes, *unreadable)]
@@ -59,6 +61,7 @@ class ServerExits:
         notes += [_describe(each, ", after a fault that TiKV does not promise to survive") for each in excused]
         notes += [_describe(each) for each in expected if each not in others]
         notes += [f"failed starts, after which the servers started: {failed_starts}"] if failed_starts else []
+        notes += [f"panics at the failpoints of this run: {len(ordered)}"] if ordered else []
         anomalies = [_anomaly(CRASH, each, each.time) for each in crashes]
         anomalies += [_anomaly(UNREADABLE, each, disks.last_fault_before(each)) for each in unreadable]
         return Verdict(
@@ -66,10 +69,20 @@ class ServerExits:
             valid,
             anomalies=anomalies,
             counts=dict(Counter(each.name for each in anomalies)),
-            details={"exits": msgspec.to_builtins(self._exits)},
+            details={"exits": msgspec.to_builtins(exits)},
             note="; ".join(notes),
             rest="unknown" if down else True,
         )
+
+
+def _at_our_failpoints(exits: Sequence[ServerExit], faults: Sequence[InjectedFault]) -> list[ServerExit]:
+    """Return the panics whose messages name their store, and a point that a fault of this run has set to panic.
+
+    The message proves on which store the point was set. The targets of a fault are only those of its last attempt.
+    """
+    plans = [fault.plan.get("points") for fault in faults if fault.kind == FAILPOINT_PANIC]
+    points = [name for names in plans if isinstance(names, list) for name in names]
+    return [each for each in exits if each.failpoint and each.failpoint in points and not each.failed_starts]
 
 
 def _anomaly(name: str, ended: ServerExit, start_ns: int) -> Anomaly:

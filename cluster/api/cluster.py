@@ -75,7 +75,9 @@ CUT_CONNECTIONS: Final = "cut_connections"
 # With client-go, it can give commits a deadline, and cut the clients off from nodes. Other clusters do not list these.
 HURRY_COMMITS: Final = "hurry_commits"
 CUT_OFF_CLIENTS: Final = "cut_off_clients"
+SET_FAILPOINTS: Final = "set_failpoints"  # only on servers that the harness has created
 WHY_UNLISTED: Final = {
+    SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",
     HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",
     CUT_OFF_CLIENTS: "it needs --cluster docker with --client client-go, and no --target",
 }
@@ -247,6 +249,7 @@ class CombinedFaults:
     slow_disk = _handed_on("slow_disk")
     fill_disk = _handed_on("fill_disk")
     own_fault = _handed_on("own_fault")
+    set_failpoints = _handed_on("set_failpoints")
 
     async def look(self) -> None:
         """Refresh what a part knows about leaders."""

@@ -6,7 +6,7 @@ Each method returns what it measured. Undoing a fault twice is harmless.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 import msgspec
 
@@ -58,6 +58,15 @@ class Cut(msgspec.Struct, frozen=True):
         """Cut only the links from ``sources`` to ``destinations``."""
         others = sorted(set(destinations))
         return Cut(tuple((a, b) for a in sorted(set(sources)) for b in others if a != b))
+
+
+class Failpoint(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A named place in the code of a server, and what ``percent`` of the threads do that pass it."""
+
+    name: str
+    action: Literal["sleep", "return", "panic"]
+    percent: int = 100
+    sleep_ms: int = 0
 
 
 class Processes(Protocol):
@@ -207,6 +216,14 @@ class OwnFaults(Protocol):
 
     async def own_fault(self, name: str, on: bool) -> Evidence:
         """Start or stop the fault ``[faults.NAME]``."""
+        ...
+
+
+class Failpoints(Protocol):
+    """The ability to set failpoints. ``Faults`` does not require it."""
+
+    async def set_failpoints(self, nodes: Sequence[str], points: Sequence[Failpoint], *, on: bool) -> Evidence:
+        """Set these points on each node, or remove them. The evidence of the removal says which ones fired."""
         ...
 
 

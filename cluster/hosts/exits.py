@@ -138,7 +138,7 @@ class ExitWatch:
         exits, now, due = list(self._exits), time.time_ns(), set[str]()
         for each in exits:
             if each.restarted is None and (each.failing or each.cause == "crash" or each.disk_error):
-                crashes = sum(other.node == each.node and other.cause == "crash" for other in exits)
+                crashes = sum(one.node == each.node and one.cause == "crash" and not one.failpoint for one in exits)
                 in_vain = each.failed_starts if each.is_hopeless else 0 if each.failing else crashes
                 latest = now - (BACK_OFF_NS if in_vain > _PATIENCE else RESTART_AFTER_NS)
                 if self._last_start.get(each.node, 0) < self._last_exit.get(each.node, latest) < latest:

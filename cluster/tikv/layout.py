@@ -5,15 +5,16 @@ from __future__ import annotations
 import importlib.resources
 import ipaddress
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
 from quorumquake.cluster.tikv.disk_size import with_reserve
+from quorumquake.cluster.tikv.varied_settings import draw_settings
 from quorumquake.harness.config.options import DockerOptions
-from quorumquake.harness.config.toml_file import parse_toml
+from quorumquake.harness.config.toml_file import parse_toml, toml_value
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
 
@@ -118,22 +119,31 @@ class Layout(msgspec.Struct, frozen=True):
         return [PROGRAMS[node.role], *common, *flags]
 
 
-def config_of(options: DockerOptions, role: str) -> bytes:
+def config_of(options: DockerOptions, role: str, varied: Sequence[str] = ()) -> bytes:
     """The configuration file of a server: the user's, or else ours for small machines, with the layers of the options.
+
+    ``varied`` has the lines of ``varied_settings``, which are the top layer of a store.
 
     Raises:
         EnvironmentFailure: the user's file cannot be read.
         UsageError: it is too large, or a layer cannot be laid over it.
     """
     content = _plain_config(options, role)
-    if role != "tikv" or not options.kv_layers:
+    if role != "tikv" or not (options.kv_layers or varied):
         return content
     import tomlkit  # noqa: PLC0415 (slow, and only needed here)
 
     settings = parse_toml(content.decode("utf-8-sig", "replace"), options.kv_config)
     for name in (f"tikv-{layer}" for layer in options.kv_layers):
         settings = _laid_over(settings, parse_toml(_own_config(name).decode(), name))
-    return tomlkit.dumps(settings).encode()
+    return tomlkit.dumps(_laid_over(settings, parse_toml("\n".join(varied), "varied settings"))).encode()
+
+
+def varied_settings(options: DockerOptions, seed: int) -> list[str]:
+    """Draw the settings of ``--vary-settings``, as lines of TOML. Raises like ``config_of``."""
+    content = _plain_config(options, "tikv") if options.kv_config else b""
+    given = parse_toml(content.decode("utf-8-sig", "replace"), options.kv_config)
+    return [f"{key} = {toml_value(value)}" for key, value in draw_settings(seed, given).items()]
 
 
 def _laid_over(below: Any, above: Any) -> Any:

@@ -35,6 +35,7 @@ from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
+from quorumquake.harness.run.clusters import settings_of
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of, used_client
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
@@ -82,6 +83,7 @@ def run(
     plan = plan_run(spec)
     if dry_run:
         _name_skipped(plan)
+        _name_settings(plan.spec)
         _forecast_memory(plan.spec)
         if save_scenario:
             write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
@@ -118,6 +120,11 @@ def _name_skipped(plan: Plan) -> None:
         say(left_out_words(plan.spec.left_out))
 
 
+def _name_settings(spec: RunSpec) -> None:
+    if settings := settings_of(spec):
+        say(f"settings of TiKV: {', '.join(settings)}")
+
+
 def _forecast_memory(spec: RunSpec) -> None:
     if sentence := forecast(features_of(spec)):
         say(sentence)
@@ -152,6 +159,7 @@ def _carry_out(plan: Plan, form: str | None) -> Finished:
         say(kubernetes.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
     _name_skipped(plan)
+    _name_settings(spec)
     _forecast_memory(spec)
     if judges_only_timestamps(plan.workload):
         name = type(plan.workload).__name__

@@ -288,6 +288,9 @@ class RunSpec:
         "Make minutes look like weeks: tiny buffers, long values, garbage collection, all modes.",
         off=False,
     )
+    vary_settings: bool = cluster_option(
+        False, FLAG, "Draw settings of TiKV from the seed; see docs/deep.md.", needs=DOCKER, off=False
+    )
     value_size: str = load_option(
         "", VALUE_SIZE, "Pad values to this size; mixed: around 255 bytes, and up to 100 KB.", off=""
     )

@@ -116,7 +116,7 @@ class _Watch:
             return
         self._reported |= {key, (each.node, False, each.time)}
         sentence = each.describe() + (f" and did not start within {START_S} s" if late else "")
-        is_new = each.likeness not in self._explained
+        is_new = each.likeness not in self._explained and not each.failpoint
         self._explained.add(each.likeness)
         for line in (sentence, *(each.evidence if is_new else ())):
             self._run.watcher.say(line)

@@ -18,10 +18,12 @@ EXCEEDS_ASSUMPTIONS = frozenset({"clock-step", "stale-lease"})  # kinds that the
 FULL_DISK = ("disk-full",)  # the kinds that fill a disk, those under which writes hang or fail, and all of disks
 BAD_DISK = ("disk-stall", "disk-slow", *FULL_DISK)
 OF_DISKS = ("power-loss", "store-power-loss", *BAD_DISK)
-
+FAILPOINT_PANIC = "failpoint-panic"
 
 # The measurement at the removal of a fault that says why it was not in force all the time.
 ERROR_IN_FORCE = "error_while_in_force"
+# The one that says why it has changed nothing. Such a fault counts like one that could not be injected.
+NO_EFFECT = "no_effect"
 
 
 class ThreadRecovery(msgspec.Struct, frozen=True):
@@ -180,6 +182,8 @@ def _remove(fault: InjectedFault, invocation: Op, op: Op, measured: Any, verifie
     fault.removal = measured if isinstance(measured, dict) else {}
     fault.removal_verified = verified
     fault.verified = fault.verified and ERROR_IN_FORCE not in fault.removal
+    if NO_EFFECT in fault.removal:
+        fault.verified, fault.error = False, fault.removal[NO_EFFECT]
 
 
 def _has_id(op: Op) -> bool:

@@ -54,6 +54,14 @@ _FATAL: Final = re.compile(r'\[FATAL\]|"level":"(?:FATAL|fatal)"')
 _ROUTINE: Final = re.compile(r'(?:\[|"level":")(?:DEBUG|INFO|WARN)', re.IGNORECASE)
 _TRACE: Final = re.compile(r' \[(?:backtrace|stack)=|,"(?:backtrace|stack)":')
 
+FAILPOINT_MARK: Final = "set by quorumquake"
+_AT_FAILPOINT: Final = re.compile(rf'"panic at the failpoint ([\w-]+) of (\S+), {FAILPOINT_MARK}"')
+
+
+def failpoint_message(action: str, point: str, node: str) -> str:
+    """Return what a store logs when a failpoint fires that the harness has set."""
+    return f"{action} at the failpoint {point} of {node}, {FAILPOINT_MARK}"
+
 
 class ServerExit(msgspec.Struct):
     """The end of a server's process that no fault has caused.
@@ -110,6 +118,12 @@ class ServerExit(msgspec.Struct):
         return f"{first} {rest[0]}" if first.startswith("thread '") and rest else first
 
     @property
+    def failpoint(self) -> str:
+        """The point at which the harness has made this server panic, by its first panic; empty if there is none."""
+        match = _AT_FAILPOINT.search(self.reason) if self.cause == "crash" else None
+        return match[1] if match and match[2] == self.node else ""
+
+    @property
     def cause_line(self) -> str:
         """The line that names the cause, without a backtrace; empty if the log has only routine lines."""
         if self.cause != "crash":
@@ -164,6 +178,8 @@ class ServerExit(msgspec.Struct):
         if self.cause == "full":
             return f"the disk of {self.node} was full {when}, although no fault had filled it"
         code = f"exit code {self.exit_code}" + (", killed by SIGKILL" if self.exit_code == KILLED else "")
+        if self.failpoint and not self.failed_starts:
+            return f"{self.node} panicked at the failpoint {self.failpoint} {when}"
         if self.failed_starts:
             times = f" {self.failed_starts} times" if self.failed_starts > 1 else ""
             return f"{self.node} gave up{times} while it started{', first' if times else ''} {when} ({code})"

@@ -21,6 +21,7 @@ from quorumquake.cluster.sql.store import NO_TIMESTAMPS
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import require_access
 from quorumquake.cluster.tikv.external import ExternalCluster
+from quorumquake.cluster.tikv.layout import varied_settings
 from quorumquake.harness.check.one_history import has_tikv_transactions, tests_the_level
 from quorumquake.harness.config.database_url import DatabaseUrl
 from quorumquake.harness.config.option_types import ASGI, NONE
@@ -29,7 +30,7 @@ from quorumquake.harness.core.errors import UsageError, require_names, unknown_n
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.faults import OF_DISKS
-from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, NEMESES, OWN
+from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, FAILPOINTS, NEMESES, OWN
 from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
@@ -97,10 +98,17 @@ def _in_docker(spec: RunSpec, proxy: Proxy | None, zones: Zones | None) -> Clust
     if spec.docker is not None:
         disks = spec.docker.disks or any(name in OF_DISKS for name in spec.nemesis)
         cluster = DockerCluster.new(dataclasses.replace(spec.docker, disks=disks), "", spec.client, spec.releases[1:])
+        cluster.varied_settings = settings_of(spec)
     else:
         cluster = DockerCluster.existing(spec.cluster_choice.place, spec.client)
     cluster.client_links.proxy = proxy
+    cluster.needs_failpoints = FAILPOINTS in spec.nemesis
     return cluster.in_zones(zones)
+
+
+def settings_of(spec: RunSpec) -> list[str]:
+    """Return the settings that a run draws for its stores, as lines of TOML."""
+    return varied_settings(spec.docker, spec.seed) if spec.docker and spec.vary_settings else []
 
 
 def _in_kubernetes(spec: RunSpec, proxy: Proxy | None) -> Cluster:

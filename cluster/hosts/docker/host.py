@@ -38,6 +38,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
 
 _LOG_OPTIONS: Final = {"max-size": "500m", "max-file": "2"}
+_LOG_LINES: Final = 200_000
 # An image may set a proxy itself, and Podman passes on its own. The servers would then not reach each other.
 _NO_PROXY: Final = {spelling: "" for name in PROXY_VARIABLES for spelling in (name, name.lower())}
 
@@ -241,6 +242,10 @@ class DockerHost:
         await self._engine.call(remove_container, self._engine, self._pause)
         if self.disk:
             await self.disk.call(self.disk.files.remove)
+
+    async def read_log(self, since_ns: int) -> bytes:
+        """Return the last lines of the server's log since a time of the engine's clock."""
+        return await self._engine.call(self._engine.api.logs, self._server, since=since_ns / SECOND, tail=_LOG_LINES)
 
     async def save_log(self, path: Path, since: float) -> None:
         """Append the server's log since a time (s since 1970; 0: all) to a file. Lines start with the true time."""

@@ -1,0 +1,165 @@
+"""Faults at the failpoints of TiKV. They are not part of ``all``: the published images have no failpoints.
+
+A sleep is what a scheduler may do to any thread, and a panic is a kill at an exact place. ``return`` skips code, so it
+is allowed only where TiKV does the same work later. docs/failpoints.md says how to review another point.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, ClassVar, Final
+
+from quorumquake.cluster.api import SET_FAILPOINTS
+from quorumquake.cluster.api.faults import Failpoint
+from quorumquake.harness.config.option_types import NAMES, whole_number
+from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.history.faults import FAILPOINT_PANIC
+from quorumquake.nemesis.effects import Armed
+from quorumquake.nemesis.fault import Injection, LastingFault, Parameter
+from quorumquake.nemesis.process_faults import Kill
+from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
+from quorumquake.nemesis.targets import Plan, find_available_targets
+
+# Requests pass these all the time.
+BUSY: Final = (
+    # Writes of transactions, which hold the latches of their keys.
+    "scheduler_async_snapshot_finish",
+    "txn_before_process_write",
+    "before-set-lock-in-memory",  # also holds the key's entry in the lock table, so readers of that key wait
+    "after_calculate_min_commit_ts",
+    "after_prewrite_one_key",
+    "raftkv_async_write",
+    "raftkv_async_write_finish",
+    "scheduler_async_write_finish",
+    # Reads.
+    "before-storage-check-memory-locks",
+    "cm_after_read_key_check",
+    "localreader_on_find_delegate",
+    "after_pass_lease_check",
+    "propose_readindex_from_follower",
+    "point_getter_get",
+    # Raft. All regions of the thread wait.
+    "after_propose",
+    "raft_before_save",
+    "raft_between_save",
+    "raft_after_save",
+    "raft_before_follower_send",
+    "on_handle_apply",
+    "before_nofity_apply_res",
+    "on_apply_res",
+    # The safe timestamp of stale reads.
+    "resolved_ts_after_handle_change_log",
+)
+# A store passes these only when a region changes.
+RARE: Final = (
+    "apply_before_split",
+    "on_split_invalidate_locks",
+    "apply_before_prepare_merge",
+    "apply_after_prepare_merge",
+    "on_apply_res_prepare_merge",
+    "apply_before_commit_merge",
+    "snapshot_enter_do_build",
+    "raft_before_apply_snap",
+    "raft_after_apply_snap",
+    "region_apply_snap",
+    "region_apply_snap_before_write",
+    "apply_snapshot_finished",
+    "raft_before_applying_snap_finished",
+    "change_peer_after_update_region",
+    "destroy_peer",
+    "raft_store_after_destroy_peer",
+    "invalidate_locks_before_transfer_leader",  # holds a read lock on the region's pessimistic locks
+    "resolved_ts_after_scanner_get_snapshot",
+)
+# Here ``return`` only postpones work.
+POSTPONING: Final = (
+    "delay_update_max_ts",  # a new leader asks PD for a timestamp one second later
+    "on_schedule_merge",  # the next tick tries the merge again
+    "apply_pending_snapshot",  # the snapshot stays in its queue, which a timer looks at again
+)
+
+SLEEP_MS: Final = (20, 100, 400)
+MEAN_SLEEP_MS: Final = 4  # for each pass of a busy point, so that the store goes on serving
+PANIC_PERCENT: Final = 5  # of the passes of a busy point
+
+
+class _AtFailpoints(LastingFault):
+    in_all = False
+    needs = (SET_FAILPOINTS,)
+    needs_roles = (TIKV,)
+    parameters = (Parameter("points", NAMES),)
+    allowed: ClassVar[tuple[str, ...]]
+
+    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:  # noqa: ARG002
+        """A rare point needs time."""
+        return (0, 60, 40)
+
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
+        """Accept only stores, and only reviewed points."""
+        plan = super().complete(given, topology)
+        if not plan.get("points"):
+            raise UsageError(f'it needs points, such as points = ["{BUSY[0]}"]')
+        require_names("failpoint", plan["points"], self.allowed)
+        if others := [node for node in plan["nodes"] if node not in topology.stores]:
+            raise UsageError(f"only stores have failpoints, and {others[0]} is none")
+        return {**plan, "points": list(plan["points"])}
+
+    def draw(self, stream: Stream, topology: Topology) -> Plan:
+        """Without keys there is no leader to aim at, and the node that was drawn instead may be PD."""
+        plan = super().draw(stream, topology)
+        return {**plan, "nodes": [stream.choice(topology.stores)]} if plan["on"] == "one" else plan
+
+    def arm(self, plan: Plan, situation: Situation, points: list[Failpoint]) -> Injection:
+        """Aim at stores that run."""
+        running = find_available_targets(plan, situation, situation.down)
+        if not (targets := [node for node in running if node in situation.topology.stores]):
+            raise NotApplicable("every store is down already")
+        return Injection(targets, [Armed(tuple(targets), tuple(points))])
+
+
+class FailpointDelay(_AtFailpoints):
+    """Threads of stores sleep at some points, which widens the windows of races."""
+
+    kind = "failpoint-delay"
+    wording = ("delay at failpoints", "delays at failpoints")
+    aims_at = (("stores", 3), ("region-leader", 1), ("minority", 1))
+    parameters = (*_AtFailpoints.parameters, Parameter("sleep_ms", whole_number(1, 2_000), SLEEP_MS[1]))
+    allowed = (*BUSY, *RARE, *POSTPONING)
+
+    def draw(self, stream: Stream, topology: Topology) -> Plan:
+        """Draw the targets, some points of each group, and the length of a sleep."""
+        points = [*stream.sample(BUSY, 4), *stream.sample(RARE, 6), stream.choice(POSTPONING)]
+        return {**super().draw(stream, topology), "points": points, "sleep_ms": stream.choice(SLEEP_MS)}
+
+    def resolve(self, plan: Plan, situation: Situation) -> Injection:
+        """The longer a sleep at a busy point, the fewer passes get one."""
+        ms = plan["sleep_ms"]
+        percent = min(100, max(1, 100 * MEAN_SLEEP_MS // ms))
+        points = [
+            Failpoint(name, "return")
+            if name in POSTPONING
+            else Failpoint(name, "sleep", percent if name in BUSY else 100, ms)
+            for name in plan["points"]
+        ]
+        return self.arm(plan, situation, points)
+
+
+class FailpointPanic(_AtFailpoints):
+    """A store panics at the first of some points that fires. The cluster starts it again, as after any crash."""
+
+    kind = FAILPOINT_PANIC
+    wording = ("panic at a failpoint", "panics at failpoints")
+    aims_at = (("region-leader", 2), ("minority", 1))
+    recovery_ms = Kill.recovery_ms
+    allowed = (*BUSY, *RARE)
+
+    def draw(self, stream: Stream, topology: Topology) -> Plan:
+        """Draw either busy points or rare ones, because a busy one would always fire first."""
+        points = stream.sample(BUSY, 2) if stream.chance(1, 2) else stream.sample(RARE, 6)
+        return {**super().draw(stream, topology), "points": points}
+
+    def resolve(self, plan: Plan, situation: Situation) -> Injection:
+        """A rare point fires at its first pass."""
+        points = [Failpoint(name, "panic", PANIC_PERCENT if name in BUSY else 100) for name in plan["points"]]
+        return self.arm(plan, situation, points)
