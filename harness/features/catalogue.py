@@ -5,6 +5,7 @@ from __future__ import annotations
 from quorumquake.harness.feature import Feature
 from quorumquake.harness.features.client_library import ClientLibrary
 from quorumquake.harness.features.database import Database
+from quorumquake.harness.features.deep.cold_keys import ColdKeys
 from quorumquake.harness.features.deep.feature import Deep
 from quorumquake.harness.features.deep.padding import LongValues, LostValues
 from quorumquake.harness.features.epochs.feature import Epochs
@@ -26,6 +27,7 @@ FEATURES: list[type[Feature]] = [
     ResourceWatch,  # it can also end an extension
     Epochs,
     Deep,
+    ColdKeys,
     FailFast,
     GiveUp,  # it must see the end of all that belongs to the main phase
     Pruning,

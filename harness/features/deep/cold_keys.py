@@ -94,7 +94,7 @@ class ColdStore:
                 found = await self._do(op.value, ts)
                 # The safe point stays that far behind PD's time, which a clock fault can move forward at once.
                 if await self._store.current_timestamp() - ts >= LEAST_REACH_MS << LOGICAL_BITS:
-                    raise TooOld(f"garbage collection may have passed the timestamp {ts}")  # noqa: TRY301
+                    raise TooOld(f"garbage collection may have passed the timestamp {ts}")
         except (StoreError, TimeoutError) as error:
             return op.replace(error=words(error) if isinstance(error, StoreError) else "timeout")
         return op.replace(value={**op.value, "ts": ts, **found})
