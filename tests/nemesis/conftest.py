@@ -33,6 +33,7 @@ class DockerLikeFaults(SimFaults):
         self.joined: set[str] = set()
         self.shuffled: set[str] = set()
         self.disks: set[str] = set()  # a sentence for each fault in force
+        self.failpoints: set[str] = set()  # the same
         self.stopped: list[str] = []  # by SIGTERM, in order
 
     async def stop(self, node: str) -> Evidence:
@@ -84,6 +85,11 @@ class DockerLikeFaults(SimFaults):
 
     async def fill_disk(self, node: str, on: bool, reserve_ms: int = 0) -> Evidence:
         return self._disk(f"the disk of {node} is full", on)
+
+    async def set_failpoints(self, nodes, points, *, on: bool) -> Evidence:
+        sentences = {f"{node} has {point}" for node in nodes for point in points}
+        self.failpoints = self.failpoints | sentences if on else self.failpoints - sentences
+        return Evidence(verified=True)
 
     def _disk(self, fault: str, on: bool) -> Evidence:
         (self.disks.add if on else self.disks.discard)(fault)
@@ -141,6 +147,7 @@ class IdleCluster:
             elif node.clocks.wall_offset(now):
                 found.append(f"{name} is off by {node.clocks.wall_offset(now)}")
         found += sorted(getattr(self.faults, "disks", ()))
+        found += sorted(getattr(self.faults, "failpoints", ()))
         found += [f"{store} is there" for store in sorted(getattr(self.faults, "joined", ()))]
         return found + [f"{what} is shuffled" for what in sorted(getattr(self.faults, "shuffled", ()))]
 

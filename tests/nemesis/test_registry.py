@@ -11,6 +11,7 @@ from quorumquake.cluster.api import (
     HURRY_COMMITS,
     KILL_CLIENT,
     Capability,
+    Failpoints,
     Faults,
 )
 from quorumquake.cluster.sim.cluster import SimCluster
@@ -115,7 +116,7 @@ def test_a_nemesis_requested_by_name_must_be_available():
 
 def test_every_kind_belongs_to_one_nemesis_and_needs_existing_methods():
     assert sorted(kind for nemesis in NEMESES.values() for kind in nemesis.kinds) == sorted(FAULTS)
-    assert all(hasattr(Faults, method) for method in METHODS)
+    assert all(hasattr(Faults, method) or hasattr(Failpoints, method) for method in METHODS)
 
 
 def test_only_steps_of_monotonic_clocks_exceed_the_assumptions():

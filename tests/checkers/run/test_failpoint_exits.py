@@ -1,0 +1,49 @@
+"""Which panics a fault at failpoints excuses."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorumquake.checkers.run.server_exits import ServerExits
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import INFO, NEMESIS, Op
+from quorumquake.harness.history.columns import PlainEncoder
+from quorumquake.harness.history.history import History
+from tests.checkers.run.test_disk_exits import DEFECT, ended, panic
+
+OURS = panic("panic at the failpoint raft_after_save of kv1, set by quorumquake")
+
+
+def judged(*exits, kind="failpoint-panic"):
+    plan = {"id": 1, "points": ["raft_after_save"]}
+    done = {**plan, "targets": ["kv1"], "evidence": {"verified": True}}
+    ops = [Op(0, 0, NEMESIS, INFO, f"start-{kind}", value) for value in (plan, done)]
+    return ServerExits(exits).check(History.from_ops(ops, PlainEncoder()), CheckContext())
+
+
+@pytest.mark.parametrize(
+    ("exit_", "valid"),
+    [
+        (ended(OURS), True),
+        (ended(OURS, DEFECT), True),  # the process was already ending
+        (ended(OURS, restarted=None), "unknown"),
+        (ended(DEFECT), False),
+        (ended(DEFECT, OURS), False),
+        (ended(OURS, node="kv2"), False),
+        (ended(OURS.replace("raft_after_save", "destroy_peer")), False),
+        (ended(panic("failpoint raft_after_save panic")), False),  # the user has set it
+        (ended(OURS.replace("FATAL", "INFO"), code=139), False),
+    ],
+)
+def test_only_a_panic_at_our_point_of_that_store_is_excused(exit_, valid):
+    assert judged(exit_).valid == valid
+
+
+def test_a_delay_excuses_no_panic():
+    assert judged(ended(OURS), kind="failpoint-delay").valid is False
+
+
+def test_a_crash_after_the_restart_is_the_only_exit_that_is_reported():
+    verdict = judged(ended(OURS), ended(DEFECT, at_s=50))
+    assert verdict.counts == {"server-crash": 1}
+    assert [each["lines"] for each in verdict.details["exits"]] == [[DEFECT]]
