@@ -103,37 +103,50 @@ def judge_file(
     source = path if isinstance(path, Source) else open_history(path)
     opened(source)
     chosen, history = with_meaning(load, source, Given(columns, ignore_fields))
-    asked, about = tuple(models) or chosen.default, _about(chosen, models)
-    checkers = chosen.with_key_order(key_order) if key_order and chosen.with_key_order else chosen.checkers()
-    readings = Readings(history, order, asked)
+    readings = Readings(history, order, tuple(models) or chosen.default)
     history = readings.history
     require_whole(history)
-    if history.implied.any():
-        if key_order == LINEARIZABLE:
-            raise UsageError(f"--key-order {key_order} needs invocations, and {source.name} has none: say sequential")
-        asked = tuple(models) or judgeable(asked)
-        about.asked = list(asked)
-        checkers = [Untimed(checker, chosen.models) for checker in checkers]
-    about.reading = readings.reading
-    about.warnings += [*history.warnings, *missing_checks(history, checkers)]
-    options = {} if total is None else {"total": total}
-    explained, start = frozenset(entry.anomaly for entry in known), initial_in(source, initial)
-    context = CheckContext(options, models=asked, deadline=deadline, known=explained, initial=start)
+    checkers, about = _plan(chosen, models, key_order, readings)
+    options, explained = {} if total is None else {"total": total}, frozenset(entry.anomaly for entry in known)
+    start = initial_in(source, initial)
+    context = CheckContext(options, models=tuple(about.asked), deadline=deadline, known=explained, initial=start)
     verdicts = readings.settle(
         run_checkers(checkers, history, context, about, lambda now: report(accept(readings.provisional(now), known))),
         lambda other: run_checkers(checkers, other, context, about, ignore),
     )
     results = accept(merged(about, verdicts, history, sha256=sha256), known)
-    if results.valid is True and not ((history.type == OK_CODE) & (history.process >= 0)).any():
-        results.valid = "unknown"
-        results.exit_code = int(exit_code(results.valid, interrupted=False))
-        results.models = dict.fromkeys(results.models, "unknown")
-        results.warnings.append("no operation succeeded, so the history proves nothing")
+    _require_success(results, history)
     again = functools.partial(judge_file, key_order=key_order, total=total, initial=initial, order=order, known=known)
     results = readings.confirm(results, lambda other: again(other, kind, models, deadline=deadline)[0].valid)
     if results.valid is False:
         report(results)  # the verdict stands if the check is stopped now
     return with_incidents(results, history, chosen.name), history
+
+
+def _plan(
+    kind: Kind, models: Sequence[str], key_order: str | None, readings: Readings
+) -> tuple[Sequence[Checker], Results]:
+    """Return the checkers, and the results without verdicts. A history without invocations has no real time."""
+    history, about = readings.history, _about(kind, models)
+    checkers = kind.with_key_order(key_order) if key_order and kind.with_key_order else kind.checkers()
+    if history.implied.any():
+        if key_order == LINEARIZABLE:
+            name = history.source.name
+            raise UsageError(f"--key-order {key_order} needs invocations, and {name} has none: say sequential")
+        about.asked = list(models or judgeable(kind.default))
+        checkers = [Untimed(checker, kind.models) for checker in checkers]
+    about.reading = readings.reading
+    about.warnings += [*history.warnings, *missing_checks(history, checkers)]
+    return checkers, about
+
+
+def _require_success(results: Results, history: History) -> None:
+    """Turn a valid verdict into unknown if no operation of a client succeeded."""
+    if results.valid is True and not ((history.type == OK_CODE) & (history.process >= 0)).any():
+        results.valid = "unknown"
+        results.exit_code = int(exit_code(results.valid, interrupted=False))
+        results.models = dict.fromkeys(results.models, "unknown")
+        results.warnings.append("no operation succeeded, so the history proves nothing")
 
 
 def _about(kind: Kind, models: Sequence[str]) -> Results:

@@ -20,7 +20,7 @@ from quorumquake.harness.history.importers.detection import other_reading
 from quorumquake.harness.history.importers.entries import NO_INVOCATIONS, Entries
 from quorumquake.harness.history.importers.records import NO_TIMES, without
 from quorumquake.harness.history.importers.translation import Doubt, Translation
-from quorumquake.harness.history.importers.words import listed
+from quorumquake.harness.history.importers.words import first_few
 from quorumquake.harness.history.source import Source
 from quorumquake.harness.history.time_order import Reordered, TimeOrder, differences, sort_by_time, without_ties
 
@@ -107,7 +107,7 @@ class Readings:
         gone = (NO_TIMES,) * is_sorted + (NO_INVOCATIONS,) * self._invoked
         assumed, needed = [phrase for phrase in reading.assumed if phrase not in gone], [*reading.needed]
         if is_sorted:
-            assumed.append(f"order of the times{f' in {listed(clocks)}' if clocks else ''}")
+            assumed.append(f"order of the times{f' in {first_few(clocks)}' if clocks else ''}")
         if unread := [name for name in fields if name not in clocks]:
             assumed.append(without(unread))
             needed += assumed[-1:] if self._file.implied.any() else []  # other tools have more fields, and invocations

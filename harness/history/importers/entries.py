@@ -14,7 +14,6 @@ before it.
 
 from __future__ import annotations
 
-import itertools
 import re
 import tempfile
 from array import array
@@ -32,15 +31,15 @@ from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import SKIP, Given
 from quorumquake.harness.history.importers.records import (
+    ENCODER,
     GAPS,
     NO_TIMES,
     UNSET,
-    Records,
     Syntax,
     is_ours,
     is_transaction,
 )
-from quorumquake.harness.history.importers.survey import SECONDS, Draft, Survey, is_pair
+from quorumquake.harness.history.importers.survey import SECONDS, Draft, Survey, is_pair, may_have_key
 from quorumquake.harness.history.importers.translation import Lines, Translation
 from quorumquake.harness.history.source import Dialect, Source
 
@@ -50,7 +49,6 @@ _ALTERNATING: Final = "each completion after its invocation instead of processes
 _BESIDE_NUMBERS: Final = 1_000_000  # the first number for a name if other clients have numbers
 _FAULTY: Final = re.compile(r"(?i)chaos|fault|killer")  # in the name of a process
 _DRAFTS: Final = msgspec.json.Decoder(list[Draft])
-_ENCODER: Final = msgspec.json.Encoder()
 
 
 class Entries(Translation):
@@ -67,13 +65,13 @@ class Entries(Translation):
         survey = Survey(given, is_ours=is_ours(original))
         with tempfile.TemporaryFile() as drafts, tempfile.TemporaryFile() as file:
             for records in syntax.records(original):
-                starts = _starts(original, syntax, records)
+                starts = records.starts(original, syntax)
                 found: list[Draft] = []
                 try:
                     found.extend(map(survey.draft, records.values, starts))
                 except ValueError as error:
                     raise Malformed(starts[len(found)], str(error)) from None
-                drafts.write(_ENCODER.encode(found) + b"\n")
+                drafts.write(ENCODER.encode(found) + b"\n")
             drafts.seek(0)
             survey.finish()
             writer = _Writer(survey, original)
@@ -85,22 +83,13 @@ class Entries(Translation):
         self.unread = [name for name in fields.unread if name not in self.clocks or not survey.has_invocations]
         self.timing = None if survey.has_invocations else fields.doubt_of_times(has_time=survey.has_time)
         has_processes = survey.has_invocations or not survey.lacks_process
-        fields.add_doubts(
-            has_keys=survey.has_keys, has_transactions=survey.has_transactions, has_processes=has_processes
-        )
+        fields.add_doubts(keyed=survey.has_keys, transactional=survey.has_transactions, has_processes=has_processes)
         for role, names in fields.renamed.items():
-            self.assume(f"{words.listed(names)} as the {role}")
+            self.assume(f"{words.first_few(names)} as the {role}")
 
     def line_at(self, position: int) -> int:
         """See ``Translation``."""
         return self.original.line_of(self._starts[position])
-
-
-def _starts(source: Source, syntax: Syntax, records: Records) -> list[int]:
-    """Return the first byte of each record."""
-    borders = [0, *np.cumsum(records.lengths).tolist()]
-    text = source.read(records.start, records.start + borders[-1])
-    return [records.start + start + syntax.lead(text[start:end]) for start, end in itertools.pairwise(borders)]
 
 
 class _Writer:
@@ -134,10 +123,8 @@ class _Writer:
         first = max(_BESIDE_NUMBERS, survey.highest + 1) * (survey.highest >= 0)
         self.clients = {name: number for number, name in enumerate(self._find_clients(), first)}
         if self.clients and first:
-            self._assume(words.listed(f"{name} as process {number}" for name, number in self.clients.items()))
-        for f in sorted(words.UNCHECKED.intersection(survey.words)) if not survey.is_literal else ():
-            if not survey.given.operation(f):
-                survey.doubts.of_operation(f, f"no checker reads the operation {f}", f"{SKIP}={f}")
+            self._assume(words.first_few(f"{name} as process {number}" for name, number in self.clients.items()))
+        survey.doubts.of_unchecked(() if survey.is_literal else survey.words)
 
     def _find_clients(self) -> Iterator[str]:
         """Yield the names of the clients. A client is known by its operations, and the nemesis by its faults."""
@@ -155,7 +142,7 @@ class _Writer:
                     why = f"the process {name} is taken for the nemesis, because its operation {f} is not known"
                     survey.doubts.of_operation(f, why, f"nemesis={name}")
         if others:
-            self._assume(f"{words.listed(others)} as the nemesis", needed=True)
+            self._assume(f"{words.first_few(others)} as the nemesis", needed=True)
 
     def write(self, drafts: IO[bytes], file: IO[bytes]) -> Lines:
         """Write the JSON lines."""
@@ -168,13 +155,13 @@ class _Writer:
                 except ValueError as error:
                     raise Malformed(draft.at, str(error)) from None
                 for op in found:
-                    numbers.append(self._count if draft.index == UNSET else draft.index)
+                    numbers.append(self._count if draft.index is None else draft.index)
                     times.append(UNSET if draft.time is None else op.time)
                     processes.append(op.process if isinstance(op.process, int) else NEMESIS_CODE)
                     types.append(TYPE_CODES[op.type])
                 ops += found
                 self._count += 1
-            file.write(_ENCODER.encode_lines(ops))
+            file.write(ENCODER.encode_lines(ops))
         return Lines(np.asarray(numbers), np.asarray(times), np.asarray(processes), np.asarray(types))
 
     def _ops(self, draft: Draft) -> list[Op]:
@@ -204,7 +191,7 @@ class _Writer:
 
     def _ext(self, draft: Draft) -> dict[str, Any] | None:
         ext = {**(draft.ext or {}), FINAL: True} if draft.word and words.plain(draft.f) == "finalread" else draft.ext
-        if draft.index == UNSET:
+        if draft.index is None:
             return ext
         if draft.index <= self._last:
             raise ValueError(f"the index is {draft.index} where one above {self._last} should be")
@@ -224,12 +211,14 @@ class _Writer:
     def _operation(self, draft: Draft) -> tuple[str, Any] | None:
         """Return the name and the value of a client's entry as the checkers know them; None to leave it out."""
         survey, word, key, value = self._survey, draft.word, draft.key, draft.value
-        if not key and survey.has_pairs and word != "txn" and is_pair(value) and (word != "cas" or is_pair(value[1])):
+        if survey.has_pairs and may_have_key(draft):
             key, value = value[:1], value[1]
         elif not key and word == "delete" and survey.has_pairs and value is not None:
             key = [value]
         if word == SKIP or self._is_unknown(draft, value):
             return None
+        if draft.type == OK and self._has_failed(draft, value):
+            draft.type, value = INFO, value if word == "txn" else None
         if word == "txn" and (value is None or is_transaction(value)):
             space = draft.space or draft.key
             steps = [[f, [*space, key] if space else key, *map(self._single, rest)] for f, key, *rest in value or ()]
@@ -249,13 +238,24 @@ class _Writer:
             return draft.type == FAIL and not is_pair(value)
         return draft.at in self._survey.blank
 
+    def _has_failed(self, draft: Draft, value: Any) -> bool:
+        """Whether an operation of the type ``ok`` counts as unknown, because it returned a text such as "timeout"."""
+        results = [value] if draft.word in words.RETURNS or draft.word in words.IDS else []
+        if draft.word == "txn" and is_transaction(value):
+            results = [each[-1] for each in value]
+        for text in results:
+            if type(text) is str and text not in self._survey.written and words.may_be_failure(text):
+                question = f"a {draft.f:.60} returned {text!a:.60}, which may mean that it did not succeed"
+                return self._survey.doubts.choose("unclear", question) == INFO
+        return False
+
     def _single(self, value: Any) -> Any:
         """Return what a text stands for: nil, a number, or itself."""
-        if not words.is_odd(value):
+        if type(value) is not str:
             return value
         if value.isdecimal():
             return int(value) if self._reads_digits and value in self._survey.digits else value
-        if value in self._survey.written or (self._of_strings and not value):
+        if value in self._survey.written or not words.is_nothing(value) or (self._of_strings and not value):
             return value
         self._assume(f"{value!a} for an absent key")
         return None

@@ -15,7 +15,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import INVOKE, OK
 from quorumquake.harness.history.format import FIELDS
 from quorumquake.harness.history.importers import words
-from quorumquake.harness.history.importers.names import Given, may_be_key, role_of, unit_in
+from quorumquake.harness.history.importers.names import KEYS, Given, doubted_by_key, role_of, unit_in
 from quorumquake.harness.history.importers.records import UNDERSTOOD
 from quorumquake.harness.history.importers.spreadsheet.dates import instant_of
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
@@ -131,10 +131,12 @@ class Fields:
             if (value := record[name]) is None:
                 continue
             self.unread[name] = None
-            if asked is not None and (name in asked or role_of(name) not in ("key", "key?", "namespace")):
+            if asked is not None and (name in asked or role_of(name) not in KEYS):
                 if value != asked.get(name):
                     self._changing.add(name)
-            elif type(value) in (int, float, str, list) and (name in self._values or len(self._values) < _WATCHED):
+            elif type(value) in (bool, int, float, str, list) and (
+                name in self._values or len(self._values) < _WATCHED
+            ):
                 self._values.setdefault(name, set()).add(str(value) if type(value) is list else value)
                 self._counts[name] += 1
 
@@ -161,7 +163,7 @@ class Fields:
             elif own is None and role in ("output", "value", "") and word in ("write", "cas", "add", "enqueue"):
                 self._answers.setdefault(name, "output" if entry_type == OK else "value")
 
-    def add_doubts(self, *, has_keys: bool, has_transactions: bool, has_processes: bool) -> None:
+    def add_doubts(self, *, keyed: bool, transactional: bool, has_processes: bool) -> None:
         """Add the doubts about the whole file.
 
         Raises:
@@ -171,21 +173,21 @@ class Fields:
             raise UsageError(f"--columns {role}={name}: no entry has a field {name!r}")
         self._doubt_answers()
         doubts, given = self._doubts, self._given.fields
-        keys: dict[str, str] = {}
+        keys: dict[str, Doubt] = {}
         for name, values in self._values.items():
             role, count = role_of(name), self._counts[name]
-            lacks = [None] * (count < self._operations and role.rstrip("?") in ("key", "namespace"))
-            if role == "transaction" and len(values) < count and not has_transactions:
+            lacks = [None] * (count < self._operations and role in KEYS)
+            if role == "transaction" and len(values) < count and not transactional:
                 doubts.append(Doubt(_unread([name], "which operations form a transaction: record one txn"), None))
-            elif not has_processes and not role and len(values) < count:
+            elif not has_processes and not role and len(values) < count and bool not in map(type, values):
                 doubts.append(Doubt(_unread([name], f"the client: say --columns process={name}"), None, (True,)))
-            if name in self._changing or float in map(type, values) or (has_transactions and not role):
+            if name in self._changing or float in map(type, values) or (transactional and not role):
                 continue
-            if may_be_key(name, [*values, *lacks], count):
-                keys[name] = _unread([name], "which key is meant: say {}")
-                if role == "key" and not has_keys:
-                    doubts.append(Doubt(keys[name].replace("{}", f"--columns key={name}"), None, (True,)))
-        if (role := "namespace" if has_keys else "key") not in given:
+            if against := doubted_by_key(name, [*values, *lacks], count):
+                keys[name] = Doubt(_unread([name], "which key is meant: say {}"), None, against)
+                if role == "key" and not keyed:
+                    doubts.append(Doubt(keys[name].question.replace("{}", f"--columns key={name}"), None, (True,)))
+        if (role := "namespace" if keyed else "key") not in given:
             doubts.of_keys(keys, role)
 
     def _doubt_answers(self) -> None:
@@ -213,5 +215,5 @@ class Fields:
 
 
 def _unread(names: list[str], meaning: str) -> str:
-    fields = f"the fields {words.listed(names)} are" if names[1:] else f"the field {names[0]} is"
+    fields = f"the fields {words.first_few(names)} are" if names[1:] else f"the field {names[0]} is"
     return f"{fields} not read, but may say {meaning}, or use --ignore-fields {','.join(names)}"

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any, Final
 
 import msgspec
 import numpy as np
 
-from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.history.format import UNREADABLE, Malformed, decode_lines, describe_error
 from quorumquake.harness.history.importers.edn import without_halves
 from quorumquake.harness.history.importers.records import ENTRY, HALVES, Entry, Records
@@ -21,10 +19,9 @@ from quorumquake.harness.history.source import Source, too_long
 
 _BLOCK: Final = 1 << 20  # bytes to read at once
 _BETWEEN: Final = b" \t\r\n,"  # may stand between two operations
+_NO_OBJECT: Final = "not JSON: an operation is an object in braces"
 _ANY: Final = msgspec.json.Decoder()
 _ENTRIES: Final = msgspec.json.Decoder(list[Entry])
-
-_Parsed = tuple[Sequence[Any], Sequence[int] | Integers]  # records, and the ends of their spans
 
 
 class JsonFile:
@@ -34,12 +31,21 @@ class JsonFile:
 
     def records(self, source: Source, start: int = 0) -> Iterator[Records]:
         """See ``Syntax``. An incomplete last record becomes a warning."""
-        reader = _Reader(source, start)
-        while (parsed := reader.next()) is not None:
-            yield Records(parsed[0], reader.at, np.diff(parsed[1], prepend=0))
-            reader.at += int(parsed[1][-1])
-        if reader.problem is not None:
-            raise reader.problem
+        head = source.read(0, _BLOCK) if start == 0 else b""
+        in_array = head.lstrip().startswith(b"[")
+        at, size = head.index(b"[") + 1 if in_array else start, _BLOCK
+        while True:
+            text = source.read(at, at + size)
+            values, ends = decode_lines(text[: text.rfind(b"\n") + 1], ENTRY, _ANY) or _parse_objects(source, text, at)
+            if values:
+                yield Records(values, at, np.diff(ends, prepend=0))
+                at, size = at + int(ends[-1]), _BLOCK
+            elif len(text) < size:
+                return _finish(source, text, at, in_array=in_array)
+            elif size > LINE_LIMIT:
+                raise too_long(source.name, source.line_of(at + _lead(text)))
+            else:
+                size = LINE_LIMIT + 1
 
     def record(self, text: bytes) -> Any:
         """See ``Syntax``."""
@@ -54,115 +60,69 @@ class JsonFile:
         return _lead(text)
 
 
-class _Reader:
-    """Parses the entries of a file, as many at once as possible.
+def _parse_objects(source: Source, text: bytes, at: int) -> tuple[list[Any], list[int]]:
+    """Return the complete objects at the byte ``at``, wherever their lines end, and their ends in ``text``.
 
-    Attributes:
-        at: the position of the next span. The caller moves it behind the entries that it has taken.
-        problem: why there are no more entries, if the file does not end there.
+    They stop before a problem. Raise ``Malformed`` if the first one has it.
     """
+    starts, ends = find_values(text)
+    objects: list[bytes] = []
+    for before, start, end in zip([0, *ends], starts, ends, strict=False):
+        if text[before:start].strip(_BETWEEN) or is_too_deep(text[start:end]):
+            break
+        objects.append(text[start:end])
+    if not objects and starts and starts[0] > _lead(text):
+        raise Malformed(at + _lead(text), _NO_OBJECT)
+    if not objects and is_too_deep(text):
+        raise Malformed(at + _lead(text), TOO_DEEP)
+    with contextlib.suppress(*UNREADABLE):
+        return _ENTRIES.decode(b"[" + b",".join(objects) + b"]"), ends[: len(objects)]
+    values: list[Any] = []
+    try:
+        values.extend(_parse(each, source) for each in objects)
+    except ValueError as error:
+        if not values:
+            raise Malformed(at + starts[0], str(error)) from None
+    return values, ends[: len(values)]
 
-    def __init__(self, source: Source, start: int) -> None:
-        self._source = source
-        self.at = start
-        self.problem: Malformed | None = None
-        self._in_array = False
-        text = source.read(start, start + _BLOCK)
-        if start == 0 and text.lstrip().startswith(b"["):
-            self._in_array = True
-            self.at = text.index(b"[") + 1
 
-    def next(self) -> _Parsed | None:
-        """Return the next entries and the ends of their spans relative to ``at``; None if there are no more."""
-        size = _BLOCK
-        while True:
-            text = self._source.read(self.at, self.at + size)
-            found = decode_lines(text[: text.rfind(b"\n") + 1], ENTRY, _ANY) or self._parse_objects(text)
-            if found is not None or self.problem is not None:
-                return found
-            if len(text) < size:
-                return self._finish(text)
-            if size > LINE_LIMIT:
-                raise too_long(self._source.name, self._source.line_of(self.at + _lead(text)))
-            size = LINE_LIMIT + 1
-
-    def _parse_objects(self, text: bytes) -> _Parsed | None:
-        """Parse the complete objects at the beginning of ``text``, wherever their lines end."""
-        starts, ends = find_values(text)
-        between = [text[end:start] for end, start in zip([0, *ends], starts, strict=False)]
-        if b"".join(between).strip(_BETWEEN):
-            good = next(at for at, each in enumerate(between) if each.strip(_BETWEEN))
-            starts, ends = starts[:good], ends[:good]
-            if not good:
-                self.problem = Malformed(self.at + _lead(text), "not JSON: an operation is an object in braces")
-        objects = [text[start:end] for start, end in zip(starts, ends, strict=True)]
-        objects = list(itertools.takewhile(lambda each: not is_too_deep(each), objects))
-        if not objects:
-            if self.problem is None and is_too_deep(text):
-                self.problem = Malformed(self.at + _lead(text), TOO_DEEP)
-            return None
-        with contextlib.suppress(*UNREADABLE):
-            return _ENTRIES.decode(b"[" + b",".join(objects) + b"]"), ends[: len(objects)]
-        raws: list[Any] = []
-        for each, start in zip(objects, starts, strict=False):
-            try:
-                raws.append(_parse(each, self._source))
-            except ValueError as error:
-                if not raws:
-                    self.problem = Malformed(self.at + start, str(error))
-                    return None
-                break
-        return raws, ends[: len(raws)]
-
-    def _finish(self, text: bytes) -> None:
-        """Handle the end of the file, or of the array. The last operation may be incomplete."""
-        begin = _lead(text)
-        rest = text[begin:]
-        if self._in_array and rest.startswith(b"]"):
-            if behind := rest[1:].lstrip():
-                at = self.at + len(text) - len(behind)
-                self.problem = Malformed(at, "not JSON: something follows the end of the array")
-        elif rest.startswith(b"{") and not rest.endswith(b"\n"):
-            self._source.warn_of_incomplete_line()
-        elif rest:
-            self.problem = Malformed(self.at + begin, _reason(rest))
-        elif self._in_array:
-            self._source.warnings.append(f"{self._source.name} ends before the closing bracket of its array")
+def _finish(source: Source, text: bytes, at: int, *, in_array: bool) -> None:
+    """Handle the end of the file, or of the array. The last operation may be incomplete."""
+    rest = text[_lead(text) :]
+    if in_array and rest.startswith(b"]"):
+        if behind := rest[1:].lstrip():
+            raise Malformed(at + len(text) - len(behind), "not JSON: something follows the end of the array")
+    elif rest.startswith(b"{") and not rest.endswith(b"\n"):
+        source.warn_of_incomplete_line()
+    elif rest:
+        try:
+            msgspec.json.decode(rest.partition(b"\n")[0])
+        except UNREADABLE as error:
+            raise Malformed(at + _lead(text), _in_words(error)) from None
+        raise Malformed(at + _lead(text), _NO_OBJECT)
+    elif in_array:
+        source.warnings.append(f"{source.name} ends before the closing bracket of its array")
 
 
 def _lead(text: bytes) -> int:
     return len(text) - len(text.lstrip(_BETWEEN))
 
 
-def _reason(rest: bytes) -> str:
-    """Say why the value at the beginning of ``rest`` is not JSON."""
-    try:
-        msgspec.json.decode(rest.partition(b"\n")[0])
-    except UNREADABLE as error:
-        return _in_words(error)
-    return "not JSON: an operation is an object in braces"
-
-
 def _parse(text: bytes, source: Source | None) -> Any:
-    """Parse any object, also with strings that are not Unicode. Raise a ValueError if it is not JSON."""
+    """Parse any object. Raise a ValueError if it is not JSON.
+
+    Its strings may have halves of characters beyond 16 bits, as cutting a string leaves them.
+    """
     try:
-        value = msgspec.json.decode(text)
+        return msgspec.json.decode(text)
     except UNREADABLE as error:
-        value = _parse_halves(text, error)
-        if source is not None:
-            source.assume(HALVES)
-    return value
-
-
-def _parse_halves(text: bytes, error: Exception) -> Any:
-    """Parse JSON whose strings have halves of characters beyond 16 bits, as cutting a string leaves them."""
-    if isinstance(error, UnicodeDecodeError) or rb"\u" not in text:
+        if not isinstance(error, UnicodeDecodeError) and rb"\u" in text:
+            with contextlib.suppress(ValueError, RecursionError):
+                value = _mended(json.loads(text))
+                if source is not None:
+                    source.assume(HALVES)
+                return value
         raise ValueError(_in_words(error)) from None
-    try:
-        value = json.loads(text)
-    except (ValueError, RecursionError):
-        raise ValueError(_in_words(error)) from None
-    return _mended(value)
 
 
 def _in_words(error: Exception) -> str:

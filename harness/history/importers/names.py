@@ -52,7 +52,7 @@ _EITHER: Final = {
     **dict.fromkeys(("time", "timestamp", "ts", "date", "datetime", "at", "when", "t", "clock"), _INSTANT),
 }
 # What ``--columns`` takes besides names of fields and of operations.
-SETTINGS: Final = {"order": ("times", "rows"), "missing": ("absent", "fail"), "unclear": ("info", "ok"),
+SETTINGS: Final = {"order": ("times", "rows"), "missing": ("fail", "absent"), "unclear": ("info", "ok"),
                    "values": ("numbers", "text"), "writes": ("plain", "cas"), "commit": ("later", "last-row"),
                    "sums": ("ignored",), "written": ("invocation", "completion")}  # fmt: skip
 _UNITS: Final = {
@@ -74,10 +74,12 @@ _HINTS: Final = {
     "instance pod dc datacenter zone az site via latency duration dur elapsed took rtt timeout deadline attempt "
     "attempts try tries retry retries trace span request req seq sequence index idx line log level debug "
     "note comment remark exception error err final phase stage mode consistency isolation term epoch revision rev "
-    "version bytes size client thread worker process session conn connection",
+    "version bytes size client thread worker process session conn connection op operation call invocation "
+    "correlation rid reqid requestid traceid nonce row retried cached",
 }
 _HINT_OF: Final = {word: hint for hint, words in _HINTS.items() for word in words.split()}
-_HOST: Final = re.compile(r"(?i)(n|node|server|host|replica)[-_]?\d+|[\w.:/-]+:\d{2,5}|\d+(\.\d+){3}")
+_REMARK: Final = re.compile(r"(?i)(n|node|server|host|replica|req|request)[-_]?\d+|[\w.:/-]+:\d{2,5}|\d+(\.\d+){3}")
+KEYS: Final = ("key", "key?", "namespace")  # the roles of fields that say which object is meant
 SKIP: Final = "skip"  # in ``--columns``: operations that are left out
 
 
@@ -122,12 +124,17 @@ def role_of(name: str) -> str:
     return hint if hint in ("", "remark") else f"{hint}?"
 
 
-def may_be_key(name: str, values: Collection[object], count: int) -> bool:
-    """Whether a field that is not read may be a part of the key. ``count`` operations have these different values."""
-    if role_of(name) in ("key", "namespace", "key?"):
-        return len(values) > 1
-    is_open = role_of(name) in ("", "from", "to")
-    return is_open and 1 < len(values) < count and not all(_HOST.fullmatch(str(value)) for value in values)
+def doubted_by_key(name: str, values: Collection[object], count: int) -> tuple[bool, ...]:
+    """Return the verdicts that a field calls into question if it may be a part of the key, and is not read.
+
+    ``count`` operations have these different values. If none repeats, no two operations would meet. That may excuse an
+    anomaly, but it accuses every history with an id for each request, so a valid verdict stands.
+    """
+    role = role_of(name)
+    is_open = role in ("", "from", "to") and not all(_REMARK.fullmatch(str(value)) for value in values)
+    if len(values) < 2 or not (is_open or role in KEYS):
+        return ()
+    return (False,) if is_open and len(values) >= count else (True, False)
 
 
 class Given:

@@ -34,14 +34,9 @@ _BLOCK: Final = 1 << 20  # bytes of the history in a chunk
 
 def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chunk] | None:
     """Return all operations in chunks; None if Python must read them. Raise ``Unusual`` if they are not plain."""
-    if (
-        (isinstance(form, Plain) and not isinstance(form.syntax, (Edn, JsonFile)))
-        or source.size < _WORTHWHILE
-        or not _is_known(encoder)
-    ):
-        return None
-    program = reader_program()
-    if program is None:
+    is_native = vars(type(encoder)).get("is_native")  # a class says so itself: a derived one may encode otherwise
+    is_text = isinstance(form, Plain) and not isinstance(form.syntax, (Edn, JsonFile))
+    if is_text or not is_native or source.size < _WORTHWHILE or (program := reader_program()) is None:
         return None
     has_mark = os.pread(source.fileno(), len(codecs.BOM_UTF8), 0) == codecs.BOM_UTF8
     command = [str(program), encoder.name, str(_BLOCK), str(len(codecs.BOM_UTF8) * has_mark)]
@@ -64,7 +59,7 @@ def _read_edn(command: list[str], source: Source, form: Plain, encoder: RowEncod
             our_end.write(answers.answer(question))
             our_end.flush()
 
-        chunks = _run([*command, str(first_span(source)), str(theirs)], source, encoder, answer, [theirs])
+        chunks = _run([*command, str(first_span(source)[0]), str(theirs)], source, encoder, answer, [theirs])
     return chunks if _are_plain(chunks, source, form) and answers.finish(chunks) else None
 
 
@@ -112,9 +107,7 @@ def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:
         values = columns["field.value" if "field.value" in columns else "row.value"]
         if values.dtype == np.int64:  # the codes of texts need all bits
             is_text = values < FIRST_INTEGER
-            is_asked = (
-                types == INVOKE_CODE if "field.value" in columns else np.repeat(types == INVOKE_CODE, columns["rows"])
-            )
+            is_asked = np.repeat(types == INVOKE_CODE, 1 if "field.value" in columns else columns["rows"])
             written.update(values[is_text & is_asked].tolist())
             returned.update(values[is_text & ~is_asked].tolist())
         ends = header.start + np.cumsum(columns["length"], dtype=np.int64)
@@ -123,8 +116,3 @@ def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:
             if ABSENT.search(span.decode("utf-8", "replace").lower()):
                 form.screen([form.op(span, 0)], {})
     return returned <= written
-
-
-def _is_known(encoder: RowEncoder) -> bool:
-    """Whether the program has the same encoder. A class says so itself, because a derived one may encode otherwise."""
-    return bool(vars(type(encoder)).get("is_native"))

@@ -55,6 +55,7 @@ class Entry(Op, kw_only=True, forbid_unknown_fields=True):
 
 
 ENTRY: Final = msgspec.json.Decoder(Entry)
+ENCODER: Final = msgspec.json.Encoder()
 
 
 class Records(NamedTuple):
@@ -63,6 +64,12 @@ class Records(NamedTuple):
     values: Sequence[Any]
     start: int
     lengths: Integers
+
+    def starts(self, source: Source, syntax: Syntax) -> list[int]:
+        """Return the first byte of each record."""
+        borders = [0, *np.cumsum(self.lengths).tolist()]
+        text = source.read(self.start, self.start + borders[-1])
+        return [self.start + start + syntax.lead(text[start:end]) for start, end in itertools.pairwise(borders)]
 
 
 class Syntax(Protocol):
@@ -177,19 +184,17 @@ class Plain:
         names, notes = {op.f for op in ops}, {name for op in ops if op.ext for name in op.ext} - self._ignored
         if not all(map(is_plain_name, names)) or not {*map(role_of, notes - _NOTES)} <= _HARMLESS | _CLOCKS:
             raise Unusual
-        for op in ops:
-            value = op.value
+        for op in ops if names & _ECHOED else ():
             if op.type == INVOKE:
-                asked[op.process] = value
-            elif op.f in _ECHOED and value is not None and value != asked.get(op.process, value):
+                asked[op.process] = op.value
+            elif op.f in _ECHOED and op.value is not None and op.value != asked.get(op.process, op.value):
                 raise Unusual
-            elif op.type != OK:
-                if op.f == READ and op.error and words.says_absent(op.error):
-                    raise Unusual
-            elif type(value) is str or (
-                type(value) is list and value and (type(value[-1]) is str or type(value[0]) is list)
-            ):
-                _screen_texts(value)
+        if any(op.f == READ and op.type != OK and words.says_absent(op.error) for op in ops if op.error):
+            raise Unusual
+        results = [op.value for op in ops if op.type == OK]
+        json = ENCODER.encode_lines(results)  # it shows much faster than a loop that no value ends with a text
+        if (b'"]' in json or b'"\n' in json) and any(map(_has_odd_text, results)):
+            raise Unusual
 
     def _number(self, ops: Sequence[Op], indices: list[int], first: int) -> Integers:
         """Give the operations their positions. Return the indices of the file, which must increase."""
@@ -250,12 +255,10 @@ class Plain:
         return self.syntax.lead(text)
 
 
-def _screen_texts(value: Any) -> None:
-    """Raise ``Unusual`` if a value, one with its key, or a micro-operation has a text that may mean something else."""
-    for each in value if type(value) is list and type(value[0]) is list else [value]:
-        last = each[-1] if type(each) is list and each else each
-        if type(last) is str and words.is_odd(last):
-            raise Unusual
+def _has_odd_text(value: Any) -> bool:
+    """Whether a value, one with its key, or a micro-operation has a text that may mean something else."""
+    parts = value if type(value) is list and value and type(value[0]) is list else [value]
+    return any(words.is_odd(each[-1] if type(each) is list and each else each) for each in parts)
 
 
 def error_of(value: Any) -> str | list[Any] | None:
@@ -265,4 +268,4 @@ def error_of(value: Any) -> str | list[Any] | None:
 
 def without(names: Sequence[str]) -> str:
     """Return the assumption that these fields mean nothing."""
-    return f"without the field{'s' * (len(names) > 1)} {words.listed(names)}"
+    return f"without the field{'s' * (len(names) > 1)} {words.first_few(names)}"

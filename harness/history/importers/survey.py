@@ -33,7 +33,7 @@ class Draft(msgspec.Struct, array_like=True, gc=False):
     """An entry whose fields have a meaning."""
 
     at: int  # its first byte in the file
-    index: int
+    index: int | None
     time: int | float | None
     process: int | str | None
     type: OpType
@@ -52,6 +52,12 @@ class Draft(msgspec.Struct, array_like=True, gc=False):
 def is_pair(value: Any) -> bool:
     """Whether the value may be a key with its value."""
     return type(value) is list and len(value) == 2
+
+
+def may_have_key(draft: Draft) -> bool:
+    """Whether the value of an entry may begin with its key."""
+    is_keyless = not draft.key and draft.word != "txn"
+    return is_keyless and is_pair(draft.value) and (draft.word != "cas" or is_pair(draft.value[1]))
 
 
 class Survey:
@@ -101,9 +107,8 @@ class Survey:
             raise ValueError("it has no f: name its field with --columns operation=NAME")  # noqa: TRY004 (as above)
         process = self._process(record, layout, f, entry_type)
         word = None if self.is_literal or process == NEMESIS else self.given.operation(f)
-        if (
-            word != SKIP and not self.is_literal and value and is_transaction(value) and len(value[0]) == 3
-        ):  # Elle does not look at f
+        has_steps = word != SKIP and not self.is_literal and value and is_transaction(value) and len(value[0]) == 3
+        if has_steps:  # Elle does not look at f
             word, f = "txn", word if word and f in words.UNCHECKED else f
         key, space = ([cells[role]] if role in cells else [] for role in ("key", "namespace"))
         own = record.get("ext") or {}
@@ -115,8 +120,8 @@ class Survey:
             ext["process"] = process
         index = _natural("index", record.get("index"))
         error, time = error_of(cells.get("error")), self._time(cells.get("time"))
-        draft = Draft(at, UNSET if index is None else index, time, process, entry_type, f, word, key, space, value)
-        draft.error, draft.node, draft.ext = error, node, ext or record.get("ext")
+        draft = Draft(at, index, time, process, entry_type, f, word, key, space, value, error, node)
+        draft.ext = ext or record.get("ext")
         if process != NEMESIS and word != SKIP:
             self._of_client(draft, record, layout)
         return draft
@@ -148,15 +153,15 @@ class Survey:
     def _of_client(self, draft: Draft, record: Mapping[str, Any], layout: Layout) -> None:
         word, fields = draft.word, self.fields
         asked, asked_record = (None, None) if draft.type == INVOKE else self._open.pop(draft.process, (None, None))
-        if draft.type == INVOKE:
-            self._open[draft.process] = draft, record
         if not isinstance(draft.process, str) or self.given.operation(draft.f):
             self.has_invocations |= draft.type == INVOKE
             self.words[draft.f] = word
         draft.value = _value(draft, layout.cells(record))
         if asked is not None:
             self._share_keys(asked, draft)
-        if draft.type != INVOKE:
+        if draft.type == INVOKE:
+            self._open[draft.process] = draft, record
+        else:
             self._of_completion(asked, draft, record, layout)
         own = self._note_value(draft)
         if layout.others:
@@ -189,7 +194,7 @@ class Survey:
     def _note_value(self, draft: Draft) -> Any:
         """Learn from the value of an entry. Return it without its key."""
         own, word = draft.value, draft.word
-        if is_pair(own) and not draft.key and word != "txn" and (word != "cas" or is_pair(own[1])):
+        if may_have_key(draft):
             self.has_pairs |= word in _CHANGES or (word == READ and draft.type == INVOKE)
             own = own[1] if self.has_pairs else own
         self.has_keys |= bool(draft.key) or self.has_pairs or word == "txn"
@@ -209,13 +214,7 @@ class Survey:
         said = _answer(asked, done) if output is None else output
         text = str(said).lower() if type(said) in (bool, str) or (is_test and type(said) is int) else ""
         outcome = OK if is_test and text == "1" else words.outcome_of(text) if not text.isdecimal() else None
-        if (
-            asked is not None
-            and word == "write"
-            and _is_blank(asked)
-            and outcome
-            and self._takes_completion(asked, done)
-        ):
+        if outcome and word == "write" and asked and _is_blank(asked) and self._takes_completion(asked, done):
             outcome, text = None, ""  # it has written this word
         if text in words.NO and (is_test or text != "0") and done.type != FAIL:
             done.type = words.after_no(word)
@@ -284,20 +283,20 @@ def _value(draft: Draft, cells: Mapping[str, Any]) -> Any:
 
 def _answer(asked: Draft | None, done: Draft) -> Any:
     """Return the value of a change's completion without its key; None if it only says what the change was."""
-    value, is_cas = done.value, done.word == "cas"
+    value = done.value
     if asked is None:
-        return (
-            None if done.word in _WITH_VALUES and not is_cas else value[1] if is_pair(value) and not is_cas else value
-        )
+        return value if done.word == "cas" else None if done.word in _WITH_VALUES else _last(value)
     if value == asked.value and type(value) is type(asked.value):
         return None
-    has_key = is_pair(asked.value) and not asked.key and (not is_cas or is_pair(asked.value[1]))
-    return value[1] if has_key and is_pair(value) and value[0] == asked.value[0] else value
+    return value[1] if may_have_key(asked) and is_pair(value) and value[0] == asked.value[0] else value
+
+
+def _last(value: Any) -> Any:
+    return value[1] if is_pair(value) else value
 
 
 def _is_blank(asked: Draft) -> bool:
-    value = asked.value[1] if is_pair(asked.value) else asked.value
-    return value is None and asked.word in _WITH_VALUES and asked.word != "cas"
+    return _last(asked.value) is None and asked.word in _WITH_VALUES and asked.word != "cas"
 
 
 def _lacks(asked: Any, done: Any) -> bool:

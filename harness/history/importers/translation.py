@@ -6,7 +6,7 @@ The reader follows one answer and records the others. A verdict counts only if t
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import IO, Final, NamedTuple
 
 import msgspec
@@ -15,7 +15,8 @@ import numpy as np
 from quorumquake.harness.core.arrays import Codes, Integers, Longs
 from quorumquake.harness.core.op import SET_UP, Op
 from quorumquake.harness.history.format import Block, JsonLines, decode_lines
-from quorumquake.harness.history.importers.names import SETTINGS, Given
+from quorumquake.harness.history.importers.names import SETTINGS, SKIP, Given
+from quorumquake.harness.history.importers.words import UNCHECKED
 from quorumquake.harness.history.source import Source
 
 _DECODER: Final = msgspec.json.Decoder(Op)
@@ -48,22 +49,24 @@ class Doubts(list[Doubt]):
 
     def is_absent(self, error: object) -> bool:
         """Whether the user says that a read with this error found its key absent. Otherwise, it may have."""
-        if "missing" not in self._given and not any(doubt.columns == {"missing": "absent"} for doubt in self):
-            question = (
-                f"a read may have found its key absent ({error!a:.60}): say --columns missing=absent or missing=fail"
-            )
-            self.append(Doubt(question, {"missing": "absent"}, (True,)))
-        return self._given.get("missing") == "absent"
+        return self.choose("missing", f"a read may have found its key absent ({error!a:.60})") == "absent"
 
-    def of_keys(self, questions: Mapping[str, str], role: str) -> None:
+    def of_keys(self, fields: Mapping[str, Doubt], role: str) -> None:
         """Add the readings in which a field has this role. Its question has ``{}`` in place of the option."""
-        for number, (name, question) in enumerate(questions.items()):
-            columns = {role: name} if number < _MOST_KEYS else None
-            self.append(Doubt(question.replace("{}", f"--columns {role}={name}"), columns))
-        if len(questions) > 1 and role == "key":
-            (space, _), (key, question), *_ = questions.items()
-            question = question.replace("{}", f"--columns namespace={space},key={key}")
-            self.append(Doubt(question, {"namespace": space, "key": key}))
+        names = sorted(fields, key=lambda name: True not in fields[name].against)  # the likely ones first
+        readings = [{role: name} for name in names]
+        if names[1:] and role == "key":
+            readings.append({"namespace": names[0], role: names[1]})
+        for columns in readings:
+            doubt, option = fields[columns[role]], ",".join(map("=".join, columns.items()))
+            question = doubt.question.replace("{}", f"--columns {option}")
+            self.append(Doubt(question, columns if columns[role] in names[:_MOST_KEYS] else None, doubt.against))
+
+    def of_unchecked(self, names: Iterable[str]) -> None:
+        """Doubt a verdict on operations of another tool that have the names of our own, which no checker reads."""
+        for name in sorted(UNCHECKED.intersection(names)):
+            if not self.given.operation(name):
+                self.of_operation(name, f"no checker reads the operation {name}", f"{SKIP}={name}")
 
     def of_operation(self, name: str, why: str, other: str) -> None:
         """Doubt a verdict that leaves out the operations of this name. ``other`` confirms that they do not count."""

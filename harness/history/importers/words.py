@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, READBACK, SET_UP, STALE_READ, OpType
+from quorumquake.harness.core.text import listed
 
 
 def _set(words: str) -> frozenset[str]:
@@ -106,9 +107,15 @@ def is_nothing(text: str) -> bool:
     return not text or text.lower() in NULLS or (not text.isdecimal() and is_missing(text))
 
 
+@functools.lru_cache(maxsize=1024)
+def may_be_failure(text: str) -> bool:
+    """Whether an operation that returned this text may have failed, unless the file writes the text."""
+    return not text.isdecimal() and outcome_of(text) in (FAIL, INFO) and plain(text) not in NO and not is_nothing(text)
+
+
 def is_odd(value: Any) -> bool:
-    """Whether a value is a text that may stand for nil or for a number."""
-    return type(value) is str and (value.isdecimal() or is_nothing(value))
+    """Whether a value is a text that may stand for nil, for a number or for a failure."""
+    return type(value) is str and (value.isdecimal() or is_nothing(value) or may_be_failure(value))
 
 
 @functools.lru_cache
@@ -134,9 +141,7 @@ def after_no(operation: str) -> OpType:
     return OK if operation == "delete" else INFO if operation in ("add", "insert") else FAIL
 
 
-def listed(names: Iterable[str]) -> str:
-    """Return the first names for a message."""
+def first_few(names: Iterable[str]) -> str:
+    """Return a list for a message, however many and however long the names in a file are."""
     found = [f"{name:.60}" for name in names]
-    if len(found) > _LISTED:
-        found[_LISTED:] = ["others"]
-    return f"{', '.join(found[:-1])} and {found[-1]}" if found[1:] else found[0]
+    return listed([*found[:_LISTED], "others"] if found[_LISTED:] else found)

@@ -187,6 +187,10 @@ def in_two(name: str, last: int, **more) -> list[dict]:
     return [write(1, **{name: "a"}, **more), write(2, **{name: "b"}, **more), read(last, **{name: "a"}, **more)]
 
 
+def each_its_own(name: str, calls) -> list[dict]:
+    return [each | {name: f"{at}f"} for at, each in enumerate(calls)]
+
+
 STALE = [write(1), write(2), read(1)]
 # The calls, and their verdict; or the verdict with the value of --columns that the message names.
 ANYWHERE = {
@@ -194,6 +198,29 @@ ANYWHERE = {
     **{f"a leak in {name}": (in_two(name, 2, key="x"), f"namespace={name}", False) for name in ("bucket", "colour")},
     **{f"{name} costs nothing": (in_two(name, 2), "", True) for name in ("host", "latency_ms", "attempt", "trace_id")},
     **{f"{name} hides nothing": (in_two(name, 1), "", False) for name in ("server", "took_us", "coordinator")},
+    "a key that never repeats": (each_its_own("colour", [write(1), write(2), read(None)]), "key=colour", True),
+    "a namespace that never repeats": (
+        each_its_own("colour", [write(1, key="x"), read(None, key="x")]),
+        "namespace=colour",
+        True,
+    ),
+    "a boolean key": ([write(1, left=True), write(2, left=False), read(1, left=True)], "key=left", True),
+    "a leak in a boolean key": ([write(1, left=True), write(2, left=False), read(2, left=True)], "key=left", False),
+    "an anomaly with any flag": ([write(5, left=False), *(each | {"left": True} for each in STALE)], "", False),
+    "an unknown id costs nothing": (each_its_own("uuid", [write(1), write(2), read(2)]), "", True),
+    "an unknown id hides no stale read": (each_its_own("uuid", STALE), "", False),
+    **{
+        f"{name} hides no loss": (each_its_own(name, [write(1), read(None)]), "", False)
+        for name in ("request_id", "op_id", "correlationId", "latency")
+    },
+    **{
+        f"a read returns {text}": ([write(1), read(text), read(1)], "unclear=info", True)
+        for text in ("timeout", "ERR connection reset")
+    },
+    "a read returns a failure as its value": ([write(1), read("timeout")], "unclear=ok", False),
+    "an anomaly beside a timeout": ([*STALE, read("timeout")], "", False),
+    "a written failure": ([write("timeout"), write(1), read("timeout")], "", False),
+    "any other text": ([write(1), read("banana")], "", False),
     "hosts by their values": ([write(1, to="n1"), write(2, to="n2"), read(1, to="n1")], "", False),
     "an anomaly with any key": ([write(5, doc="b"), *(each | {"doc": "a"} for each in STALE)], "", False),
     "two fields are the key": (
@@ -251,6 +278,16 @@ OTHER_KINDS = {
         [read({"a": 5.0}), call("transfer", {"from": "a", "to": "a", "amount": 1.0}), read({"a": 5})],
         True,
     ),
+    "a timeout with its key": ([write([1, 1]), read([1, "timeout"], asked=[1, None])], "unknown"),
+    "a timeout in a transaction": (
+        [call("txn", [["w", 1, 1]]), *(call("txn", [["r", 1, it]], asked=[["r", 1, None]]) for it in (1, "timeout"))],
+        "unknown",
+    ),
+    "a timeout from a queue": (
+        [call("enqueue", 1), *(call("dequeue", it, asked=None) for it in ("error", 1))],
+        "unknown",
+    ),
+    "timeouts as ids": ([call("generate", it, asked=None) for it in (1, "timeout", "timeout")], "unknown"),
     "a value that nobody knows": ([write(5, asked=None), write(None, type="info"), read(6)], "unknown"),
     "lists": ([call("append", 1, key="x"), call("append", 2, key="x"), read([2, 1], key="x")], False),
     "strings": ([call("append", "a", key="x"), call("del", key="x"), call("get", "", key="x", asked=None)], True),

@@ -108,9 +108,8 @@ def _parse(text: str) -> _Parsed | None:
     time = ((hours * 60 + minutes) * 60 + seconds) * SECOND + int(fraction.ljust(12, "0"))
     step = SECOND // 10 ** len(fraction) if clock["s"] else 60 * SECOND
     digits = [*range(*clock.span("s")), *range(*clock.span("fraction"))[:12]]
-    return _Parsed(
-        date, time, step, clock["zone"] or clock["place"] or "", period, tuple(at - len(text) for at in digits)
-    )
+    zone = clock["zone"] or clock["place"] or ""
+    return _Parsed(date, time, step, zone, period, tuple(at - len(text) for at in digits))
 
 
 def instant_of(text: str) -> tuple[str, int] | None:
@@ -172,9 +171,8 @@ def _split_seconds(shaped: Shaped) -> tuple[Longs, Longs]:
             digits = np.array(sample.seconds, np.int64)
             worth = 10 ** np.arange(13, 13 - len(digits), -1)
             seconds[places] = own = (letters[:, digits] - ord("0")) @ worth
-            letters[np.ix_(np.flatnonzero(own < 60 * SECOND), digits)] = ord(
-                "s"
-            )  # a leap second may be in the next hour
+            usual = np.flatnonzero(own < 60 * SECOND)  # a leap second may be in the next hour
+            letters[np.ix_(usual, digits)] = ord("s")
             first[places] = places[first_alike(letters.view(f"S{len(texts[0])}").ravel().tolist())]
     return first, seconds
 

@@ -12,13 +12,13 @@ import numpy as np
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.history.columns import INVOKE_CODE, TYPE_CODES, TYPES
+from quorumquake.harness.history.importers.records import ENCODER
 from quorumquake.harness.history.importers.spreadsheet.alike import AT_ONCE, Objects
 from quorumquake.harness.history.importers.spreadsheet.columns import TableError
 from quorumquake.harness.history.importers.spreadsheet.order import Spans
 from quorumquake.harness.history.importers.translation import Lines
 
 _NO_JSON: Final = (TypeError, ValueError, OverflowError, RecursionError)
-_ENCODER: Final = msgspec.json.Encoder()
 _NANOSECOND: Final = 1000  # picoseconds
 
 
@@ -45,7 +45,7 @@ class _Ext(msgspec.Struct, gc=False):
 def packed(values: list[Any]) -> list[Any]:
     """Return values that are written in the same way. A list takes a tenth of the memory as JSON."""
     try:
-        return list(map(msgspec.Raw, _ENCODER.encode_lines(values).split(b"\n")[:-1]))
+        return list(map(msgspec.Raw, ENCODER.encode_lines(values).split(b"\n")[:-1]))
     except _NO_JSON:
         return values  # ``write_events`` reports it
 
@@ -65,24 +65,16 @@ def write_events(file: BinaryIO, entries: Entries, spans: Spans, events: Longs) 
     for first in range(0, len(events), AT_ONCE):
         part = slice(first, first + AT_ONCE)
         rows, own = lines.number[part].tolist(), events[part]
-        columns = (
-            times[part],
-            lines.process[part],
-            names[types[part]],
-            entries.f[places[part]],
-            values[own],
-            errors[own],
-        )
-        fields: list[Any] = [column.tolist() for column in columns]
-        file.write(
-            _encode(list(map(Op, itertools.count(first), *fields, itertools.repeat(None), map(_Ext, rows))), rows)
-        )
+        heads = times[part], lines.process[part], names[types[part]], entries.f[places[part]]
+        fields: list[Any] = [column.tolist() for column in (*heads, values[own], errors[own])]
+        ops = list(map(Op, itertools.count(first), *fields, itertools.repeat(None), map(_Ext, rows)))
+        file.write(_encode(ops, rows))
     return lines
 
 
 def _encode(ops: Sequence[Op], rows: Sequence[int]) -> bytes:
     try:
-        return _ENCODER.encode_lines(ops)
+        return ENCODER.encode_lines(ops)
     except _NO_JSON as error:
         if len(ops) == 1:
             raise TableError(f"row {rows[0]}: a value has no JSON: {error}") from None

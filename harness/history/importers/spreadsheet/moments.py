@@ -55,9 +55,8 @@ class Moments(NamedTuple):
         """Return the times that are these durations later, or earlier if ``sign`` is -1."""
         kind = type_for(int(abs(self.at).max()), int(durations.at.max()))
         at = self.at.astype(kind) + sign * durations.at.astype(kind)
-        return Moments(
-            self.origin + sign * durations.origin, at, self.known & durations.known, self.step + durations.step
-        )
+        known, step = self.known & durations.known, self.step + durations.step
+        return Moments(self.origin + sign * durations.origin, at, known, step)
 
 
 def with_resolution(times: Moments) -> Moments:

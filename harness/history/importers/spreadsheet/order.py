@@ -36,10 +36,9 @@ class Spans(NamedTuple):
         ends = starts._replace(step=ends.step) if is_open.all() else ends
         bounds = [*starts.bounds(), *ends.bounds()]
         origin = max(min(bounds) - 1, 0)  # no time changes its sign
-        never = max(bounds) + 2 * (starts.step + ends.step) - origin
-        kind = type_for(
-            never, min(bounds) - origin, starts.origin - origin, ends.origin - origin, starts.step + ends.step
-        )
+        step = starts.step + ends.step
+        never = max(bounds) + 2 * step - origin
+        kind = type_for(never, min(bounds) - origin, starts.origin - origin, ends.origin - origin, step)
         start = starts.since(origin, kind)
         end = np.where(is_open, start, ends.since(origin, kind))
         after = end + ends.step

@@ -67,7 +67,7 @@ class Outcomes:
             errors = (sheet["error"].cells[at] for at in decided if sheet.names[at] == "read" and found[at] == INFO)
             unusual = [text for text in dict.fromkeys(errors) if text and not outcome_of(text)]
         if unusual:
-            texts = words.listed(repr(text) if text else "empty cells" for text in unusual)
+            texts = words.first_few(repr(text) if text else "empty cells" for text in unusual)
             sheet.assume(f"unknown outcome for {texts}", needed=True)
         if self._absent:
             sheet.assume("a key that is not found is absent")
@@ -138,14 +138,14 @@ class Outcomes:
             return OK
         is_failure = plain(text) in words.FAILURES
         if text.isdecimal() or text in self._written:
-            is_unclear = self._mixed and (is_failure if text in self._written else self._has_statuses)
+            is_unclear = not stated and self._mixed and (is_failure if text in self._written else self._has_statuses)
         elif is_missing(text):
             return self._not_found(at)
         elif is_failure and self._results is self._output and not stated:
             return outcome or INFO
         else:
             is_unclear = True
-        if is_unclear and not stated:
+        if is_unclear:
             self._unclear[at] = self._results
         return OK
 

@@ -26,7 +26,7 @@ from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
 from quorumquake.harness.history.importers.spreadsheet.times import read_clock
 from quorumquake.harness.history.importers.spreadsheet.values import Values
 from quorumquake.harness.history.importers.translation import Doubt, Lines, Translation
-from quorumquake.harness.history.importers.words import listed
+from quorumquake.harness.history.importers.words import first_few
 from quorumquake.harness.history.source import Source
 
 _LONGEST: Final = 100 * 366 * 86_400 * SECOND
@@ -75,7 +75,9 @@ def _read_sheet(source: Source, header: list[str], body: Body, given: Given) -> 
             row = numbers[column.cells.index(max(column.cells, key=len))]
             raise TableError(f"row {row}, column {column.name!r}: the cell is longer than {NAME}")
     if unused:
-        source.assume(f"without the column{'s' * bool(unused[1:])} {listed(repr(c.name) for c in unused)}", needed=True)
+        source.assume(
+            f"without the column{'s' * bool(unused[1:])} {first_few(repr(c.name) for c in unused)}", needed=True
+        )
     named = [columns[role].cells for role in ("process", "operation", "outcome") if role in columns]
     doubtful = {text for text in set(operation.cells) if not text or text.lower().rstrip(":") in _SUMS}
     skipped = {text for text in set(operation.cells) if given.operation(text) == SKIP}

@@ -111,9 +111,8 @@ class Body:
         if not all(rows):
             numbers, rows = list(itertools.compress(numbers, rows)), list(filter(None, rows))
         is_regular = set(map(len, rows)) == {len(header)}
-        part: list[Sequence[str]] = (
-            list(map(tuple if is_clean else _cleaned, zip(*rows, strict=True))) if is_regular else []
-        )
+        columns = zip(*rows, strict=True) if is_regular else ()
+        part: list[Sequence[str]] = list(map(tuple if is_clean else _cleaned, columns))
         if not any(map(_has_only_data, header, part)):
             rows = list(map(_cleaned, rows))
             has_data = [row != header and not _RULE.fullmatch("".join(row)) for row in rows]
@@ -207,10 +206,8 @@ def _check_lines(source: Source) -> None:
             raise TableError(f"line {max(feeds, returns) + 1}: it is longer than {LINE}")
         run = run + first if first == len(block) else len(block) - max(block.rfind(b"\n"), block.rfind(b"\r")) - 1
         letters = np.frombuffer(block, np.uint8)
-        feeds, returns = (
-            feeds + np.count_nonzero(letters == ord("\n")),
-            returns + np.count_nonzero(letters == ord("\r")),
-        )
+        feeds += np.count_nonzero(letters == ord("\n"))
+        returns += np.count_nonzero(letters == ord("\r"))
         if max(feeds, returns) > SHEET_LINES.most:
             raise TableError(f"it has more than {SHEET_LINES}")
 

@@ -6,15 +6,16 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from quorumquake.harness.history.importers.names import SKIP, Given, may_be_key, role_of
+from quorumquake.harness.history.importers.names import Given, doubted_by_key, role_of
 from quorumquake.harness.history.importers.spreadsheet.columns import Column
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
-from quorumquake.harness.history.importers.words import NULLS, RETURNS, UNCHECKED, is_outcome, plain
+from quorumquake.harness.history.importers.words import NULLS, RETURNS, is_outcome, plain
 from quorumquake.harness.history.source import Source
 
 # Spreadsheet programs show an integer of 12 digits or more with an exponent, and keep only 15 digits of it.
 _ROUNDED: Final = re.compile(r"-?\d(?:[.,]\d{1,14}[eE]\+?|[eE]\+)(?:1[1-9]|[23]\d)")
 _DIGITS: Final = 15
+_MAY_BE: Final = "the column {0!r} may be the {1}: say {{}}, or {1}= if it is not"
 
 
 class Sheet(dict[str, Column]):
@@ -29,8 +30,7 @@ class Sheet(dict[str, Column]):
             self["output"] = self.pop("value")  # these take nothing
         self.doubts = Doubts(given)
         self._empty = Column("value", "value", [""] * len(rows))
-        for name in (name for name in sorted(UNCHECKED.intersection(names)) if not given.operation(name)):
-            self.doubts.of_operation(name, f"no checker reads the operation {name}", f"{SKIP}={name}")
+        self.doubts.of_unchecked(names)
 
     def __missing__(self, role: str) -> Column:
         return self._empty
@@ -42,7 +42,7 @@ class Sheet(dict[str, Column]):
 
     def doubt_columns(self, unused: Sequence[Column]) -> None:
         """Add the readings in which an unused column is the outcome, the output or a part of the key."""
-        settled, keys = {*self, *self.doubts.given.fields}, dict[str, str]()
+        settled, keys = {*self, *self.doubts.given.fields}, dict[str, Doubt]()
         part = "namespace" if "key" in self else "key"
         for column in unused:
             texts, hint = set(column.cells), role_of(column.name)
@@ -51,15 +51,13 @@ class Sheet(dict[str, Column]):
             has_outcomes = all(map(is_outcome, texts)) and ("200" in texts or not any(map(str.isdecimal, texts)))
             is_output = hint == "output?" or (not hint and "" in texts and any(answers))
             role = "outcome" if has_outcomes or hint == "outcome?" else "output" if is_output else part
-            question = f"the column {column.name!r} may be the {role}: say {{}}, or {role}= if it is not"
-            if role in settled:
-                continue
-            if role != part:
-                self.doubts.append(
-                    Doubt(question.replace("{}", f"--columns {role}={column.label}"), {role: column.label})
-                )
-            elif (hint or "" not in texts) and may_be_key(column.name, texts, len(self.names)):
-                keys[column.label] = question
+            if role != part and role not in settled:
+                question = _MAY_BE.format(column.name, role).replace("{}", f"--columns {role}={column.label}")
+                self.doubts.append(Doubt(question, {role: column.label}))
+            is_flag = has_outcomes and not hint and {*map(plain, texts)} == {"true", "false"}
+            may_be_key = part not in settled and (role == part or is_flag) and (hint or "" not in texts)
+            if may_be_key and (against := doubted_by_key(column.name, texts, len(self.names))):
+                keys[column.label] = Doubt(_MAY_BE.format(column.name, part), None, against)
         self.doubts.of_keys(keys, part)
 
     def doubt_cells(self) -> None:
@@ -68,9 +66,8 @@ class Sheet(dict[str, Column]):
             long = [text for text in column.cells if 4 <= len(text) <= 25 and not text.isdecimal()]
             whole = [text for text in column.cells if len(text) > _DIGITS + 1 and text.isdecimal()]
             is_cut = max((len(text.rstrip("0")) for text in whole), default=0) in (_DIGITS - 1, _DIGITS)
-            if "values" not in self.given and (
-                text := whole[0] if is_cut else next(filter(_ROUNDED.fullmatch, long), "")
-            ):
+            text = whole[0] if is_cut else next(filter(_ROUNDED.fullmatch, long), "")
+            if text and "values" not in self.given:
                 question = f"{text!r} in the column {column.name!r} may have lost its last digits: save the column"
                 self.doubts.append(Doubt(f"{question} as text, or say --columns values=numbers if it has not", None))
         value = self["value"]

@@ -57,10 +57,8 @@ class Values:
         """Return all operations."""
         sheet, names = self._sheet, self._names
         tests = [at for _, at, _ in cells_of(sheet["expected"]) if names[at] == "write"] if "expected" in sheet else []
-        if (
-            tests
-            and sheet.doubts.choose("writes", f"the write in row {sheet.rows[tests[0]]} has an expected value") == "cas"
-        ):
+        question = f"the write in row {sheet.rows[tests[0]]} has an expected value" if tests else ""
+        if tests and sheet.doubts.choose("writes", question) == "cas":
             for at in tests:
                 names[at] = "cas"
             self._rows, self._row_of = list(range(len(names))), np.arange(len(names))
@@ -224,9 +222,8 @@ class Values:
         if "" in texts and self._outcomes[at := rows[texts.index("")]] != FAIL:
             hint = "" if "value" in self._sheet else ": name its column with --columns value=NAME"
             raise CellError(column, at, f"the {self._sheet['operation'].cells[at]} has no value{hint}")
-        return (
-            list(map(self._spellings.text, texts)) if self._of_strings else self._spellings.values(column, rows, texts)
-        )
+        spellings = self._spellings
+        return list(map(spellings.text, texts)) if self._of_strings else spellings.values(column, rows, texts)
 
     def _learnt(self, at: int, text: str) -> str:
         """Return the value of a change, which only its output may have."""

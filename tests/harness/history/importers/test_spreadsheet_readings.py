@@ -199,7 +199,7 @@ def test_the_verdict_or_the_option_that_settles_it(name):
 
 def test_a_status_404_may_be_a_failure():
     assert judge(in_turn(STATUS, "put,x,1,200", "get,x,,404", "get,x,1,200"), "missing=fail").valid is True
-    with pytest.raises(UsageError, match="missing takes absent or fail"):
+    with pytest.raises(UsageError, match="missing takes fail or absent"):
         judge(in_turn(STATUS, "put,x,1,200"), "missing=no")
 
 
