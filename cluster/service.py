@@ -14,6 +14,7 @@ import msgspec
 
 from quorumquake.cluster.api import (
     CUT_CONNECTIONS,
+    DISTURB_REQUESTS,
     HURRY_COMMITS,
     KILL_CLIENT,
     Capability,
@@ -169,8 +170,9 @@ class ServiceCluster:
     def capabilities(self) -> Mapping[str, Capability]:
         """Return those of the cluster, and whether the service can be killed."""
         reason = "quorumquake does not kill a service that it did not start"
+        of_clients = (HURRY_COMMITS, DISTURB_REQUESTS)
         return {
-            **{name: each for name, each in self._cluster.capabilities().items() if name != HURRY_COMMITS},
+            **{name: each for name, each in self._cluster.capabilities().items() if name not in of_clients},
             KILL_CLIENT: Capability(self.service.can_be_killed, reason),
             CUT_CONNECTIONS: Capability(bool(self.service.proxy), "it needs --target URL and --nemesis connection-cut"),
             SERVICE: Capability(available=True),

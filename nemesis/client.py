@@ -16,7 +16,8 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.api import Cluster, Evidence
-from quorumquake.cluster.facilities import ClientProcesses, facilities_of
+from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.facilities import ClientProcesses, ClientRequests, facilities_of
 from quorumquake.harness.core.generators import at_times
 from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INFO, NEMESIS, REQUESTS, Op
@@ -60,6 +61,7 @@ class NemesisClient:
         split_keys: the keys at which regions start from the beginning.
         journal: records every fault before it is injected; None if no fault can outlive this process.
         clients: the processes of the clients; None if the clients run in this process.
+        requests: their single requests.
         others: what carries out further operations, by their names.
 
     Attributes:
@@ -75,6 +77,7 @@ class NemesisClient:
         journal: Journal | None = None,
         *,
         clients: ClientProcesses | None = None,
+        requests: ClientRequests | None = None,
         others: Mapping[str, Callable[[Op], Awaitable[Op]]] | None = None,
     ) -> None:
         self._faults = cluster.faults
@@ -84,7 +87,7 @@ class NemesisClient:
         self._keys = keys
         self._boundaries = set(self._topology.boundaries)
         self._journal = journal
-        self._clients = clients
+        self._clients, self._requests = clients, requests
         facilities = facilities_of(cluster)
         self._proxy, self._hosts = facilities.proxy, facilities.hosts
         self.verified: Counter[str] = Counter()
@@ -188,7 +191,17 @@ class NemesisClient:
                 failures[fault.id] = f"{fault.kind} {fault.id} could not be shown to be undone"
         merged = merge_evidence(list(evidence.items())) if evidence else Evidence(verified=True)
         merged.verified = merged.verified and not failures
+        merged.measured = {**merged.measured, **await self._settle()}
         return HealResult(healed, list(failures.values()), merged)
+
+    async def _settle(self) -> dict[str, Any]:
+        """Drain the late requests, and resolve the locks that faults of single requests have left."""
+        if self._requests is None or not self._requests.may_have_left_locks:
+            return {}
+        try:
+            return {"locks": {"resolved": await self._requests.settle()}}
+        except StoreError as error:  # no fault stays: the next client that meets such a lock resolves it
+            return {"locks": {"error": str(error)}}
 
     async def _wait_for_pd(self) -> None:
         """Wait until PD has a leader, or for the longest that an election takes."""
@@ -307,6 +320,7 @@ class NemesisClient:
             timeout_factor=self._timeout_factor,
             ends_at=ends_at,
             proxy=self._proxy,
+            requests=self._requests,
         )
 
 

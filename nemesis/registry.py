@@ -22,6 +22,7 @@ from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLoss
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
+from quorumquake.nemesis.request_faults import Requests
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.targets import Plan
 
@@ -128,6 +129,7 @@ _BUILT_IN: Final = {
             (LostCommit(), LostReply(), LateCommit(), Stall()),
         ),
         Nemesis("commit-deadline", "some commits get a deadline of about their own duration", (CommitDeadline(),)),
+        Nemesis("requests", "single requests are delayed, lost or late; transactions are abandoned", (Requests(),)),
         Nemesis(CLIENT_PARTITION, "the clients lose one store, or PD", (ClientPartition(),)),
         Nemesis("power-loss", "processes are killed, and lose what they have not synced", (PowerLoss(),)),
         Nemesis("store-power-loss", "the same for the stores, but not for PD", (StorePowerLoss(),)),

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults, Node
-from quorumquake.cluster.facilities import ClientProcesses
+from quorumquake.cluster.facilities import ClientProcesses, ClientRequests
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.harness.core.replaced import Replaced
 
@@ -105,6 +105,7 @@ class Situation(msgspec.Struct):
         timeout_factor: how much longer than in the simulation everything may take.
         ends_at: when the main phase ends, in seconds by the clock of the event loop.
         proxy: the proxy through which the clients connect, if there is one.
+        requests: the single requests of the clients; None if the clients run in the harness's process.
     """
 
     faults: Faults
@@ -118,6 +119,7 @@ class Situation(msgspec.Struct):
     timeout_factor: float = 1.0
     ends_at: float = math.inf
     proxy: Proxy | None = None
+    requests: ClientRequests | None = None
 
     world, patience = Replaced("topology"), Replaced("timeout_factor")
 

@@ -72,13 +72,16 @@ QUEUED_DELAY: Final = "queued_delay"
 KILL_CLIENT: Final = "kill_client"
 # It can disturb their connections, if these lead through ``cluster.proxy``.
 CUT_CONNECTIONS: Final = "cut_connections"
-# With client-go, it can give commits a deadline, and cut the clients off from nodes. Other clusters do not list these.
+# With client-go, it can give commits a deadline, disturb single requests, and cut the clients off from nodes. Other
+# clusters do not list these.
 HURRY_COMMITS: Final = "hurry_commits"
+DISTURB_REQUESTS: Final = "disturb_requests"
 CUT_OFF_CLIENTS: Final = "cut_off_clients"
 SET_FAILPOINTS: Final = "set_failpoints"  # only on servers that the harness has created
 WHY_UNLISTED: Final = {
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",
     HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",
+    DISTURB_REQUESTS: "it needs a real TiKV with --client client-go, and no --target",
     CUT_OFF_CLIENTS: "it needs --cluster docker with --client client-go, and no --target",
 }
 

@@ -9,7 +9,14 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from quorumquake.cluster.api import CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS, Capability, Evidence
+from quorumquake.cluster.api import (
+    CUT_CONNECTIONS,
+    CUT_OFF_CLIENTS,
+    DISTURB_REQUESTS,
+    HURRY_COMMITS,
+    Capability,
+    Evidence,
+)
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
@@ -42,7 +49,9 @@ class ClientLinks:
     def capabilities(self, client: str) -> dict[str, Capability]:
         """Return which faults of the clients are possible with this library."""
         cuts = cut_capability(client, self.proxy)
-        others = (HURRY_COMMITS, *([CUT_OFF_CLIENTS] if self.proxy else [])) if client == CLIENT_GO else ()
+        others = (
+            (HURRY_COMMITS, DISTURB_REQUESTS, *([CUT_OFF_CLIENTS] if self.proxy else [])) if client == CLIENT_GO else ()
+        )
         return {CUT_CONNECTIONS: cuts, **dict.fromkeys(others, Capability(available=True))}
 
     async def open(self, hosts: Iterable[Host]) -> None:

@@ -84,6 +84,7 @@ class LiveRun:
                 workload.split_keys(),
                 None if cluster.deterministic else self._journal,  # real faults outlive this process
                 clients=self._pool or facilities_of(cluster).service,
+                requests=self._pool.requests if self._pool else None,
                 others=run.nemesis_ops,
             )
 

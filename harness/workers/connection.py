@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import os
 import signal
 import socket
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INFO, Op, TimedOp
@@ -167,7 +168,8 @@ class Connection(asyncio.Protocol):
         self.error = DIED  # for the operations that are open when the process ends
         self.is_lost = False
         self.lost_ops: list[Op] = []
-        self._answer: asyncio.Future[messages.Answer] = self._loop.create_future()
+        self._answers: dict[int, asyncio.Future[messages.Answer]] = {}  # of the open calls
+        self._call_ids = itertools.count()
         sock.setblocking(False)  # the process may be lost before asyncio does this
         self._sock = sock
         self._outbox: list[messages.Command] = []
@@ -180,24 +182,27 @@ class Connection(asyncio.Protocol):
 
     # Sending.
 
-    async def call(self, what: str, ts: int = 0) -> int:
-        """Let the process carry out a ``messages.Call``; return the timestamp of its answer.
+    async def call(self, what: str, *arguments: Any) -> Any:
+        """Let the process carry out a ``messages.Call``; return the value of its answer.
 
         Raises:
             EnvironmentFailure: the client process raised it, or it ended.
             UsageError: the client process raised it.
             RuntimeError: the client process raised another error.
         """
-        self._answer = self._loop.create_future()
+        number = next(self._call_ids)
+        self._answers[number] = self._loop.create_future()
         try:
-            self.send(messages.Call(what, ts))
-            answer = await self._answer
+            self.send(messages.Call(number, what, arguments))
+            answer = await self._answers[number]
         except ProcessLost:
             raise EnvironmentFailure(f"a client process died during {what}") from None
+        finally:
+            del self._answers[number]
         if answer.error:
             kinds = {ExitCode.ENVIRONMENT: EnvironmentFailure, ExitCode.USAGE: UsageError}
             raise kinds.get(ExitCode(answer.code), RuntimeError)(answer.error)
-        return answer.ts
+        return answer.value
 
     def begin(self, process: int, opened: OpenOp) -> None:
         """Let the process carry out an operation, with a deadline for its commit if a fault asks for one."""
@@ -255,8 +260,8 @@ class Connection(asyncio.Protocol):
         elif isinstance(news, messages.Closed):
             if news.process in self.clients:
                 self.clients[news.process].on_closed()
-        elif not self._answer.done():
-            self._answer.set_result(news)
+        elif (answer := self._answers.get(news.id)) and not answer.done():  # else its caller has given up
+            answer.set_result(news)
 
     def _handle_report(self, report: messages.Report) -> None:
         run_time = self._pool.clock.of_monotonic
@@ -306,7 +311,7 @@ class Connection(asyncio.Protocol):
             self._transport.abort()
         else:
             self._sock.close()
-        for future in (self.ready, self._answer):
+        for future in (self.ready, *self._answers.values()):
             if not future.done():
                 future.set_exception(ProcessLost())
                 future.exception()  # prevents a warning if nothing awaits the future

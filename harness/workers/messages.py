@@ -86,13 +86,14 @@ class AnnounceCommits(msgspec.Struct, array_like=True, tag=4):
 
 
 class Call(msgspec.Struct, array_like=True, tag=5):
-    """``probe`` the cluster, ``setup`` the workload, take a ``timestamp``, or ``collect`` garbage up to ``ts``.
+    """``probe`` the cluster, ``setup`` the workload, or call this method of a store that no operation uses.
 
-    ``Answer`` answers it.
+    The ``Answer`` with the same ``id`` answers it.
     """
 
+    id: int
     what: str
-    ts: int = 0
+    arguments: Sequence[Any] = ()
 
 
 class Stop(msgspec.Struct, array_like=True, tag=6):
@@ -154,9 +155,10 @@ class Committing(msgspec.Struct, array_like=True, tag=4):
 class Answer(msgspec.Struct, array_like=True, tag=5):
     """A ``Call`` has ended. ``error`` is a sentence, or a traceback if ``code`` is that of an internal error."""
 
+    id: int
     error: str = ""
     code: int = ExitCode.ENVIRONMENT
-    ts: int = 0  # the timestamp, or the safe point in force
+    value: Any = None  # what the method has returned
 
 
 News = Hello | Report | Closed | Committing | Answer

@@ -27,11 +27,12 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
 from quorumquake.harness.feature import Feature, names_of
-from quorumquake.harness.system.aio import shield
+from quorumquake.harness.system.aio import all_of, shield
 from quorumquake.harness.workers.connection import CLIENT_KILLED, HUNG, Connection, OpenOp, ProcessLost, RemoteClient
 from quorumquake.harness.workers.deadlines import CommitDeadlines
 from quorumquake.harness.workers.fork_server import ForkServer
 from quorumquake.harness.workers.messages import Committing, Job, Stop
+from quorumquake.harness.workers.request_faults import RequestFaults
 from quorumquake.workloads.parts.registry import traits_of
 
 PER_WORKER: Final = 3  # logical processes of a client process, at least
@@ -40,7 +41,7 @@ TICK_S: Final = 0.25
 SLOW_S: Final = 5.0  # for a busy harness to notice that a client process hangs
 START_S: Final = 60.0  # for the first client processes to be ready
 CALL_S: Final = 120.0  # for a probe or the set-up; each of their calls has a shorter time limit of its own
-COLLECT_S: Final = 12.0  # for a step of garbage collection, which client-go gives up after 8 s
+ASK_S: Final = 12.0  # for a call such as a step of garbage collection, which client-go gives up after 8 s
 STARTS: Final = 3  # failed starts in a row before the pool gives up
 STOP_S: Final = 4.0  # for clients to close at the end of the run
 COMMIT_S: Final = 2.0  # for a commit to begin when a client process is to be killed
@@ -99,10 +100,10 @@ class WorkerPool:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._commits: set[asyncio.Future[tuple[Connection, Committing, OpenOp]]] = set()  # that faults wait for
         self._delays = itertools.cycle(INTO_COMMIT_S)
-        self._asked: asyncio.Task[int] | None = None  # the last step of garbage collection
         self._closing = False
         self.deadlines = CommitDeadlines()
         self.hurry = self.deadlines.hurry  # for the nemesis
+        self.requests = RequestFaults(self.ask_all, self.ask, workload, run_id)  # the same
         self.clock = RealClock()
 
     @property
@@ -220,23 +221,19 @@ class WorkerPool:
 
     async def current_timestamp(self) -> int:
         """Get a timestamp from PD, through a client process. Raises Unavailable."""
-        return await self._ask("timestamp")
+        return await self.ask("current_timestamp")
 
     async def collect_garbage(self, safe_point: int) -> int:
         """Let a client process raise the safe point; return the one in force. Raises Unavailable."""
-        return await self._ask("collect", safe_point)
+        return await self.ask("collect_garbage", safe_point)
 
-    async def _ask(self, what: str, ts: int = 0) -> int:
-        if self._asked is None or self._asked.done():  # a late answer must not be taken for that of the next call
-            self._asked = asked = asyncio.create_task(self._connections[0].call(what, ts))
-            asked.add_done_callback(lambda task: task.cancelled() or task.exception())  # it may have been given up
-            await asyncio.wait([asked], timeout=COLLECT_S)
-            try:
-                if asked.done():
-                    return asked.result()
-            except EnvironmentFailure as error:
-                raise Unavailable(str(error)) from None
-        raise Unavailable("a client process does not answer")
+    async def ask(self, method: str, *arguments: Any, limit_s: float = ASK_S) -> Any:
+        """Let a client process call a method of a store that no operation uses. Raises Unavailable."""
+        return await _ask(self._connections[0], method, arguments, limit_s)
+
+    async def ask_all(self, method: str, *arguments: Any) -> list[Any]:
+        """Do the same in each client process."""
+        return await all_of(_ask(connection, method, arguments, ASK_S) for connection in self._alive())
 
     async def open_client(self, process: int) -> RemoteClient:
         """Return the client of a logical process. It connects to the cluster when its first operation comes."""
@@ -310,6 +307,16 @@ class WorkerPool:
     def _announce_commits(self, *, on: bool) -> None:
         for connection in self._alive():
             connection.announce_commits(on=on)
+
+
+async def _ask(connection: Connection, method: str, arguments: Sequence[Any], limit_s: float) -> Any:
+    try:
+        async with asyncio.timeout(limit_s):
+            return await connection.call(method, *arguments)
+    except EnvironmentFailure as error:
+        raise Unavailable(str(error)) from None
+    except TimeoutError:
+        raise Unavailable("a client process does not answer") from None
 
 
 async def _is_gone(connection: Connection) -> bool:

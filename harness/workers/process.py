@@ -21,6 +21,7 @@ import uvloop
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.api.requests import DONE_TO_REQUESTS
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.old_reads import GuardedStore, SafePointWatch
 from quorumquake.cluster.sql.store import SqlStore
@@ -30,7 +31,7 @@ from quorumquake.cluster.tikv.pd_api import PdApi
 from quorumquake.harness.core.errors import ExitCode, QuorumquakeError
 from quorumquake.harness.core.interfaces import Client, Workload
 from quorumquake.harness.core.interpreter import UNRECORDABLE, GuardedClient, unrecordable
-from quorumquake.harness.core.op import Op, TimedOp
+from quorumquake.harness.core.op import REQUEST_FAULTS, Op, TimedOp
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.feature import Feature, Features, wrapped_store
@@ -102,7 +103,7 @@ class ClientProcess(asyncio.Protocol):
         self._report_is_planned = False
         self._announces_commits = False
         self._tasks: set[asyncio.Task[object]] = set()
-        self._collector: Store | None = None  # the client of garbage collection
+        self._beside: Store | None = None  # the client of garbage collection and of the nemesis
         self._safe_point: SafePointWatch | None = None
         if job.guards_old_reads:
             self._safe_point = SafePointWatch(PdApi(job.addresses, PD_S, job.access).safe_point)
@@ -147,7 +148,7 @@ class ClientProcess(asyncio.Protocol):
         elif isinstance(command, messages.AnnounceCommits):
             self._announces_commits = command.on
         elif isinstance(command, messages.Call):
-            self._start_task(self._call(command.what) if command.what in ("probe", "setup") else self._ask(command))
+            self._start_task(self._call(command) if command.what in ("probe", "setup") else self._ask(command))
         elif isinstance(command, messages.Stop):
             self._start_task(self._stop())
 
@@ -195,10 +196,10 @@ class ClientProcess(asyncio.Protocol):
         self._report()
         self.stopped.set_result(None)
 
-    async def _call(self, what: str) -> None:
+    async def _call(self, call: messages.Call) -> None:
         store = self._open_store()
         try:
-            if what == "probe":
+            if call.what == "probe":
                 await probe(store, self._job.addresses)
             else:
                 await self._workload.setup(wrapped_store(self._wrappers, store))
@@ -206,31 +207,35 @@ class ClientProcess(asyncio.Protocol):
         except Exception as error:  # noqa: BLE001 (the harness raises it)
             failure = explain(error, self._workload)
             if isinstance(failure, QuorumquakeError):
-                self._send(messages.Answer(str(failure), failure.code))
+                self._send(messages.Answer(call.id, str(failure), failure.code))
             else:
-                self._send(messages.Answer(traceback.format_exc(), ExitCode.INTERNAL))
+                self._send(messages.Answer(call.id, traceback.format_exc(), ExitCode.INTERNAL))
         else:
-            self._send(messages.Answer())
+            self._send(messages.Answer(call.id))
 
     async def _ask(self, call: messages.Call) -> None:
-        """Take a timestamp, or collect garbage."""
-        store = self._collector = self._collector or self._open_store()
+        """Call a method of the store that works beside the operations."""
+        store = self._beside = self._beside or self._open_store()
         try:
-            ts = await (store.collect_garbage(call.ts) if call.what == "collect" else store.current_timestamp())
+            value = await getattr(store, call.what)(*call.arguments)
         except StoreError as error:
-            self._send(messages.Answer(str(error) or error.word))
+            self._send(messages.Answer(call.id, str(error) or error.word))
         else:
-            self._send(messages.Answer(ts=ts))
+            self._send(messages.Answer(call.id, value=value))
 
     # Operations.
 
     async def _carry_out(self, process: _LogicalProcess, op: Op, deadline_percent: int) -> None:
         COMMIT_DEADLINE.set(deadline_percent)
+        DONE_TO_REQUESTS.set(faults := [])
         started = process.started = time.monotonic_ns()
         completion = await process.client.invoke(op)
         process.started, process.task = 0, None
         ended = time.monotonic_ns()
-        if process.guard is not None and (notes := process.guard.end_operation()):
+        notes: dict[str, Any] = {REQUEST_FAULTS: [each.note() for each in faults]} if faults else {}
+        if process.guard is not None:
+            notes |= process.guard.end_operation()
+        if notes:
             completion = completion.replace(ext={**(completion.ext or {}), **notes})
         try:
             messages.encode(completion)

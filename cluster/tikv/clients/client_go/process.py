@@ -16,6 +16,7 @@ from typing import BinaryIO, Final, cast
 import msgspec
 
 from quorumquake.cluster.api import ReadSource
+from quorumquake.cluster.api.requests import RequestFault
 from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.harness.system.children import Frames, frame
@@ -23,6 +24,7 @@ from quorumquake.harness.system.children import Frames, frame
 # The operations of a request.
 BEGIN, GET, BATCH_GET, SCAN, LOCK, COMMIT, ROLLBACK, TIMESTAMP, CLOSE = range(9)
 COLLECT_GARBAGE, COUNT_OLD_VERSIONS, COMPACT, READ_REPLICA, SCAN_REVERSE = range(9, 14)
+DISTURB, HOLD, RESOLVE_LOCKS = range(14, 17)
 
 # The kinds of writes.
 PUT, INSERT, DELETE = range(3)
@@ -46,7 +48,7 @@ class Request(msgspec.Struct, array_like=True):
         txn: the number of the transaction; 0: read from the snapshot at ``ts``.
         timeout_ms: the time limit.
         flags: the modes of the transaction or the snapshot.
-        ts: the timestamp of the snapshot, or the safe point.
+        ts: the timestamp of the snapshot, the safe point, or the seed of the faults.
         limit: how many keys to scan; for ``READ_REPLICA`` the number of the replica; for ``COMMIT`` a deadline, in
             percent of the usual duration of a commit.
         keys: the keys to read or lock; for a scan its start and its end.
@@ -75,12 +77,14 @@ class Reply(msgspec.Struct, array_like=True):
         start_ts: of the transaction.
         for_update_ts: at which a lock was granted, otherwise 0.
         commit_ts: of a commit, 0 if nothing was written; for ``TIMESTAMP`` the timestamp, for ``COLLECT_GARBAGE`` the
-            safe point, for ``COUNT_OLD_VERSIONS`` their number, for ``COMPACT`` that of the stores.
+            safe point, for ``COUNT_OLD_VERSIONS`` their number, for ``COMPACT`` that of the stores, for ``HOLD``
+            that of the held requests, for ``RESOLVE_LOCKS`` that of the locks.
         mode: how client-go has committed the transaction.
-        values: of the keys; of a scan, keys and values in turn.
+        values: of the keys; of a scan, keys and values in turn; of ``DISTURB``, faults and their counts.
         sources: who answered the reads, one for each request to TiKV; for ``READ_REPLICA`` one for each key.
         said: the error by which client-go denied a commit that may have happened; otherwise empty.
         expired_us: the deadline of a commit in microseconds, if it has ended the commit; otherwise 0.
+        faults: what was done to its requests to TiKV; for ``DISTURB`` those that no other reply has.
     """
 
     id: int
@@ -94,6 +98,7 @@ class Reply(msgspec.Struct, array_like=True):
     sources: list[ReadSource]
     said: str
     expired_us: int
+    faults: list[RequestFault]
 
 
 class ClientGoEnded(ConnectionError):

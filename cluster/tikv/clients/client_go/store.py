@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import BinaryIO, Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
+from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, Disturbed
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go import process
@@ -27,6 +28,8 @@ from quorumquake.cluster.tikv.clients.client_go.transactions import (
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US
 from quorumquake.harness.core.replaced import replaces
+
+RESOLVE_TIMEOUT_S: Final = 30.0  # a lock lives for up to 20 s, and an election can take as long
 
 _ERRORS: Final = {
     each.word: each
@@ -152,6 +155,33 @@ class GoStore:
         values = {key: value for key, value in zip(keys, reply.values, strict=True) if value is not None}
         return ReplicaRead(values, {key: source.store for key, source in zip(keys, reply.sources, strict=True)})
 
+    # The faults of single requests, for all clients of the process. See ``cluster.facilities.ClientRequests``.
+
+    async def disturb_requests(self, seed: int) -> None:
+        """Start the faults of single requests."""
+        request = self.request(process.DISTURB)
+        request.ts = seed
+        await self.call(self.process(), request)
+
+    async def drain_requests(self) -> Disturbed:
+        """End them, and wait for the late requests."""
+        reply = await self.call(self.process(), self.request(process.DISTURB))
+        words = [each.decode() for each in reply.values if each]
+        counts = dict(zip(words[::2], map(int, words[1::2]), strict=True))
+        return Disturbed(counts, [[each.start_ts, *each.note()] for each in reply.faults])
+
+    async def hold_requests(self, held: Sequence[str]) -> int:
+        """Hold these requests, and release all others."""
+        request = self.request(process.HOLD)
+        request.keys = [each.encode() for each in held]
+        return (await self.call(self.process(), request)).commit_ts
+
+    async def resolve_locks(self, start: bytes, end: bytes) -> int:
+        """Resolve all locks of a range."""
+        request = self.request(process.RESOLVE_LOCKS, timeout_s=RESOLVE_TIMEOUT_S)
+        request.keys = [start, end]
+        return (await self.call(self.process(), request)).commit_ts
+
     async def close(self) -> None:
         """Roll back all active transactions, and close the connections."""
         for txn in list(self.active):
@@ -179,6 +209,8 @@ class GoStore:
             may_happen = request.operation in (process.COMMIT, process.COLLECT_GARBAGE)
             error_type = errors.Undetermined if may_happen else errors.UnavailableBeforeCommit
             raise error_type(str(ended)) from None
+        if reply.faults:
+            DONE_TO_REQUESTS.get([]).extend(reply.faults)
         if reply.word:
             raise _error_of(reply)
         return reply

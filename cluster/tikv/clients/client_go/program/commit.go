@@ -19,6 +19,7 @@ func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 	defer t.client.open.Done()
 	t.turn.Lock()
 	defer t.turn.Unlock()
+	defer t.witness.report(answer, true)
 	if _, err := t.write(r, answer); err != nil {
 		return err
 	}
@@ -32,6 +33,11 @@ func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 			answer.mode = "pipelined"
 		}
 		return nil
+	case t.witness.fate.isAbandoned(): // a dead client says nothing
+		if t.witness.mayHaveCommitted() {
+			return &undetermined{abandonment{}}
+		}
+		return abandonment{}
 	case tikverr.IsErrorUndetermined(err):
 		return &undetermined{err}
 	case t.witness.mayHaveCommitted():

@@ -25,6 +25,9 @@ const (
 	opCompact                 // lets all stores compact their files
 	opReadReplica             // reads keys at ts from the replica with the number `limit` of each region
 	opScanReverse             // reads at most `limit` keys from before keys[1] down to keys[0]
+	opDisturb                 // starts the faults of single requests with the seed ts; 0 ends them
+	opHold                    // holds the requests that the keys name, and releases all others
+	opResolveLocks            // resolves all locks from keys[0] to keys[1]
 )
 
 // The modes of a transaction or a snapshot, as in process.py.
@@ -115,11 +118,12 @@ type reply struct {
 	sources     []source
 	said        string            // the error by which client-go denied a commit that may have happened
 	expiredUS   int64             // the deadline of a hurried commit, if it has ended the commit
+	faults      []requestFault    // what was done to its requests
 	metLock     *kvrpcpb.LockInfo // for the message of an error; it is not sent
 }
 
 func (r *reply) append(out []byte) []byte {
-	out = msgp.AppendArrayHeader(out, 11)
+	out = msgp.AppendArrayHeader(out, 12)
 	out = msgp.AppendUint64(out, r.id)
 	out = msgp.AppendString(out, r.word)
 	out = msgp.AppendString(out, r.message)
@@ -142,7 +146,17 @@ func (r *reply) append(out []byte) []byte {
 		out = msgp.AppendString(out, each.servedAs)
 	}
 	out = msgp.AppendString(out, r.said)
-	return msgp.AppendInt64(out, r.expiredUS)
+	out = msgp.AppendInt64(out, r.expiredUS)
+	out = msgp.AppendArrayHeader(out, uint32(len(r.faults)))
+	for _, each := range r.faults {
+		out = msgp.AppendArrayHeader(out, 5)
+		out = msgp.AppendString(out, each.fault)
+		out = msgp.AppendString(out, each.request)
+		out = msgp.AppendBytes(out, each.key)
+		out = msgp.AppendInt64(out, each.ms)
+		out = msgp.AppendUint64(out, each.startTS)
+	}
+	return out
 }
 
 // replies writes replies. Those that become ready during a write go into one frame together.

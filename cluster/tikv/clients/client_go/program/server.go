@@ -54,6 +54,12 @@ func (s *server) start(r *request) {
 		go s.answer(background, r, c.compact)
 	case r.op == opReadReplica:
 		go s.answer(background, r, c.readReplica)
+	case r.op == opDisturb:
+		go s.answer(background, r, faults.disturb)
+	case r.op == opHold:
+		s.answer(background, r, faults.setHeld) // in order, and it never waits
+	case r.op == opResolveLocks:
+		go s.answer(background, r, c.resolveLocks)
 	case r.op == opClose:
 		delete(s.clients, r.client)
 		go s.answer(background, r, c.close)
@@ -116,6 +122,7 @@ type client struct {
 	addresses []string
 	mu        sync.Mutex
 	kv        *txnkv.Client
+	faulty    *faultyClient  // the RPC client of `kv`
 	open      sync.WaitGroup // its transactions that have not ended
 }
 
@@ -124,9 +131,17 @@ func (c *client) connect() (_ *txnkv.Client, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.kv == nil {
-		c.kv, err = txnkv.NewClient(c.addresses, clientOptions...)
+		if c.kv, err = txnkv.NewClient(c.addresses, clientOptions...); err == nil {
+			c.wrap()
+		}
 	}
 	return c.kv, err
+}
+
+// wrap lets all requests of the connection pass the faults.
+func (c *client) wrap() {
+	c.faulty = &faultyClient{Client: c.kv.GetTiKVClient()}
+	c.kv.SetTiKVClient(c.faulty)
 }
 
 func (c *client) timestamp(ctx context.Context, _ *request, answer *reply) error {
@@ -145,6 +160,7 @@ func (c *client) readSnapshot(ctx context.Context, r *request, answer *reply) er
 	}
 	reads := &reader{}
 	reads.open(kv, kv.GetSnapshot(r.ts), r.flags)
+	defer reads.witness.report(answer, true)
 	return reads.read(ctx, r, answer)
 }
 
@@ -155,5 +171,12 @@ func (c *client) close(context.Context, *request, *reply) error {
 	if c.kv == nil {
 		return nil
 	}
-	return c.kv.Close()
+	if c.faulty == nil || faults.underWay.Load() == 0 {
+		return c.kv.Close()
+	}
+	go func() { // a late request outlives its client
+		c.faulty.late.Wait()
+		_ = c.kv.Close()
+	}()
+	return nil
 }

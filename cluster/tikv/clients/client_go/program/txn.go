@@ -47,6 +47,8 @@ func (t *txn) begin(r *request) {
 	if t.forUpdateTS, t.failure = t.connection.GetTimestamp(ctx); t.failure != nil {
 		return
 	}
+	t.witness.fate.startTS = t.forUpdateTS
+	t.client.faulty.follow(t.forUpdateTS, &t.witness)
 	t.failure = t.start(t.forUpdateTS, r.flags)
 }
 
@@ -74,6 +76,7 @@ func (t *txn) start(startTS uint64, flags int) (err error) {
 func (t *txn) carryOut(ctx context.Context, r *request, answer *reply) error {
 	t.turn.Lock()
 	defer t.turn.Unlock()
+	defer t.witness.report(answer, false)
 	if err := t.leavePipelineToScan(ctx, r); err != nil {
 		return err
 	}
@@ -179,6 +182,7 @@ func (t *txn) rollback(context.Context, *request, *reply) error {
 	defer t.client.open.Done()
 	t.turn.Lock()
 	defer t.turn.Unlock()
+	t.witness.fate.take(true) // the harness does not read this reply
 	if t.kvTxn == nil || !t.kvTxn.Valid() {
 		return nil
 	}

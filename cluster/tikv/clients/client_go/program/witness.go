@@ -23,6 +23,7 @@ type source struct{ store, servedAs string }
 // error hid a lost response (tidb#21355, client-go#1297, client-go#2062), and a wrong `fail` looks like a bug in TiKV.
 type witness struct {
 	leads   func(*tikvrpc.Request) bool // whether the receiver of a request leads the region
+	fate    fate                        // what the faults of single requests do to it
 	mu      sync.Mutex
 	reads   []source
 	lock    *kvrpcpb.LockInfo // the lock of another transaction that the last request has met; nil: none
@@ -54,6 +55,18 @@ func (w *witness) Wrap(next interceptor.RPCInterceptorFunc) interceptor.RPCInter
 		return resp, err
 	}
 }
+
+// noteUnanswered takes a request that may take effect, but whose answer a fault withholds.
+func (w *witness) noteUnanswered(req *tikvrpc.Request) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if req.Type == tikvrpc.CmdPrewrite || req.Type == tikvrpc.CmdCommit {
+		w.commits = append(w.commits, req.Req)
+	}
+}
+
+// report adds to a reply what the faults have done since the one before.
+func (w *witness) report(answer *reply, isLast bool) { answer.faults = w.fate.take(isLast) }
 
 // noteLock remembers which lock a request has met. The others, by which client-go asks for its owner, change nothing.
 func (w *witness) noteLock(resp *tikvrpc.Response) {

@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/tikv/client-go/v2/txnkv/transaction"
+)
+
+const (
+	lockLifetimeMS = 3000            // of pessimistic locks, instead of 20 s; client-go renews them as long as it lives
+	longestHold    = 6 * time.Second // in case the harness does not release a request
+	mostAfterwards = 200             // faults that one report lists; it counts all of them
+)
+
+// faults has what the nemesis has ordered for all clients of this process.
+var faults = newSwitchboard()
+
+type replica struct {
+	store string
+	peer  *metapb.Peer
+}
+
+type switchboard struct {
+	used, on   atomic.Bool
+	underWay   atomic.Int64 // late requests
+	mu         sync.Mutex
+	random     *rand.Rand
+	held       map[string]bool // "REQUEST in REGION" and "REQUEST at STORE"
+	changed    chan struct{}   // closed when `held` changes
+	waiting    int             // requests that are held now
+	leaders    map[uint64]replica
+	former     map[uint64]replica
+	counts     map[string]int // by "FAULT REQUEST"
+	afterwards []requestFault // those that came after the last reply of their transaction
+}
+
+func newSwitchboard() *switchboard {
+	return &switchboard{
+		random:  rand.New(rand.NewPCG(0, 0)),
+		changed: make(chan struct{}),
+		leaders: map[uint64]replica{},
+		former:  map[uint64]replica{},
+		counts:  map[string]int{},
+	}
+}
+
+func (s *switchboard) wereUsed() bool { return s.used.Load() }
+func (s *switchboard) areOn() bool    { return s.on.Load() }
+
+func (s *switchboard) draw() float64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.random.Float64()
+}
+
+// disturb starts the faults with the seed r.ts. With 0 it ends them, waits for the late requests, and reports.
+func (s *switchboard) disturb(ctx context.Context, r *request, answer *reply) error {
+	s.on.Store(r.ts != 0)
+	if r.ts != 0 {
+		s.used.Store(true)
+		atomic.StoreUint64(&transaction.ManagedLockTTL, lockLifetimeMS)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.random = rand.New(rand.NewPCG(r.ts, 0))
+		return nil
+	}
+	for s.underWay.Load() > 0 {
+		if sleep(ctx, 10*time.Millisecond); ctx.Err() != nil {
+			return fmt.Errorf("%d late requests are still on their way", s.underWay.Load())
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, count := range s.counts {
+		answer.values = append(answer.values, []byte(name), []byte(strconv.Itoa(count)))
+	}
+	answer.faults, s.afterwards, s.counts = s.afterwards, nil, map[string]int{}
+	return nil
+}
+
+func (s *switchboard) count(done requestFault, isAfterwards bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.counts[done.fault+" "+done.request]++
+	if isAfterwards && done.startTS != 0 && len(s.afterwards) < mostAfterwards {
+		s.afterwards = append(s.afterwards, done)
+	}
+}
+
+// setHeld holds the requests that r.keys name, and releases all others. The reply has how many were waiting.
+func (s *switchboard) setHeld(_ context.Context, r *request, answer *reply) error {
+	s.used.Store(true)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.held = map[string]bool{}
+	for _, each := range r.keys {
+		s.held[string(each)] = true
+	}
+	close(s.changed)
+	s.changed = make(chan struct{})
+	answer.commitTS = uint64(s.waiting)
+	return nil
+}
+
+// hold waits as long as such requests are held, and returns how long that was.
+func (s *switchboard) hold(ctx context.Context, name string, region uint64, store string) (took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.held) == 0 {
+		return 0
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, longestHold)
+	defer cancel()
+	for ctx.Err() == nil && (s.held[fmt.Sprint(name, " in ", region)] || s.held[name+" at "+store]) {
+		changed := s.changed
+		s.waiting++
+		s.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+		s.waiting--
+		took = time.Since(began)
+	}
+	return took
+}
+
+// noteLeader remembers which replica has served a write, and which one did before.
+func (s *switchboard) noteLeader(region uint64, leader replica) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if before, ok := s.leaders[region]; ok && before.store != leader.store {
+		s.former[region] = before
+	}
+	s.leaders[region] = leader
+}
+
+// formerLeader returns, for some of the reads, the replica that led the region before.
+func (s *switchboard) formerLeader(region uint64) (replica, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	former, ok := s.former[region]
+	return former, ok && s.random.Float64() < stayingShare
+}
+
+func (s *switchboard) forgetFormerLeader(region uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.former, region)
+}

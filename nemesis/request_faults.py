@@ -1,0 +1,62 @@
+"""Faults of single requests. The clients carry them out themselves, so they need no rights on any server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from quorumquake.cluster.api import DISTURB_REQUESTS, Evidence
+from quorumquake.harness.config.option_types import whole_number
+from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.fault import InstantFault, Parameter
+from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
+from quorumquake.nemesis.targets import Plan
+
+ROUND_MS: Final = 8_000
+EVERY_NS: Final = 10 * SECOND  # between two rounds the late requests drain, and a fault that must be alone can begin
+FIRST_NS: Final = SECOND // 2
+DRAIN_S: Final = 5.0
+
+
+class Requests(InstantFault):
+    """For some seconds, requests are delayed, lose their answers or arrive late, and transactions are abandoned."""
+
+    kind = "requests"
+    wording = ("round of disturbed requests", "rounds of disturbed requests")
+    needs = (DISTURB_REQUESTS,)
+    in_all = False
+    real_ms = 1_000
+    parameters = (
+        Parameter("for_ms", whole_number(1, ROUND_MS), default=ROUND_MS),
+        Parameter("seed", whole_number(1), default=1),
+    )
+
+    def draw(self, stream: Stream, topology: Topology) -> Plan:  # noqa: ARG002
+        """Draw the seed from which the clients draw."""
+        return {"for_ms": ROUND_MS, "seed": stream.between(1, 1 << 30)}
+
+    def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
+        """Rounds follow each other through the whole run, beside all other faults."""
+        return [(start, 0) for start in range(min(FIRST_NS, limit_ns // 4), limit_ns, EVERY_NS)]
+
+    def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
+        """Time for a round, and for its last late request."""
+        return ROUND_MS / 1000 + DRAIN_S
+
+    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
+        """Carry out a round. The evidence has what ``cluster.api.requests.Disturbed`` has."""
+        requests = situation.requests
+        if requests is None:
+            raise NotApplicable("the clients do not run in processes of their own")
+        try:
+            await requests.disturb(plan["seed"])
+            await asyncio.sleep(min(plan["for_ms"] / 1000, situation.ends_at - asyncio.get_running_loop().time()))
+        except Exception:  # after a cancellation, heal_all drains
+            await requests.drain()
+            raise
+        done = await requests.drain()
+        if not done.counts:
+            raise NotApplicable("no request was disturbed, because the clients sent too few")
+        return [], Evidence(verified=True, measured={"counts": done.counts, "afterwards": done.afterwards})
