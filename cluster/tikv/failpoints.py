@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
@@ -19,11 +20,13 @@ from quorumquake.cluster.tikv.layout import KV_STATUS_PORT
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import NO_EFFECT
 from quorumquake.harness.history.server_exits import FAILPOINT_MARK, failpoint_message
+from quorumquake.harness.system.aio import all_of
 
 ANSWER_S: Final = 10.0  # one thread serves the status port, and also the metrics
 OPEN_S: Final = 5.0  # a store opens that port only after it has registered with PD
 RESTART_S: Final = 10.0  # for a store that has panicked to be started again
 _PAUSE_S: Final = 0.2
+_LISTED: Final = re.compile(r"^([^=\n]+)=(.*)$", re.MULTILINE)
 
 ReadLog = Callable[[str, int], Awaitable[bytes]]  # what a node has logged since a time, in ns since 1970
 
@@ -72,8 +75,7 @@ class StoreFailpoints:
             if all(errors):
                 raise EnvironmentFailure("; ".join(errors))
             return Evidence(True, {"set_on": [node for node, error in zip(nodes, errors, strict=True) if not error]})
-        for node in nodes:
-            await self._remove(node, {actions_of(point, node) for point in points}.__contains__)
+        await all_of(self._remove(node, {actions_of(each, node) for each in points}.__contains__) for node in nodes)
         if key not in self._since:  # another process has set them
             return Evidence(verified=True)
         if any(point.action == "panic" for point in points):
@@ -135,7 +137,7 @@ class StoreFailpoints:
         if status == "paused":
             raise EnvironmentFailure(f"{node} is paused, so its failpoints cannot be changed")
         text = await self._request(node, "GET") if status == "running" and await self._listens(node) else None
-        return None if text is None else dict(line.partition("=")[::2] for line in text.splitlines())
+        return None if text is None else dict(_LISTED.findall(text))
 
     async def _listens(self, node: str) -> bool:
         try:
