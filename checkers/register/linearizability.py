@@ -286,11 +286,35 @@ def verdict_on(
 def search_calls(ops: Operations, own: Any, n: int) -> list[Call]:
     """Prepare operations for a search. Values are slots."""
     columns = (ops.access, ops.slot, ops.old_slot, ops.invoked, ops.completed)
-    rows = zip(*(column[own].tolist() for column in columns), strict=True)
-    return [
-        Call((access, value, old), invoked, completed if completed < n else None)
-        for access, value, old, invoked, completed in rows
-    ]
+    rows = list(zip(*(column[own].tolist() for column in columns), strict=True))
+    last_seen = _last_seen(rows, n)
+    calls = []
+    for access, value, old, invoked, completed in rows:
+        expires = max(invoked, last_seen.get(value, 0)) if completed >= n else n
+        calls.append(Call((access, value, old), invoked, *(end if end < n else None for end in (completed, expires))))
+    return calls
+
+
+def _last_seen(rows: Sequence[tuple[int, ...]], n: int) -> dict[int, int]:
+    """Return for each value the last completion of an operation that observes it.
+
+    A cas of unknown outcome observes its expected value for as long as its new one is observed.
+    """
+    last: dict[int, int] = {}
+    expected: dict[int, set[int]] = {}  # by the new value of such a cas
+    for access, value, old, _, completed in rows:
+        if access == CAS and completed >= n:
+            expected.setdefault(value, set()).add(old)
+        elif access != WRITE:
+            observed = value if access == READ else old
+            last[observed] = max(last.get(observed, 0), completed)
+    changed = list(expected.keys() & last.keys())
+    for value in changed:
+        for old in expected.get(value, ()):
+            if last.get(old, 0) < last[value]:
+                last[old] = last[value]
+                changed.append(old)
+    return last
 
 
 class _Block(NamedTuple):

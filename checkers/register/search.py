@@ -5,7 +5,7 @@ form. It walks through the invocations and completions in order. When an operati
 yet, X takes effect, or another open operation does so first. All operations that completed earlier have taken effect.
 So the memo needs only the event, the open operations that have taken effect (a few bits), and the state of the object.
 
-Four rules keep the search short:
+Six rules keep the search short:
 
 - An open read that fits the state takes effect at once. It changes nothing, and everything that must precede it has
   taken effect, so every linearization that continues from here allows it.
@@ -15,6 +15,9 @@ Four rules keep the search short:
 - If no operation sees a write before the next write, it can stand directly before that next write. So when a write
   takes effect, it covers all other open writes: a covered write may complete without any effect. Another open operation
   takes effect before X only if it is a cas, or a write that an open operation sees.
+- An operation of unknown outcome expires when nothing can see its value any more. The memo then forgets whether it has
+  taken effect.
+- Of equal operations of unknown outcome, the first one takes effect first.
 
 The search is depth-first and not recursive. It remembers the operation at which every attempt failed.
 """
@@ -24,7 +27,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from itertools import chain, islice
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
@@ -103,11 +106,15 @@ _MEMO: Final = 2_000_000  # configurations, about a gigabyte
 
 
 class Call(NamedTuple):
-    """An operation, and the positions of its two entries. ``completed`` is None if the outcome is unknown."""
+    """An operation, and the positions of its two entries. ``completed`` is None if the outcome is unknown.
+
+    Such an operation ``expires`` after this position, unless that is None.
+    """
 
     action: Action
     invoked: int
     completed: int | None
+    expires: int | None = None
 
 
 class Found(NamedTuple):
@@ -191,8 +198,9 @@ class _Search:
         self._calls = calls
         self._step = machine.step
         self._machine = machine
-        events = [(call.invoked, at, True) for at, call in enumerate(calls)]
+        events: list[tuple[float, int, bool]] = [(call.invoked, at, True) for at, call in enumerate(calls)]
         events += [(call.completed, at, False) for at, call in enumerate(calls) if call.completed is not None]
+        events += [(call.expires + 0.5, at, False) for at, call in enumerate(calls) if call.expires is not None]
         events.sort()
         self._events = [(at, begins) for _, at, begins in events]
         self._bit = self._bits()
@@ -225,8 +233,7 @@ class _Search:
 
     def run(self, deadline: float) -> Found:
         """Search until the question is decided or the deadline has passed."""
-        self._open_at: dict[int, tuple[tuple[int, ...], int]] = {}
-        self._endless = [at for at, begins in self._events if begins and self._calls[at].completed is None]
+        self._open_at: dict[int, tuple[tuple[int, ...], tuple[int, ...]]] = {}
         self._furthest, self._states = -1, []
         self._best: _Config | None = None
         memo = _Memo()
@@ -262,20 +269,19 @@ class _Search:
         """The open calls at an event, beginning with the one that completes there."""
         if not self._open_at:
             self._fill()
-        own, endless = self._open_at[event]
-        return chain(own, islice(self._endless, endless))
+        return chain(*self._open_at[event])
 
     def _fill(self) -> None:
         running: dict[int, None] = {}
-        endless = 0
+        unknown: tuple[int, ...] = ()
         for event, (at, begins) in enumerate(self._events):
-            if not begins:
-                del running[at]
-                self._open_at[event] = (at, *running), endless
-            elif self._calls[at].completed is None:
-                endless += 1
-            else:
+            if self._calls[at].completed is None:
+                unknown = (*unknown, at) if begins else tuple(each for each in unknown if each != at)
+            elif begins:
                 running[at] = None
+            else:
+                del running[at]
+                self._open_at[event] = (at, *running), unknown
 
     def _branches(self, config: _Config) -> Iterator[_Config]:
         """The configurations after one more call has taken effect: the one that completes, or another open one."""
@@ -287,11 +293,15 @@ class _Search:
             yield self._forward(_Config(event, mask | self._bit[must], covered, state, (path, must)))
         elif not self._machine.leads(state, actions[0], actions):
             return
-        for at in waiting:
-            access = self._calls[at].action[0]
-            after = self._step(state, self._calls[at].action)
+        tried: set[Action] = set()  # of the calls of unknown outcome
+        for at, action in zip(waiting, actions, strict=True):
+            access, after = action[0], self._step(state, action)
             if after is IMPOSSIBLE or (access == WRITE and at != must and not self._machine.shows(after, actions)):
                 continue
+            if self._calls[at].completed is None:
+                if action in tried:
+                    continue
+                tried.add(action)
             below = covered | self._writes_at[event] if access == WRITE else covered
             yield self._forward(self._absorb(_Config(event, mask | self._bit[at], below, after, (path, at))))
 
@@ -317,7 +327,7 @@ class _Search:
             if begins:
                 if calls[at].action[0] == READ:
                     mask, path = self._try_read(at, mask, state, path)
-            elif mask & bits[at]:
+            elif mask & bits[at] or calls[at].completed is None:
                 mask &= ~bits[at]
                 covered &= ~bits[at]
             else:
