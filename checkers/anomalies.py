@@ -165,6 +165,8 @@ _OF_ACCOUNTS: Final = {
         "A transaction was reported as committed, but a part of it, or all, is missing."),
     "false-failure": Description("client-errors", "False failure",
         "The client library reported that a commit had failed, but the transaction took effect."),
+    "repeated-write": Description("client-errors", "Repeated write",
+        "The client library sent a raw write again: it took effect twice, or a swap was reported as not swapped."),
 }  # fmt: skip
 _OF_REGISTERS: Final = {
     "own-write-missed": Description("registers", "Own write missed",

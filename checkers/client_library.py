@@ -24,6 +24,7 @@ CLIENT_ERRORS: Final = "client-errors"  # the name of ``FalseFailures``
 CLIENT_CHECKERS: Final = (CLIENT_ANOMALY, CLIENT_ERRORS)  # ``--client-anomalies`` may decide their verdicts
 HALF_COMMIT: Final = "half-commit"  # the anomaly that the first ones report
 FALSE_FAILURE: Final = "false-failure"  # that of the other one
+REPEATED_WRITE: Final = "repeated-write"  # in its place with RawKV, see ``checkers.register.raw``
 NOT_READ_BACK: Final = "no commit was read back"  # a note that is no finding
 
 VERDICTS: Final[dict[str, Validity]] = {"unknown": "unknown", "fail": False, "ignore": True}

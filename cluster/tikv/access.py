@@ -26,7 +26,8 @@ class Access:
 
     The first three are paths. Only paths are passed on or recorded, never the content of the files. ``zone`` is
     that of the clients, whose replicas client-go prefers. ``names`` has name and address of each server whose name
-    only its own network knows; its certificate is still checked against the name.
+    only its own network knows; its certificate is still checked against the name. With ``raw``, clients use RawKV,
+    and make no transactional call.
     """
 
     cacert: str = ""
@@ -35,14 +36,17 @@ class Access:
     keyspace: str = ""
     zone: str = ""
     names: tuple[tuple[str, str], ...] = ()
+    raw: bool = False
 
     @staticmethod
     def of(spec: RunSpec) -> Access:
         """Return how a run connects."""
         zone = (spec.client_zone or spec.zones.partition(",")[0]) if spec.client == "client-go" else ""
         if spec.cluster_choice.in_kubernetes and MOUNTED.is_dir():
-            return Access(*(str(MOUNTED / name) for name in ("ca.crt", "tls.crt", "tls.key")), keyspace=spec.keyspace)
-        return Access(spec.cacert, spec.cert, spec.key, spec.keyspace, zone)
+            files = (str(MOUNTED / name) for name in ("ca.crt", "tls.crt", "tls.key"))
+            return Access(*files, keyspace=spec.keyspace, raw=spec.uses_raw)
+        keyspace = "DEFAULT" if spec.api_version == 2 else spec.keyspace
+        return Access(spec.cacert, spec.cert, spec.key, keyspace, zone, raw=spec.uses_raw)
 
     def knowing(self, names: Iterable[tuple[str, str]]) -> Access:
         """Return a copy that has the addresses of those names which this machine does not know. It may block."""

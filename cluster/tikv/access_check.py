@@ -14,6 +14,7 @@ from typing import Final
 
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.api.raw import is_raw
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.tunnels import proxy_variables
 from quorumquake.cluster.tikv.access import Access
@@ -30,6 +31,10 @@ RETRY_S: Final = 10.0  # enough for a region to elect a new leader
 _WRONG_API: Final = {  # by TiKV's name of the error
     "InvalidKeyMode": "uses API version 2: name a keyspace with --keyspace NAME, such as --keyspace DEFAULT",
     "ApiVersionNotMatched": "uses API version 1, which has no keyspaces: omit --keyspace",
+}
+_WRONG_RAW_API: Final = {
+    "storage: V2": _WRONG_API["InvalidKeyMode"],
+    "storage: V1": _WRONG_API["ApiVersionNotMatched"],
 }
 
 
@@ -159,7 +164,7 @@ def _answers_in_plain_text(target: tuple[str, int]) -> bool:
 
 
 async def probe(store: Store, addresses: Sequence[str]) -> None:
-    """Get a timestamp, and read one key in a transaction.
+    """Get a timestamp, and read one key in a transaction. A client of RawKV only gets a raw key.
 
     Args:
         store: a client of the cluster.
@@ -168,9 +173,10 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
     Raises:
         EnvironmentFailure: PD does not answer, the stores have another API version, or the read fails for 10 s.
     """
-    where = ", ".join(addresses)
+    where, raw = ", ".join(addresses), bool(is_raw(store))
     try:
-        await store.current_timestamp()
+        if not raw:
+            await store.current_timestamp()
     except StoreError as error:
         direct = f"; clients connect directly, not through {max(names)}" if (names := proxy_variables()) else ""
         raise EnvironmentFailure(
@@ -182,17 +188,22 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
         try:
             return await _read_one_key(store)
         except StoreError as error:
-            for sign, sentence in _WRONG_API.items():
+            for sign, sentence in (_WRONG_RAW_API if raw else _WRONG_API).items():
                 if sign in str(error):
                     raise EnvironmentFailure(f"the cluster at {where} {sentence}") from None
             if asyncio.get_running_loop().time() >= deadline:
                 raise EnvironmentFailure(
-                    f"PD answers at {where}, but a read failed ({error}): check that the TiKV stores are running"
+                    f"a read from the cluster at {where} failed ({error}): check that PD and the stores are running"
+                    if raw
+                    else f"PD answers at {where}, but a read failed ({error}): check that the TiKV stores are running"
                 ) from None
         await asyncio.sleep(0.5)
 
 
 async def _read_one_key(store: Store) -> None:
+    if is_raw(store):
+        await store.raw("get", [(KEY, None)])
+        return
     txn = await store.begin("optimistic")
     try:
         await txn.get(KEY)

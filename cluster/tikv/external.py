@@ -13,6 +13,7 @@ from quorumquake.cluster.api import (
     ASPECTS,
     CUT_CONNECTIONS,
     CUT_OFF_CLIENTS,
+    DISTURB_REQUESTS,
     HURRY_COMMITS,
     INJECTIONS,
     KILL_CLIENT,
@@ -25,6 +26,7 @@ from quorumquake.cluster.api import (
     Store,
     ignore_step,
 )
+from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.facilities import Facilities
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv.access import PLAIN, Access
@@ -40,6 +42,7 @@ T = TypeVar("T")
 
 REASON: Final = "quorumquake does not change a cluster that it did not start"
 _PD_TIMEOUT_S: Final = 2.0
+_OF_LIBRARY: Final = (READ_REPLICAS, RAW_KEYS)
 
 
 class ExternalCluster:
@@ -83,13 +86,13 @@ class ExternalCluster:
         """Return that only the harness's own clients can be killed or cut off."""
         names = (*INJECTIONS, *ASPECTS, *ABILITIES)
         unsupported = {name: Capability(available=False, reason=REASON) for name in names}
-        readable = library.abilities(self._client)[READ_REPLICAS]
+        of_library = library.abilities(self._client)
         possible: dict[str, Capability] = dict.fromkeys((KILL_CLIENT, TIMESTAMPS), Capability(available=True))
         if self._client == library.CLIENT_GO:
-            possible[HURRY_COMMITS] = Capability(available=True)
+            possible[HURRY_COMMITS] = possible[DISTURB_REQUESTS] = Capability(available=True)
             unsupported[CUT_OFF_CLIENTS] = Capability(available=False, reason="it needs --cluster docker")
         cuts = cut_capability(self._client, self.proxy)
-        return unsupported | possible | {READ_REPLICAS: readable, CUT_CONNECTIONS: cuts}
+        return unsupported | possible | {name: of_library[name] for name in _OF_LIBRARY} | {CUT_CONNECTIONS: cuts}
 
     def facilities(self) -> Facilities:
         """Return the meter, and how the clients connect."""

@@ -1,7 +1,7 @@
 """PD's address and its HTTP API (v1): who leads, where regions are, and orders to move, split and merge them.
 
 Methods take keys as clients know them. PD stores keys as TiKV sorts them, after the prefix of their keyspace
-(``PdApi.encode``), and the bounds of a ``Region`` are in that form.
+(``PdApi.encode``), and the bounds of a ``Region`` are in that form. Raw keys outside a keyspace stay as they are.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final, Literal, TypeVar
 from urllib.parse import quote
 
@@ -133,6 +134,11 @@ class PdApi:
         self._client = access.http_client(timeout_s)
         self._key_prefix = None if access.keyspace else b""
 
+    def use_keys_of(self, access: Access) -> None:
+        """Take keys from now on as those of clients with this ``keyspace`` and ``raw``."""
+        self.access = replace(self.access, keyspace=access.keyspace, raw=access.raw)
+        self._key_prefix = None if access.keyspace else b""
+
     async def close(self) -> None:
         """Close all connections."""
         await self._client.aclose()
@@ -141,7 +147,7 @@ class PdApi:
         """Encode a client's key like the bounds of regions. In a keyspace, call ``regions`` or ``key_prefix`` first."""
         if self._key_prefix is None:
             raise PdError(f"the id of the keyspace {self.access.keyspace} is not known yet")
-        return encode_key(self._key_prefix + key)
+        return key if self.access.raw and not self._key_prefix else encode_key(self._key_prefix + key)
 
     # Questions.
 
@@ -150,9 +156,10 @@ class PdApi:
         return await self._ask("GET", f"/keyspaces/{quote(self.access.keyspace, safe='')}", version=2)
 
     async def key_prefix(self) -> bytes:
-        """Return what client-go puts before the keys of transactions: in a keyspace ``x`` and its id, else nothing."""
+        """Return what client-go puts before keys: in a keyspace ``x`` or, if raw, ``r``, and its id; else nothing."""
         if self._key_prefix is None:
-            self._key_prefix = b"x" + int((await self.keyspace()).get("id", 0)).to_bytes(3)
+            mode = b"r" if self.access.raw else b"x"
+            self._key_prefix = mode + int((await self.keyspace()).get("id", 0)).to_bytes(3)
         return self._key_prefix
 
     async def safe_point(self) -> int | None:
@@ -291,6 +298,11 @@ class PdApi:
         """Move a replica of a region from one store to another."""
         order = {"name": "transfer-peer", "region_id": region, "from_store_id": source, "to_store_id": target}
         await self._operator(order)
+
+    async def transfer_region(self, region: int, leader: int, followers: Sequence[int]) -> None:
+        """Give a region replicas on exactly these stores."""
+        roles = {"to_store_ids": [leader, *followers], "peer_roles": ["leader", *["follower"] * len(followers)]}
+        await self._operator({"name": "transfer-region", "region_id": region, **roles})
 
     async def merge(self, source: int, target: int) -> None:
         """Merge a region into its neighbour ``target``."""

@@ -128,6 +128,7 @@ OF_WORKLOADS: Final[Mapping[str, Profile]] = {
     "ingest": Profile(Cost(500, 58), 8, 0.15),
     "ledger": Profile(Cost(500, 26), 12, 0.118),
     "levels": Profile(Cost(500, 52), 16),
+    "raw": Profile(Cost(2500, 0), 8),
     "recovery": Profile(Cost(500, 50), 17),
     "register": Profile(Cost(500, 45), 17),
     "replicas": Profile(Cost(500, 85), 19),

@@ -131,7 +131,8 @@ def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
     Raises:
         UsageError: the subnet is too small.
     """
-    options = DockerOptions(**fields_of(SERVERS, chosen), deep=chosen.get("deep", False))
+    api_v2 = chosen.get("api-version") == 2
+    options = DockerOptions(**fields_of(SERVERS, chosen), deep=chosen.get("deep", False), api_v2=api_v2)
     nodes = options.pd + options.kv
     if ipaddress.IPv4Network(options.subnet).num_addresses < nodes + RESERVED_ADDRESSES:
         raise UsageError(f"subnet {options.subnet} is too small for {nodes} nodes")

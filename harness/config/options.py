@@ -171,12 +171,13 @@ class DockerOptions:
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
     deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
+    api_v2: bool = False  # the same for those of API version 2
     disks: bool = docker_option(False, FLAG, "A disk for each node, as the faults of disks need it.", off=False)
 
     @property
     def kv_layers(self) -> tuple[str, ...]:
         """The names of the settings that lie over TiKV's configuration, the lowest first."""
-        return ("deep",) if self.deep else ()
+        return (*(["deep"] if self.deep else []), *(["api-v2"] if self.api_v2 else []))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -196,6 +197,7 @@ class RunSpec:
         extends: whether the main phase goes on, for as long again at most, until the run has shown enough.
         unnamed: the nemeses that only ``all`` asks for in Docker. A short run may leave them out.
         left_out: those that it has left out. They are not in ``nemesis``.
+        added: the nemeses that ``--deep`` asks for without ``--nemesis``. ``nemesis`` has those that are possible.
         accepted: the content of the file for ``known``, which may change.
         client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
@@ -208,7 +210,9 @@ class RunSpec:
         SIMULATED, CLUSTER, "The cluster: simulated, in Docker, or running at pd://, k8s://, postgresql:// or mysql://."
     )
     nemesis: tuple[str, ...] = fault_option(
-        None, NAMES, "Faults to inject, or all, or none. [default: all; at a URL none; with --bug what it needs]"
+        None,
+        NAMES,
+        "Faults to inject, or all, or none. [default: all, with --deep more; at a URL none; with --bug its needs]",
     )
     hosts: str = fault_option(
         "", FILE, "Nodes of a running cluster that faults may touch; see docs/hosts.md.", needs=RUNNING, off=""
@@ -250,6 +254,12 @@ class RunSpec:
     cert: str = cluster_option("", FILE, "Certificate of the client, for TLS.", needs=PD, off="")
     key: str = cluster_option("", KEY_FILE, "Private key of that certificate.", needs=PD, off="")
     keyspace: str = cluster_option("", text("NAME"), "Keyspace in a cluster with API version 2.", needs=PD, off="")
+    raw_cluster: bool = cluster_option(
+        False, FLAG, "The cluster is for raw keys, so the workload raw may run on it.", needs=REAL, off=False
+    )
+    api_version: int | None = cluster_option(
+        None, whole_number(1, 2), "API version of the stores, for raw. [default: 1]", needs=DOCKER, off=None
+    )
     context: str = cluster_option(
         "", text("NAME"), "Context of the kubeconfig. [default: the current one]", needs=K8S, off=""
     )
@@ -303,7 +313,7 @@ class RunSpec:
     client_anomalies: str = check_option(
         "unknown",
         choice("unknown", "fail", "ignore"),
-        "Verdict if the client library reported a wrong outcome of a commit.",
+        "Verdict if the client library reported a wrong outcome of a commit or a raw write.",
         needs=REAL,
         off="unknown",
     )
@@ -331,6 +341,7 @@ class RunSpec:
     extends: bool = False
     unnamed: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
+    added: tuple[str, ...] = ()
     accepted: tuple[KnownAnomaly, ...] = ()
     client_reason: str = ""
     server: str = ""
@@ -392,6 +403,11 @@ class RunSpec:
         return not self.simulated and not self.target and not self.uses_sql
 
     @property
+    def uses_raw(self) -> bool:
+        """Whether its clients use RawKV. Then nothing may make a transactional call."""
+        return self.workload == "raw"
+
+    @property
     def uses_sql(self) -> bool:
         """Whether the cluster is an SQL database."""
         return self.cluster_choice.sql
@@ -400,7 +416,7 @@ class RunSpec:
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
         words = ["quorumquake", "run", self.workload]
         limit = RUN["time-limit"]
-        omitted = {"out"}
+        omitted = {"out", "nemesis"} if self.added else {"out"}
         if self.extends and self.time_limit_s == limit.read(limit.default):  # a given limit is kept
             omitted.add(limit.name)
         named = tuple(name for name in self.nemesis if name not in self.unnamed)

@@ -11,9 +11,11 @@ from quorumquake.checkers.client_library import (
     note_origin,
 )
 from quorumquake.checkers.kinds import BANK
+from quorumquake.checkers.register.raw import RawRegisters, RepeatedWrites
 from quorumquake.checkers.store.old_reads import count_dropped, dropped_warnings
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.interfaces import Checker
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import Case, Feature
 from quorumquake.workloads.parts.registry import traits_of
@@ -26,8 +28,20 @@ class ClientLibrary(Feature):
     def applies(spec: RunSpec) -> bool:
         return spec.uses_library
 
+    def refuse(self, workload: Workload) -> None:
+        spec, mixed = self.spec, "raw keys and transactions must not share a cluster"
+        if not spec.uses_raw:
+            if spec.api_version == 2:
+                raise UsageError(f"--api-version 2 is for the workload raw, not for {spec.workload}")
+            if spec.raw_cluster and not spec.keyspace:
+                raise UsageError(f"{mixed}: with --raw-cluster, run only the workload raw")
+        elif not spec.raw_cluster and not spec.cluster_choice.new_servers:
+            raise UsageError(f"{mixed}: use --cluster docker, or add --raw-cluster if this one is for raw keys")
+        elif "commit-deadline" in spec.nemesis:
+            raise UsageError("--nemesis commit-deadline is for transactions, and the workload raw has none")
+
     def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
-        if not case.has_load:
+        if not case.has_load or self.spec.uses_raw:
             return checkers
         # The checkers of the bank take into account themselves which writes tikv-client has dropped.
         own = any(each.name == CLIENT_ANOMALY for each in checkers)
@@ -36,6 +50,10 @@ class ClientLibrary(Feature):
     def amend(self, results: Results, case: Case) -> Results:
         if not case.has_load:
             results.warnings += dropped_warnings(case.of_epochs)
+            return results
+        if self.spec.uses_raw:  # an anomaly of TiKV, or a doubt, leaves open what the library has added
+            if any(each.checker == RawRegisters.name and each.valid is True for each in results.verdicts):
+                results.verdicts.append(case.run_checker(RepeatedWrites()))
             return results
         count_dropped(case.history, results.verdicts)
         results.warnings += dropped_warnings(results.verdicts) if case.is_whole else []

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.api import Capability, Cluster
+from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.hosts.inventory.file import read_hosts
@@ -34,6 +35,7 @@ from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, 
 from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
+_NO_RAW_KEYS: Final = Capability(available=False, reason="it needs a real TiKV, such as --cluster docker")
 
 
 def make_cluster(spec: RunSpec) -> Cluster:
@@ -101,6 +103,7 @@ def _in_docker(spec: RunSpec, proxy: Proxy | None, zones: Zones | None) -> Clust
         cluster.varied_settings = settings_of(spec)
     else:
         cluster = DockerCluster.existing(spec.cluster_choice.place, spec.client)
+    cluster.api.use_keys_of(Access.of(spec))
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = FAILPOINTS in spec.nemesis
     return cluster.in_zones(zones)
@@ -155,7 +158,9 @@ def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
 def why_unsupported(workload: Workload | type[Workload], cluster: Cluster) -> str:
     """Return why a workload, or its class, cannot run on this cluster; empty if it can."""
     capabilities = cluster.capabilities()
-    found = [capabilities.get(need, _NO_SERVICE) for need in traits_of(workload).needs]
+    found = [
+        capabilities.get(need, _NO_RAW_KEYS if need == RAW_KEYS else _NO_SERVICE) for need in traits_of(workload).needs
+    ]
     lacking = [capability for capability in found if not capability.available]
     return lacking[0].reason if lacking else ""
 

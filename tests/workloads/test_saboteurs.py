@@ -21,6 +21,7 @@ from quorumquake.workloads.parts import base
 from quorumquake.workloads.parts.registry import WORKLOADS
 from tests.workloads import saboteurs
 
+SIMULATED = [name for name in WORKLOADS if name != "raw"]  # test_raw.py has its saboteurs
 SABOTEURS = {
     "drops": saboteurs.DropsWrites,
     "loses": saboteurs.LosesLastSecond,
@@ -103,7 +104,7 @@ def cell_of(workload, column):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("workload", WORKLOADS)
+@pytest.mark.parametrize("workload", SIMULATED)
 def test_a_workload_notices_every_saboteur(workload):
     results, _ = run(workload, saboteurs.Saboteur())
     assert results.valid is True, results.verdicts
@@ -113,4 +114,4 @@ def test_a_workload_notices_every_saboteur(workload):
 
 
 def test_the_table_has_every_workload():
-    assert sorted(documented()) == sorted(WORKLOADS), "the test above prints each row if you give -s"
+    assert sorted(documented()) == sorted(SIMULATED), "the test above prints each row if you give -s"

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
+from dataclasses import replace
 from functools import cache, partial
 from typing import Final, NamedTuple, Protocol
 
 from quorumquake.cluster.api import COLLECT_GARBAGE, READ_REPLICAS, Capability, Store
+from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients import tikv_client
 from quorumquake.cluster.tikv.clients.client_go import build
@@ -85,7 +87,7 @@ def store_opener(
 
 def require_access(library: str, access: Access) -> None:
     """Raise a UsageError if a file of ``access`` is wrong, or the library cannot connect in that way."""
-    if access == PLAIN:
+    if replace(access, raw=False) == PLAIN:
         return
     if library != CLIENT_GO:
         needs = "" if build.is_available() else f", which needs Go {build.needed_go()} or newer"
@@ -107,12 +109,13 @@ def prepare_library(library: str, say: Callable[[str], object]) -> None:
 
 
 def abilities(library: str) -> dict[str, Capability]:
-    """Return whether clients can read from followers and collect garbage."""
+    """Return whether clients can read from followers, collect garbage and use RawKV."""
     if library == CLIENT_GO:
-        return dict.fromkeys((READ_REPLICAS, COLLECT_GARBAGE), Capability(available=True))
+        return dict.fromkeys((READ_REPLICAS, COLLECT_GARBAGE, RAW_KEYS), Capability(available=True))
     return {
         READ_REPLICAS: Capability(False, f"{library} reads only from leaders; add --client {CLIENT_GO}"),
         COLLECT_GARBAGE: Capability(False, f"{library} cannot collect garbage; add --client {CLIENT_GO}"),
+        RAW_KEYS: Capability(False, f"quorumquake does not use RawKV by {library}; add --client {CLIENT_GO}"),
     }
 
 

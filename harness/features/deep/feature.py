@@ -8,6 +8,7 @@ from typing import Any, Final, cast
 
 from quorumquake.checkers.run.coverage import Coverage, modes_missed
 from quorumquake.cluster.api import COLLECT_GARBAGE, Store
+from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
@@ -43,7 +44,7 @@ class Deep(Feature):
         self._keeps_settings = not spec.simulated and spec.docker is None  # its servers were started before the run
         settings.elections = _USUAL if self._keeps_settings else _QUICK
         settings.has_quick_elections = not self._keeps_settings
-        settings.collects_garbage = settings.counts_modes = True
+        settings.collects_garbage = settings.counts_modes = not spec.uses_raw
         modes = Modes.of(spec)
         settings.optional_modes = (  # here, ``mixed`` means those that the cluster has
             *(modes.commit if spec.commit == MIXED else ()),
@@ -58,8 +59,9 @@ class Deep(Feature):
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
         if not given.get("deep"):
             return {}
-        has_transactions = traits_of(workload_class(workload)).has_transactions
-        options = dict.fromkeys(("value-size", *_MODES) if has_transactions else (), MIXED)
+        traits = traits_of(workload_class(workload))
+        options = dict.fromkeys(("value-size", *_MODES) if traits.has_transactions else (), MIXED)
+        options |= {"value-size": MIXED} if RAW_KEYS in traits.needs else {}
         return options | ({"kv": STORES} if cluster_in(given).new_servers else {})
 
     def refuse(self, workload: Workload) -> None:
@@ -80,6 +82,8 @@ class Deep(Feature):
         spec, workload = self.spec, self.run.workload
         written = [op.modes.get("staleness_ms", 0) for op in spec.operations or ()]
         self._safe_point = SafePoint(max(round(spec.staleness_s * 1000), traits_of(workload).reach_ms, *written))
+        if spec.uses_raw:  # garbage collection makes transactional calls
+            return False
         if isinstance(workload, TxnWorkload):
             workload.oldest_ts = lambda: self._safe_point.bounds.oldest_ts
         self.run.nemesis_ops[COLLECT] = lambda op: collect(self._collector, op)
@@ -111,8 +115,10 @@ class Deep(Feature):
         if not case.is_whole or self.spec.operations is not None:
             return results
         missed = modes_missed(results.details_of(Coverage.name).get("modes", {}), Modes.of(self.spec).unusual())
-        if not _has_collected(case.history):
+        if self.settings.collects_garbage and not _has_collected(case.history):
             missed.append("garbage collection")
+        seen = results.details_of(Coverage.name).get("faults", {})
+        missed += [f"fault {name}" for name in self.spec.added if not seen.get(name, {}).get("verified")]
         if missed:
             results.warnings.append(f"this deep run had no {either(missed)}")
         if self._keeps_settings:

@@ -17,6 +17,7 @@ from quorumquake.checkers.store.stored_values import NAME, failed_at_values, fin
 from quorumquake.cluster.api import Store
 from quorumquake.cluster.api.errors import DamagedValue
 from quorumquake.cluster.api.layer import Layer
+from quorumquake.cluster.api.raw import RawAnswer, RawPair, is_raw
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunSpec
@@ -83,6 +84,8 @@ class PaddedStore(Layer):
         self._padding = padding
         if hasattr(inner, "read_replica"):
             self.read_replica = self._read_replica
+        if is_raw(inner):
+            self.raw = self._raw
 
     async def begin(self, *modes: Any, **named: Any) -> PaddedTxn:
         """Start a transaction."""
@@ -95,6 +98,14 @@ class PaddedStore(Layer):
     async def _read_replica(self, replica: int, keys: Sequence[bytes], ts: int) -> ReplicaRead:
         read = await self.inner.read_replica(replica, keys, ts)
         return ReplicaRead(dict(self._padding.remove_all(read.values.items())), read.stores)
+
+    async def _raw(self, call: str, pairs: Sequence[RawPair]) -> RawAnswer:
+        answer = await self.inner.raw(call, _changed(self._padding.add, pairs))
+        return answer._replace(pairs=_changed(self._padding.remove, answer.pairs))
+
+
+def _changed(change: Callable[[bytes, bytes], bytes], pairs: Sequence[RawPair]) -> list[RawPair]:
+    return [(key, None if value is None else change(key, value)) for key, value in pairs]
 
 
 class PaddedReads(Layer):

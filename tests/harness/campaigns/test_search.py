@@ -42,7 +42,7 @@ def test_runs_differ_and_leave_some_faults_out():
         plan_run(spec)
 
 
-@pytest.mark.parametrize("workload", [name for name in WORKLOADS if name not in {"http", "placement"}])
+@pytest.mark.parametrize("workload", [name for name in WORKLOADS if name not in {"http", "placement", "raw"}])
 def test_all_workloads_accept_what_is_drawn(workload):
     specs = Search(make_spec(workload, nemesis="all", seed=3), frozenset()).generation(20)
     assert [plan_run(spec).workload.name for spec in specs] == [workload] * 20

@@ -215,7 +215,7 @@ def test_gate_compare_and_check_work(postgresql, mariadb, command_line):
 
 @pytest.mark.parametrize("workload", sorted(WORKLOADS.keys() - {*ON_SQL, "http"}))
 def test_the_other_workloads_say_why_they_do_not_apply(postgresql, workload):
-    with pytest.raises(UsageError, match=r"cannot run here: .*(of TiKV, which SQL|did not start)"):
+    with pytest.raises(UsageError, match=r"cannot run here: .*(of TiKV, which SQL|did not start|a real TiKV)"):
         plan_run(make_spec(workload, cluster=postgresql.url))
 
 

@@ -24,7 +24,7 @@ from quorumquake.harness.system.children import Frames, frame
 # The operations of a request.
 BEGIN, GET, BATCH_GET, SCAN, LOCK, COMMIT, ROLLBACK, TIMESTAMP, CLOSE = range(9)
 COLLECT_GARBAGE, COUNT_OLD_VERSIONS, COMPACT, READ_REPLICA, SCAN_REVERSE = range(9, 14)
-DISTURB, HOLD, RESOLVE_LOCKS = range(14, 17)
+DISTURB, HOLD, RESOLVE_LOCKS, RAW = range(14, 18)
 
 # The kinds of writes.
 PUT, INSERT, DELETE = range(3)
@@ -50,7 +50,7 @@ class Request(msgspec.Struct, array_like=True):
         flags: the modes of the transaction or the snapshot.
         ts: the timestamp of the snapshot, the safe point, or the seed of the faults.
         limit: how many keys to scan; for ``READ_REPLICA`` the number of the replica; for ``COMMIT`` a deadline, in
-            percent of the usual duration of a commit.
+            percent of the usual duration of a commit; for ``RAW`` the position of the call in ``RAW_CALLS``.
         keys: the keys to read or lock; for a scan its start and its end.
         writes: kind, key and value of each write.
     """
@@ -80,11 +80,12 @@ class Reply(msgspec.Struct, array_like=True):
             safe point, for ``COUNT_OLD_VERSIONS`` their number, for ``COMPACT`` that of the stores, for ``HOLD``
             that of the held requests, for ``RESOLVE_LOCKS`` that of the locks.
         mode: how client-go has committed the transaction.
-        values: of the keys; of a scan, keys and values in turn; of ``DISTURB``, faults and their counts.
+        values: of the keys; of a scan or ``RAW``, keys and values in turn; of ``DISTURB``, faults and counts.
         sources: who answered the reads, one for each request to TiKV; for ``READ_REPLICA`` one for each key.
         said: the error by which client-go denied a commit that may have happened; otherwise empty.
         expired_us: the deadline of a commit in microseconds, if it has ended the commit; otherwise 0.
         faults: what was done to its requests to TiKV; for ``DISTURB`` those that no other reply has.
+        attempts: for each key of a raw write, how many requests may have written it.
     """
 
     id: int
@@ -99,6 +100,7 @@ class Reply(msgspec.Struct, array_like=True):
     said: str
     expired_us: int
     faults: list[RequestFault]
+    attempts: list[int]
 
 
 class ClientGoEnded(ConnectionError):

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import BinaryIO, Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
+from quorumquake.cluster.api.raw import RAW_CALLS, RAW_READS, RawAnswer, RawPair
 from quorumquake.cluster.api.requests import DONE_TO_REQUESTS, Disturbed
 from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.cluster.tikv.access import PLAIN, Access
@@ -26,7 +27,7 @@ from quorumquake.cluster.tikv.clients.client_go.transactions import (
     GoTxn,
 )
 from quorumquake.harness.core.errors import UsageError
-from quorumquake.harness.core.op import CLIENT_SAID, COMMIT_DEADLINE_US
+from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US
 from quorumquake.harness.core.replaced import replaces
 
 RESOLVE_TIMEOUT_S: Final = 30.0  # a lock lives for up to 20 s, and an election can take as long
@@ -83,7 +84,7 @@ class GoStores:
 
     def open(self, before_commit: Callable[[], None] = lambda: None) -> GoStore:
         """Return a new client. It calls ``before_commit`` right before it sends a commit."""
-        return GoStore(self, before_commit)
+        return (GoRawStore if self._access.raw else GoStore)(self, before_commit)
 
     def process(self) -> GoProcess:
         """Return the process; start another one if it has ended."""
@@ -206,7 +207,7 @@ class GoStore:
             reply = await go.call(request)
         except ClientGoEnded as ended:
             # The process may have died because of the request, but after it has sent it.
-            may_happen = request.operation in (process.COMMIT, process.COLLECT_GARBAGE)
+            may_happen = request.operation in (process.COMMIT, process.COLLECT_GARBAGE, process.RAW)
             error_type = errors.Undetermined if may_happen else errors.UnavailableBeforeCommit
             raise error_type(str(ended)) from None
         if reply.faults:
@@ -216,9 +217,30 @@ class GoStore:
         return reply
 
 
+class GoRawStore(GoStore):
+    """A client of RawKV, see ``cluster.api.raw.RawStore``. The program refuses its transactional calls."""
+
+    async def raw(self, call: str, pairs: Sequence[RawPair]) -> RawAnswer:
+        """Make a call of rawkv."""
+        request = self.request(process.RAW)
+        request.limit = RAW_CALLS.index(call)
+        request.writes = [(process.DELETE if value is None else process.PUT, key, value or b"") for key, value in pairs]
+        if call not in RAW_READS:
+            self.before_commit()
+        reply = await self.call(self.process(), request)
+        keys = (key or b"" for key in reply.values[::2])
+        return RawAnswer(list(zip(keys, reply.values[1::2], strict=True)), reply.attempts)
+
+    async def resolve_locks(self, start: bytes, end: bytes) -> int:
+        """Do nothing: raw keys have no locks."""
+        del start, end
+        return 0
+
+
 def _error_of(reply: Reply) -> errors.StoreError:
     """Return the error in a reply, with what client-go itself said of a commit, and the deadline that ended it."""
     error = _ERRORS[reply.word](reply.message)
     said = {CLIENT_SAID: {"library": f"client-go {client_version()}", "error": reply.said}} if reply.said else {}
     error.notes = said | ({COMMIT_DEADLINE_US: reply.expired_us} if reply.expired_us else {})
+    error.notes |= {ATTEMPTS: reply.attempts} if reply.attempts else {}
     return error

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/config"
+	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/txnkv"
 )
 
@@ -21,6 +22,7 @@ func useAccess(arguments []string) []string {
 	flags.StringVar(&security.ClusterSSLKey, "key", "", "file of its private key")
 	keyspace := flags.String("keyspace", "", "name of a keyspace, for API version 2")
 	flags.StringVar(&clientZone, "zone", "", "zone of the clients, whose replicas are preferred")
+	flags.BoolVar(&rawOnly, "raw", false, "make no transactional call")
 	known := names{}
 	flags.Func("name", "NAME=ADDRESS of a server that this machine does not know by its name", known.add)
 	flags.Parse(arguments)
@@ -30,6 +32,7 @@ func useAccess(arguments []string) []string {
 	config.UpdateGlobal(func(all *config.Config) { all.Security = security })
 	if *keyspace != "" {
 		clientOptions = []txnkv.ClientOpt{txnkv.WithAPIVersion(kvrpcpb.APIVersion_V2), txnkv.WithKeyspace(*keyspace)}
+		rawOptions = []rawkv.ClientOpt{rawkv.WithAPIVersion(kvrpcpb.APIVersion_V2), rawkv.WithKeyspace(*keyspace)}
 	}
 	return flags.Args()
 }

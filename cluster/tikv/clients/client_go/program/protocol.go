@@ -28,6 +28,7 @@ const (
 	opDisturb                 // starts the faults of single requests with the seed ts; 0 ends them
 	opHold                    // holds the requests that the keys name, and releases all others
 	opResolveLocks            // resolves all locks from keys[0] to keys[1]
+	opRaw                     // makes the call of RawKV with the number `limit`
 )
 
 // The modes of a transaction or a snapshot, as in process.py.
@@ -119,11 +120,12 @@ type reply struct {
 	said        string            // the error by which client-go denied a commit that may have happened
 	expiredUS   int64             // the deadline of a hurried commit, if it has ended the commit
 	faults      []requestFault    // what was done to its requests
+	attempts    []int             // for each key of a raw write, the requests that may have written it
 	metLock     *kvrpcpb.LockInfo // for the message of an error; it is not sent
 }
 
 func (r *reply) append(out []byte) []byte {
-	out = msgp.AppendArrayHeader(out, 12)
+	out = msgp.AppendArrayHeader(out, 13)
 	out = msgp.AppendUint64(out, r.id)
 	out = msgp.AppendString(out, r.word)
 	out = msgp.AppendString(out, r.message)
@@ -155,6 +157,10 @@ func (r *reply) append(out []byte) []byte {
 		out = msgp.AppendBytes(out, each.key)
 		out = msgp.AppendInt64(out, each.ms)
 		out = msgp.AppendUint64(out, each.startTS)
+	}
+	out = msgp.AppendArrayHeader(out, uint32(len(r.attempts)))
+	for _, each := range r.attempts {
+		out = msgp.AppendInt(out, each)
 	}
 	return out
 }

@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
+	"io"
 	"sync"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv"
 )
@@ -60,6 +63,8 @@ func (s *server) start(r *request) {
 		s.answer(background, r, faults.setHeld) // in order, and it never waits
 	case r.op == opResolveLocks:
 		go s.answer(background, r, c.resolveLocks)
+	case r.op == opRaw:
+		go s.answer(background, r, c.callRaw)
 	case r.op == opClose:
 		delete(s.clients, r.client)
 		go s.answer(background, r, c.close)
@@ -93,7 +98,7 @@ func (s *server) answer(parent context.Context, r *request, work func(context.Co
 	answer := waitFor(ctx, done)
 	if answer == nil {
 		answer = &reply{id: r.id, word: "unavailable", message: "client-go does not return"}
-		if r.op == opCommit || r.op == opCollectGarbage {
+		if r.op == opCommit || r.op == opCollectGarbage || r.op == opRaw {
 			answer.word = "undetermined"
 		}
 	}
@@ -122,7 +127,8 @@ type client struct {
 	addresses []string
 	mu        sync.Mutex
 	kv        *txnkv.Client
-	faulty    *faultyClient  // the RPC client of `kv`
+	raw       *rawkv.Client  // instead of `kv`
+	faulty    *faultyClient  // the RPC client of either
 	open      sync.WaitGroup // its transactions that have not ended
 }
 
@@ -130,6 +136,9 @@ type client struct {
 func (c *client) connect() (_ *txnkv.Client, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if rawOnly {
+		return nil, &refused{errors.New("the cluster is for raw keys, so this client makes no transactional call")}
+	}
 	if c.kv == nil {
 		if c.kv, err = txnkv.NewClient(c.addresses, clientOptions...); err == nil {
 			c.wrap()
@@ -168,15 +177,21 @@ func (c *client) close(context.Context, *request, *reply) error {
 	c.open.Wait() // a cancelled request may still get a lock, which only its transaction can release
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.kv == nil {
+	var connection io.Closer
+	switch {
+	case c.raw != nil:
+		connection = c.raw
+	case c.kv != nil:
+		connection = c.kv
+	default:
 		return nil
 	}
 	if c.faulty == nil || faults.underWay.Load() == 0 {
-		return c.kv.Close()
+		return connection.Close()
 	}
 	go func() { // a late request outlives its client
 		c.faulty.late.Wait()
-		_ = c.kv.Close()
+		_ = connection.Close()
 	}()
 	return nil
 }

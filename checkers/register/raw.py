@@ -1,0 +1,157 @@
+"""Checks histories of RawKV with the checker of registers, and tells the anomalies of client-go from those of TiKV.
+
+The value of an operation is a list of keys with their values. A batch or a scan promises nothing across keys, so it
+counts as one operation on each of its keys. A compare-and-swap that did not swap counts as a read of what it found.
+
+client-go sends a write again if it gets no clear answer, and each of these attempts may take effect, now or later. TiKV
+is judged with all attempts as writes of unknown outcome. If that passes, the library is judged by what it reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+import numpy as np
+from msgspec.structs import replace
+
+from quorumquake.checkers.client_library import CLIENT_ERRORS, REPEATED_WRITE, VERDICTS
+from quorumquake.checkers.evidence import Explained, FoundAnomalies
+from quorumquake.checkers.models import LINEARIZABLE
+from quorumquake.checkers.register.columns import CAS, RegisterEncoder, operations_of, seen
+from quorumquake.checkers.register.explain import Narrator
+from quorumquake.checkers.register.linearizability import Judgement, linearizability, verdict_on
+from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import ATTEMPTS, FAIL, INFO, INVOKE, NEMESIS, OK, Op, OpType
+from quorumquake.harness.core.text import count
+from quorumquake.harness.core.verdict import Verdict
+from quorumquake.harness.history.history import History
+
+READS: Final = ("get", "batch-get", "scan")
+FOUND: Final = "found"  # in ``ext`` of a compare-and-swap that did not swap: the value that it found
+UNCOUNTED: Final = 10  # the attempts that are assumed if the library never returned, as when its process was killed
+
+
+class RawRegisters:
+    """Decides whether TiKV kept each key linearizable."""
+
+    name = "registers"
+
+    def check(self, history: History, context: CheckContext) -> Verdict:
+        """Judge the history with all attempts."""
+        judged = _Registers(history, with_repeats=True).judge(context)
+        verdict = verdict_on(self.name, judged.evidence, {LINEARIZABLE: judged.valid}, {}, context)
+        verdict.details, verdict.note = judged.details, judged.note
+        return verdict
+
+
+class RepeatedWrites:
+    """Finds what only the library's repeated attempts explain. Use it only if ``RawRegisters`` has passed."""
+
+    name = CLIENT_ERRORS
+
+    def check(self, history: History, context: CheckContext) -> Verdict:
+        """Look for swaps that the library denied, and judge the history in which each write happens at most once."""
+        once = _Registers(history, with_repeats=False)
+        say, evidence = Narrator(once.history, once.ops), FoundAnomalies()
+
+        def explain(number: int) -> Explained:
+            reader = int(np.argmax(once.ops.observed == once.ops.slot[number]))
+            ops = [once.origin[at] for at in say.indices([number, reader])]
+            shown = "it found its own new value" if ops[0] == ops[1] else f"{say.op(reader)} saw its new value"
+            return ops, (
+                f"{say.op(number)} did not swap, according to client-go, but {shown}. The library had sent it more "
+                "than once, and reported only the last answer."
+            )
+
+        unsure = np.flatnonzero((once.ops.access == CAS) & (once.ops.completed == once.history.n)).tolist()
+        denied = [at for at in unsure if FOUND in _notes(history, once.origin[once.ops.invoked[at]])]
+        evidence.add_all(REPEATED_WRITE, denied, explain)
+        judged = once.judge(context)
+        for each in judged.evidence.anomalies:
+            text = f"a write took effect twice. Otherwise, {each.explanation.partition(': ')[2]}"
+            evidence.add(REPEATED_WRITE, lambda *explained: explained, each.ops, text)
+        twice = judged.details["keys_broken"]
+        details = {"denied_swaps": len(denied), "keys_written_twice": twice}
+        if not evidence.counts:
+            return evidence.verdict(self.name, judged.note, details=details)
+        effects = (
+            f"it reported {count(len(denied), 'swap')} as not swapped" if denied else "",
+            f"a write took effect twice on {count(twice, 'key')}" if twice else "",
+        )
+        note = f"client-go repeated writes that had no clear answer: {', and '.join(filter(None, effects))}"
+        return evidence.verdict(self.name, valid=VERDICTS[context.client_anomalies], details=details, note=note)
+
+
+class _Registers:
+    """A history of RawKV as one of registers.
+
+    Attributes:
+        origin: for each entry of ``history``, the position of the entry that it comes from.
+        ops: the operations that happened.
+    """
+
+    def __init__(self, raw: History, *, with_repeats: bool) -> None:
+        entries: list[Op] = []
+        for call, end in _calls(raw):
+            for f, value, outcome in _by_key(call, end, with_repeats=with_repeats):
+                process = len(entries)  # one process cannot have several open operations
+                entries.append(Op(call.index, call.time, process, INVOKE, f, value))
+                entries += [Op(end.index, end.time, process, outcome, f, value)] if outcome != INFO else []
+        entries.sort(key=lambda op: op.index)
+        self.origin = [op.index for op in entries]
+        self.history = History.from_ops(entries or [Op(0, 0, NEMESIS, INFO, "none")], RegisterEncoder())
+        if entries:  # explanations name the processes and the indices of the raw history
+            self.history.process, self.history.source.numbers = raw.process[self.origin], np.array(self.origin)
+        possible, self._failed = operations_of(self.history)
+        self.ops = possible.where(seen(possible, self.history.n))
+
+    def judge(self, context: CheckContext) -> Judgement:
+        """Decide linearizability. The weaker models need an order within each process, which a batch does not have."""
+        judged = linearizability(self.history, self.ops, self._failed, context.deadline)
+        found = judged.evidence.anomalies
+        found[:] = [replace(each, ops=list(dict.fromkeys(self.origin[at] for at in each.ops))) for each in found]
+        return judged
+
+
+def _calls(history: History) -> Iterator[tuple[Op, Op]]:
+    """Yield the invocation and the completion of each operation. One that is still open ends as ``info``."""
+    begun: dict[int | str, Op] = {}
+    for op in history.ops():
+        if op.process == NEMESIS:
+            continue
+        if op.type in (INVOKE, OK) and not _is_well_formed(op):
+            raise history.malformed(op.index, "the value of a raw operation must be a list of keys with their values")
+        if op.type == INVOKE:
+            begun[op.process] = op
+        else:
+            yield begun.pop(op.process), op
+    yield from ((op, op.replace(type=INFO)) for op in begun.values())
+
+
+def _is_well_formed(op: Op) -> bool:
+    return isinstance(op.value, list) and all(isinstance(pair, list) and len(pair) == 2 for pair in op.value)
+
+
+def _by_key(call: Op, end: Op, *, with_repeats: bool) -> Iterator[tuple[str, Any, OpType]]:
+    """Yield name, value and outcome of the operations on single registers that an operation consists of."""
+    if call.f in READS:
+        for pair in end.value if end.type == OK else ():
+            yield "read", pair, OK
+        return
+    f, notes = "cas" if call.f == "cas" else "write", end.ext or {}
+    if FOUND in notes:
+        key, (expected, _) = call.value[0]
+        found = notes[FOUND]  # a refusal that returns the expected value contradicts itself: nothing wrote this text
+        yield "read", [key, f"not swapped at the expected value {found}" if found == expected else found], OK
+    counted = notes.get(ATTEMPTS) or [UNCOUNTED if end.type == INFO else 1] * len(call.value)
+    for pair, attempts in zip(call.value, counted, strict=True):
+        yield f, pair, end.type if attempts else FAIL
+        for _ in range(attempts - 1 if with_repeats else 0):
+            yield f, pair, INFO
+
+
+def _notes(history: History, invoked: int) -> dict[str, Any]:
+    """Return ``ext`` of the completion of an operation."""
+    completed = int(history.pair[invoked])
+    return (history.op(completed).ext or {}) if completed >= 0 else {}

@@ -1,0 +1,115 @@
+"""Registers in TiKV's raw API, without transactions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from quorumquake.checkers.register.raw import FOUND, READS, RawRegisters
+from quorumquake.checkers.run.stats import Stats
+from quorumquake.cluster.api import Store
+from quorumquake.cluster.api.errors import StoreError, Undetermined
+from quorumquake.cluster.api.raw import RAW_KEYS, RawPair, is_raw
+from quorumquake.harness.core.interfaces import Checker
+from quorumquake.harness.core.op import ATTEMPTS, OK, Op
+from quorumquake.harness.core.rng import Stream
+from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
+from quorumquake.workloads.parts.client import Refused, TxnClient
+from quorumquake.workloads.parts.values import decode, encode
+
+BATCH: Final = 4  # keys of a batch or a scan, at most
+NOT_SWAPPED: Final = "unexpected-value"
+_READS: Final = ("get",) * 4 + ("batch-get", "scan")
+_WRITES: Final = ("cas",) * 5 + ("put",) * 3 + ("batch-put",) * 2 + ("delete", "batch-delete")
+
+
+class Raw(TxnWorkload):
+    """Get, put, delete, scan and compare-and-swap keys by RawKV, also in batches (needs a real TiKV and client-go).
+
+    The value of an operation is a list of keys with their values.
+    """
+
+    name = "raw"
+    claim = "linearizable"
+    has_transactions = False
+    needs = (RAW_KEYS,)
+    OPTIONS = (KEYS, read_share(50))
+
+    def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
+        super().__init__(options, run_id)
+        self._keys = sorted(range(options["keys"]), key=self._keyspace.bytes_of)
+        # A delete of unknown outcome excuses a key that is absent, so the other half of the keys is never deleted.
+        self._deleted = range(options["keys"] // 2, options["keys"])
+        self._latest: dict[int, Any] = {}  # of each key, the last value that an operation reported
+
+    async def setup(self, store: Store) -> None:
+        """Do nothing: all keys begin absent."""
+
+    def next_read(self, draw: Stream) -> tuple[str, Any]:
+        """Read one key, any keys, or neighbours."""
+        f = draw.choice(_READS)
+        if f == "scan":
+            return f, [[key, None] for key in self._keys[draw.below(len(self._keys)) :][:BATCH]]
+        return f, [[key, None] for key in _some(draw, f, self._keys)]
+
+    def next_write(self, draw: Stream) -> tuple[str, Any]:
+        """Write values that were never there, delete keys, or expect the latest known value."""
+        f = draw.choice(_WRITES)
+        if f.endswith("delete"):
+            return f, [[key, None] for key in _some(draw, f, self._deleted)]
+        pairs = [(key, next(self.unique)) for key in _some(draw, f, self._keys)]
+        return f, [[key, [self._latest.get(key), new] if f == "cas" else new] for key, new in pairs]
+
+    def observe(self, op: Op) -> None:
+        """Remember the values of the keys."""
+        if op.type == OK:
+            self._latest |= {key: value[1] if op.f == "cas" else value for key, value in op.value}
+
+    def final_operations(self) -> list[tuple[str, Any]]:
+        """Read every key after all faults, in each way."""
+        everything = [[key, None] for key in self._keys]
+        return [*(("get", [pair]) for pair in everything), ("batch-get", everything), ("scan", everything)]
+
+    def checkers(self) -> Sequence[Checker]:
+        """Return what judges TiKV. The feature ``ClientLibrary`` adds what judges the library."""
+        return (RawRegisters(), Stats())
+
+    async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
+        """Make one call of the library."""
+        assert is_raw(client.store)
+        if f in READS:
+            found = self._decoded((await client.store.raw(f, self._arguments(f, value))).pairs)
+            return [*found, *([key, None] for key, _ in value if all(key != other for other, _ in found))]
+        try:
+            answer = await client.store.raw(f, self._arguments(f, value))
+        except StoreError as error:
+            client.notes |= error.notes
+            raise _failure(error.word, str(error), error.notes.get(ATTEMPTS)) from None
+        if answer.pairs or max(answer.attempts) > 1:
+            client.notes[ATTEMPTS] = list(answer.attempts)
+        if answer.pairs:
+            client.notes[FOUND] = self._decoded(answer.pairs)[0][1]
+            raise _failure(NOT_SWAPPED, "", answer.attempts)
+        return None
+
+    def _arguments(self, f: str, value: Any) -> list[RawPair]:
+        name = self._keyspace.bytes_of
+        if f == "scan":
+            return [(name(value[0][0]), None), (name(value[-1][0]) + b"\0", None)]
+        pairs = [(value[0][0], each) for each in value[0][1]] if f == "cas" else value
+        return [(name(key), None if each is None else encode(each, self.name)) for key, each in pairs]
+
+    def _decoded(self, pairs: Sequence[RawPair]) -> list[list[Any]]:
+        return [[self._keyspace.key_of(key), None if data is None else decode(data)[0]] for key, data in pairs]
+
+
+def _some(draw: Stream, f: str, keys: Sequence[int]) -> list[int]:
+    """Draw the keys of a call."""
+    return draw.sample(keys, min(draw.between(2, BATCH), len(keys)) if f.startswith("batch") else 1)
+
+
+def _failure(word: str, message: str, attempts: Sequence[int] | None) -> StoreError:
+    """Return the error of a write. It is definite only if the attempts were counted, and none can have written."""
+    error = Refused(word) if attempts and not any(attempts) else Undetermined()
+    error.word, error.args = word, (message,)
+    return error
