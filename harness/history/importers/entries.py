@@ -219,6 +219,7 @@ class _Writer:
             return None
         if draft.type == OK and self._has_failed(draft, value):
             draft.type, value = INFO, value if word == "txn" else None
+            self._assume("unknown outcome for results that name a failure", needed=True)
         if word == "txn" and (value is None or is_transaction(value)):
             space = draft.space or draft.key
             steps = [[f, [*space, key] if space else key, *map(self._single, rest)] for f, key, *rest in value or ()]

@@ -57,7 +57,7 @@ def behind_plain_lines(name: str, rounds: int) -> str:
     text, calls = (FOLDER / name).read_text(), in_turn((CALLS.get(name[:3]) or CALLS[name[:2]]) * rounds)
     if name.endswith(".csv"):
         header, _, rows = text.partition("\n")
-        return f"{header}\n{FORMATS['csv'](as_rows(name, calls, header.split(','))).partition(chr(10))[2]}{rows}"
+        return FORMATS["csv"](as_rows(name, calls, header.split(","))) + rows
     if name.endswith(".edn"):
         entries = [{"index": at, **entry, "time": at} for at, entry in enumerate(events(calls))]
         later = re.sub(r"(:index|:time) (\d+)", lambda it: f"{it[1]} {int(it[2]) + len(entries)}", text)

@@ -374,6 +374,13 @@ def test_oddities_of_tables(calls, columns, expected):
     assert_verdict(as_csv(rows), columns, expected)
 
 
+def test_a_valid_verdict_says_that_it_has_left_out_a_timeout():
+    text = FORMATS["json"](events(in_turn([call("add", 1), read("timeout"), read(1)])))
+    results = judge_file(Source.of(text.encode(), "it"))[0]
+    assert results.valid is True
+    assert any("unknown outcome" in phrase for phrase in results.reading.needed)
+
+
 def test_columns_name_the_fields_of_any_format():
     names = {"process": "wer", "type": "art", "f": "was", "value": "wert", "time": "wann"}
     entries = [{names[name]: value for name, value in entry.items()} for entry in events(in_turn(STALE))]
