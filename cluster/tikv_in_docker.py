@@ -16,6 +16,7 @@ from typing import Any, Final, Literal, TypeVar
 import msgspec
 
 from quorumquake.cluster.api import (
+    AIM_AT_CHANGES,
     PLACE_REPLICAS,
     SET_FAILPOINTS,
     Capability,
@@ -51,6 +52,7 @@ from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
+from quorumquake.cluster.tikv.handovers import Handovers
 from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec, config_of
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
@@ -120,7 +122,7 @@ class DockerCluster(TikvCluster):
         self.needs_failpoints = False
         self.varied_settings: Sequence[str] = ()
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
-        own = (self.clocks, self.disks, self.failpoints, _Membership(self))
+        own = (self.clocks, self.disks, self.failpoints, Handovers(self.api, self.servers.name_at), _Membership(self))
         self.faults = CombinedFaults(self.delays, *self.faults.parts, *own)
         self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
         self._logs_since = time.time()
@@ -206,6 +208,7 @@ class DockerCluster(TikvCluster):
         """Placement needs enough stores."""
         found = dict(super().capabilities()) | disk_capabilities(self._why_no_disks())
         found[SET_FAILPOINTS] = Capability(available=True)  # only a running store can say more
+        found[AIM_AT_CHANGES] = Capability(available=True)
         if len(self.servers.of("tikv")) <= ZONES:
             create = "use `quorumquake cluster up` with" if self._origin == "existing" else "add"
             reason = f"placement needs more than {ZONES} stores; {create} --kv {ZONES + 1}"

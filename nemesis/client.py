@@ -7,10 +7,11 @@ undone, it stays among the active faults, and ``heal_all`` tries again.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import math
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -270,6 +271,16 @@ class NemesisClient:
         stopped = await self._active.inject(active, effects)
         return merge_evidence([("stopped", stopped), ("started", await self._undo(active))])
 
+    @contextlib.asynccontextmanager
+    async def _under(self, active: ActiveFault, effects: Sequence[Effect]) -> AsyncIterator[Evidence]:
+        """Keep effects in force for a part of an instant fault. After an error, ``_perform`` undoes them."""
+        if not effects:
+            yield Evidence(verified=True)
+            return
+        self._write_to_journal(active, effects)
+        yield await self._active.inject(active, effects)
+        await self._undo(active)
+
     async def _undo_leftovers(self, fault: ActiveFault) -> None:
         """Undo what an instant fault has left in force, or what it has undone without evidence."""
         if fault.effects:
@@ -321,6 +332,7 @@ class NemesisClient:
             ends_at=ends_at,
             proxy=self._proxy,
             requests=self._requests,
+            under=functools.partial(self._under, active),
         )
 
 

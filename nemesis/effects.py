@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final, cast
 import msgspec
 
 from quorumquake.cluster.api import ClientNetwork, Cut, Degradation, Evidence, Faults
-from quorumquake.cluster.api.faults import Failpoint, Failpoints, OwnFaults
+from quorumquake.cluster.api.faults import Aims, Failpoint, Failpoints, OwnFaults
 
 Resource = tuple[str, ...]  # the kind of resource, then what identifies it
 
@@ -131,6 +131,19 @@ class Degraded(msgspec.Struct, frozen=True, tag=True):
         return ("network",)
 
 
+class Late(msgspec.Struct, frozen=True, tag=True):
+    """What some nodes send to one node arrives late."""
+
+    sources: tuple[str, ...]
+    node: str
+    ms: int
+
+    @property
+    def resource(self) -> Resource:
+        """These links. No two faults delay single links at the same time."""
+        return ("links", self.node, *self.sources)
+
+
 class Shuffling(msgspec.Struct, frozen=True, tag=True):
     """PD keeps moving leaders, replicas or busy regions (``Faults.shuffle``)."""
 
@@ -180,6 +193,7 @@ Effect = (
     | Severed
     | Unreachable
     | Degraded
+    | Late
     | Joined
     | Shuffling
     | _DiskEffect
@@ -214,7 +228,7 @@ def label(effect: Effect) -> str:
     return f"{word} {effect.node}"
 
 
-async def reconcile(  # noqa: PLR0911 (one for each kind of resource)
+async def reconcile(  # noqa: C901, PLR0911 (one for each kind of resource)
     faults: Faults, resource: Resource, before: Sequence[Effect], after: Sequence[Effect]
 ) -> Evidence:
     """Bring a resource from the state that ``before`` requires to the state that ``after`` requires.
@@ -240,6 +254,8 @@ async def reconcile(  # noqa: PLR0911 (one for each kind of resource)
         case ("failpoints", *_):
             armed = cast("Armed", (after or before)[-1])
             return await cast("Failpoints", faults).set_failpoints(armed.nodes, armed.points, on=bool(after))
+        case ("links", node, *sources):
+            return await cast("Aims", faults).delay_links(sources, node, cast("Late", after[-1]).ms if after else 0)
         case ("network",):
             return await _reconcile_network(faults, before, after)
     return await _reconcile_cut(faults, before, after)

@@ -23,6 +23,7 @@ _ORDER: Final = (
     "cut",
     "clients",
     "network",
+    "links",
     *DISKS,
     "process",
     "failpoints",

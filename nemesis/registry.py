@@ -13,6 +13,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure, unknown_name
 from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, RegionTransfer, Shuffle, Split
+from quorumquake.nemesis.aimed_faults import DeafLeader, LateHeir, OpenLocks
 from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline, LateCommit, LostCommit, LostReply, Stall
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
 from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow, DiskStall, PowerLoss, StorePowerLoss
@@ -130,6 +131,11 @@ _BUILT_IN: Final = {
         ),
         Nemesis("commit-deadline", "some commits get a deadline of about their own duration", (CommitDeadline(),)),
         Nemesis("requests", "single requests are delayed, lost or late; transactions are abandoned", (Requests(),)),
+        Nemesis(
+            "aimed",
+            "links are slow and requests wait just while a region changes",
+            (DeafLeader(), LateHeir(), OpenLocks()),
+        ),
         Nemesis(CLIENT_PARTITION, "the clients lose one store, or PD", (ClientPartition(),)),
         Nemesis("power-loss", "processes are killed, and lose what they have not synced", (PowerLoss(),)),
         Nemesis("store-power-loss", "the same for the stores, but not for PD", (StorePowerLoss(),)),
@@ -231,9 +237,9 @@ def select(names: Sequence[str], capabilities: Capabilities, nodes: Sequence[Nod
     return Selection(tuple(kinds), aspects, skipped)
 
 
-def why_unavailable(name: str, capabilities: Capabilities) -> str:
-    """Return why a cluster supports none of the faults of a nemesis, whatever its nodes; empty if it supports one."""
-    reasons = [_why_unavailable(fault, capabilities, None) for fault in NEMESES[name].faults]
+def why_unavailable(name: str, capabilities: Capabilities, nodes: Sequence[Node] | None = None) -> str:
+    """Return why a cluster supports none of the faults of a nemesis; empty if it supports one."""
+    reasons = [_why_unavailable(fault, capabilities, nodes) for fault in NEMESES[name].faults]
     return "; ".join(dict.fromkeys(reasons)) if all(reasons) else ""
 
 

@@ -22,6 +22,7 @@ MAX_ATTEMPTS: Final = 6
 MAX_ATTEMPTS_UNVERIFIED: Final = 30  # for a kind of which no fault was verified in this run
 POLL_NS: Final = 200 * MILLISECOND  # until an operation that has to wait is considered again
 PATIENCE_NS: Final = 30 * SECOND  # the longest wait for the clients to recover; an election takes 10 to 20 s
+CALM_WAIT_NS: Final = 15 * SECOND  # the longest that a fault waits for a calm cluster
 _AT_A_MAJORITY: Final = ("majority", "stores", "pds", "all")
 
 
@@ -63,6 +64,7 @@ class ScheduleGenerator:
         self._open: dict[str, tuple[Op, int]] = {}  # the operations under way by ``f``, and when they began
         self._real = real
         self._has_new_store = False
+        self._disruptions: set[int] = set()  # the ids of the disruptive faults in force
         self._clients = Clients()
         disruptive = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         # In a short run the wait is shorter, so that every kind occurs.
@@ -110,6 +112,8 @@ class ScheduleGenerator:
 
     def _is_too_late(self, op: Op, now: int) -> bool:
         fault = self._faults[op.value["id"]]
+        if FAULTS[fault.kind].needs_calm and now > fault.start + CALM_WAIT_NS:
+            return True
         return now > fault.start and not self._fits(fault, now)
 
     def _fits(self, fault: PlannedFault, start: int) -> bool:
@@ -130,8 +134,15 @@ class ScheduleGenerator:
         is_held = self.held or (self._one_at_a_time and fault.duration > 0 and self._has_lasting())
         if is_held or any(_is_exclusive(other) for other in starting) or (starting and _is_exclusive(op)):
             return True
-        if not self._real or not FAULTS[fault.kind].recovery_ms:
+        kind, others = FAULTS[fault.kind], [FAULTS[self._faults[op.value["id"]].kind] for op in starting]
+        if kind.needs_calm:
+            is_disturbed = bool(self._disruptions) or not self._clients.recovered
+            return is_disturbed or any(each.needs_calm or each.recovery_ms for each in others)
+        if not self._real or not kind.recovery_ms:
             return False
+        return any(each.needs_calm for each in others) or self._waits_for_recovery(fault, now)
+
+    def _waits_for_recovery(self, fault: PlannedFault, now: int) -> bool:
         if fault.kind not in self._verified and not self._fits(fault, now + POLL_NS):
             return False  # its last chance
         is_recovering = not self._clients.recovered and now - self._clients.disturbed_at < self._patience
@@ -168,6 +179,8 @@ class ScheduleGenerator:
         again = done.time + RETRY_NS
         if fault.kind == StoreReplacement.kind and not done.error:
             self._has_new_store = not _is_stop(done)
+        if fault.duration and FAULTS[fault.kind].recovery_ms and not done.error:
+            (self._disruptions.discard if _is_stop(done) else self._disruptions.add)(fault.id)
         if _is_stop(done):
             if done.error:
                 self._agenda.add(again, current, stop=True)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from typing import Final, Protocol
 
 import msgspec
@@ -12,6 +13,7 @@ from quorumquake.cluster.api import Evidence, Faults, Node
 from quorumquake.cluster.facilities import ClientProcesses, ClientRequests
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.harness.core.replaced import Replaced
+from quorumquake.nemesis.effects import Effect
 
 PD: Final = "pd"
 TIKV: Final = "tikv"
@@ -89,6 +91,10 @@ async def _no_restart(node: str, *, graceful: bool = False) -> Evidence:  # noqa
     raise RuntimeError(f"a Situation without restart cannot restart {node}")
 
 
+def _no_effects(effects: Sequence[Effect]) -> AbstractAsyncContextManager[Evidence]:
+    raise RuntimeError(f"a Situation without `under` cannot inject {effects}")
+
+
 class Situation(msgspec.Struct):
     """The state of the cluster at the moment of injection.
 
@@ -106,6 +112,7 @@ class Situation(msgspec.Struct):
         ends_at: when the main phase ends, in seconds by the clock of the event loop.
         proxy: the proxy through which the clients connect, if there is one.
         requests: the single requests of the clients; None if the clients run in the harness's process.
+        under: keeps effects in force for the time of a context, which has their evidence.
     """
 
     faults: Faults
@@ -120,6 +127,7 @@ class Situation(msgspec.Struct):
     ends_at: float = math.inf
     proxy: Proxy | None = None
     requests: ClientRequests | None = None
+    under: Callable[[Sequence[Effect]], AbstractAsyncContextManager[Evidence]] = _no_effects
 
     world, patience = Replaced("topology"), Replaced("timeout_factor")
 

@@ -32,7 +32,8 @@ def in_force_words(anomaly: Anomaly) -> str:
         return ""
     faults = fault_names(anomaly.faults) or "none"
     when = f" ({period(anomaly.start_ns, anomaly.end_ns)})" if anomaly.end_ns else ""  # 0: the history has no times
-    return f"Faults in force at that time{when}: {faults}."
+    requests = [printable(each, 2 * _LIMIT) for each in anomaly.requests or ()]
+    return " ".join([f"Faults in force at that time{when}: {faults}.", *requests])
 
 
 def outage_faults(outage: Outage) -> str:

@@ -10,7 +10,7 @@ import msgspec
 from quorumquake.checkers.seen import Record, records_of
 from quorumquake.checkers.txn.explain import micro_op_text
 from quorumquake.harness.config.option_types import is_trace_url
-from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.op import Op, is_txn, label_of
 from quorumquake.harness.core.text import ELLIPSIS, instant, period, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import PLACEHOLDER, TRACE_SEED, trace_id
@@ -125,17 +125,6 @@ def _view(
     )
 
 
-def _is_txn(op: Op) -> bool:
-    """Whether its value is a list of micro-operations, as in ``[["append", 7, 3], ["r", 7, null]]``."""
-    return isinstance(op.value, list) and all(isinstance(each, list) and len(each) == 3 for each in op.value)
-
-
-def label_of(invocation: Op, index: int) -> str:
-    """Return the name that explanations use for the operation with this index in its file."""
-    identity = invocation.value.get("id") if isinstance(invocation.value, dict) else None
-    return f"T{identity}" if type(identity) is int else f"T{index}" if _is_txn(invocation) else f"#{index}"
-
-
 def title_of(op: Op) -> str:
     """Say what an invocation was to do."""
     value = op.value if isinstance(op.value, dict) else {}
@@ -145,12 +134,12 @@ def title_of(op: Op) -> str:
         return f"{'final read' if value.get('final') is True else 'read'} by {_VIA.get(value['via'], value['via'])}"
     if op.f == "readback" and type(value.get("of")) is int:
         return f"read back T{value['of']}"
-    return op.f if _is_txn(op) or value or op.value is None else f"{op.f} {printable(op.value, 60)}"
+    return op.f if is_txn(op) or value or op.value is None else f"{op.f} {printable(op.value, 60)}"
 
 
 def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
     """Say what the completion ``op`` adds to the title."""
-    if _is_txn(op):
+    if is_txn(op):
         facts = [micro_op_text(each) for each in op.value]
         return facts if len(facts) <= _FACTS else [*facts[: _FACTS - 1], f"and {len(facts) - _FACTS + 1} more"]
     if requests := (op.ext or {}).get("requests"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import textwrap
 from collections.abc import Mapping, Sequence
+from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
@@ -53,6 +54,7 @@ from quorumquake.reports.wording import (
     modes_used,
     note_of,
     reading_words,
+    request_counts,
     served_words,
     split_explanation,
     summary,
@@ -160,8 +162,8 @@ def run_text(
     page.entry("faults", fault_counts(seen.faults))
     for number, words in enumerate(upgrade_lines(results)):
         page.entry("" if number else "upgrade", words)
-    if modes := modes_used(results):
-        page.entry("modes", modes)
+    for name, words in filter(itemgetter(1), (("requests", request_counts(results)), ("modes", modes_used(results)))):
+        page.entry(name, words)
     _add_availability(page, seen, leaders)
     for number, words in enumerate(reach_lines(results)):
         page.entry("" if number else "reached", words)

@@ -230,6 +230,14 @@ def modes_used(results: Results) -> str:
     return "; ".join(parts)
 
 
+def request_counts(results: Results) -> str:
+    """Say how many faults each kind of request had; empty without such faults."""
+    counted = results.details_of(Coverage.name).get("requests", {})
+    totals = sorted(((sum(faults.values()), request) for request, faults in counted.items()), reverse=True)
+    words = ", ".join(f"{total:,} {printable(request, _NAME)}" for total, request in totals)
+    return words and f"faults by kind of request: {words}"
+
+
 def served_words(share: float) -> str:
     """``62% of the time``, rounded down, so that an outage never counts as 100%."""
     return f"{int(100 * share)}% of the time" if share < 1 else "all the time"

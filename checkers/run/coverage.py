@@ -10,7 +10,7 @@ import builtins
 import itertools
 import math
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from textwrap import shorten
 from typing import Final, Literal
 
@@ -28,6 +28,7 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.request_notes import count_request_faults
 
 LEAST_PER_S: Final = 2  # successful operations in the main phase, on average
 MOST_INFO: Final = 0.2  # share of operations with an unknown outcome, which can hide anything
@@ -91,6 +92,7 @@ class Coverage:
         *,
         overlap: Literal["", "operations", "transactions"] = "",
         counts_modes: bool = False,
+        optional: Collection[str] = (),
     ) -> None:
         """Set the minimum.
 
@@ -102,10 +104,12 @@ class Coverage:
             limit_ns: the time limit of the main phase. If it went on, it needs no more operations.
             overlap: two of these must have overlapped; otherwise the run says nothing on isolation.
             counts_modes: count the ways to commit and to read even if none is required.
+            optional: those of ``faults`` that the user did not ask for; the verdict does not depend on them.
         """
         self._main = main
         self._final = final
         self._faults = faults or {}
+        self._optional = optional
         self._modes = modes
         self._counts_modes = counts_modes or bool(modes)
         self._limit_ns = limit_ns
@@ -146,7 +150,9 @@ class Coverage:
         for name, kinds in self._faults.items():
             verified = [fault.verified for fault in injected if fault.kind in kinds]
             seen[name] = {"tried": len(verified), "verified": sum(verified)}
-        unproved = [fault.kind for fault in injected if fault.lasting and fault.error is None and not fault.verified]
+        excused = {kind for name in self._optional for kind in self._faults.get(name, ())}
+        lasting = [fault for fault in injected if fault.lasting and fault.kind not in excused]
+        unproved = [fault.kind for fault in lasting if fault.error is None and not fault.verified]
         reasons = [
             f"{count} successful operations in the {phase} phase, at least {least} required"
             for phase, count, least in (("main", main, least_main), ("final", final, self._final))
@@ -156,7 +162,7 @@ class Coverage:
         reasons += [
             f"no verified fault of {name} ({counts['tried']} tried)"
             for name, counts in seen.items()
-            if not counts["verified"]
+            if not counts["verified"] and name not in self._optional
         ]
         if missing := modes_missed(modes, self._modes):
             reasons.append(f"requested, but never happened: {', '.join(missing)}")
@@ -174,10 +180,13 @@ class Coverage:
             for name, counts in seen.items()
             if counts["verified"] < counts["tried"]
         )
+        details = {"ok_main": main, "ok_final": final, "info_share": share, "faults": seen, "modes": modes}
+        if requests := count_request_faults(injected):
+            details["requests"] = requests
         return Verdict(
             self.name,
             valid="unknown" if reasons else True,
-            details={"ok_main": main, "ok_final": final, "info_share": share, "faults": seen, "modes": modes},
+            details=details,
             note="; ".join(reasons) or (f"unverified faults do not count: {partly}" if partly else ""),
         )
 

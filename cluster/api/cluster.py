@@ -76,12 +76,14 @@ CUT_CONNECTIONS: Final = "cut_connections"
 # clusters do not list these.
 HURRY_COMMITS: Final = "hurry_commits"
 DISTURB_REQUESTS: Final = "disturb_requests"
+AIM_AT_CHANGES: Final = "aim_at_changes"  # see ``cluster.api.faults.Aims``
 CUT_OFF_CLIENTS: Final = "cut_off_clients"
 SET_FAILPOINTS: Final = "set_failpoints"  # only on servers that the harness has created
 WHY_UNLISTED: Final = {
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",
     HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",
     DISTURB_REQUESTS: "it needs a real TiKV with --client client-go, and no --target",
+    AIM_AT_CHANGES: "it needs --cluster docker",
     CUT_OFF_CLIENTS: "it needs --cluster docker with --client client-go, and no --target",
 }
 
@@ -252,6 +254,9 @@ class CombinedFaults:
     slow_disk = _handed_on("slow_disk")
     fill_disk = _handed_on("fill_disk")
     own_fault = _handed_on("own_fault")
+    place_of = _handed_on("place_of")
+    hand_over = _handed_on("hand_over")
+    delay_links = _handed_on("delay_links")
     set_failpoints = _handed_on("set_failpoints")
 
     async def look(self) -> None:

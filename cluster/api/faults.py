@@ -199,6 +199,39 @@ class Regions(Protocol):
         ...
 
 
+class Place(msgspec.Struct, frozen=True):
+    """The stores of a region, by their names.
+
+    Attributes:
+        spare: stores that could replace one of its followers.
+        neighbour: the leader of the region into which ``merge_region`` would merge it; empty if there is none.
+        addresses: ``HOST:PORT`` of each store.
+    """
+
+    region: int
+    leader: str
+    followers: list[str]
+    spare: list[str]
+    neighbour: str
+    addresses: dict[str, str]
+
+
+class Aims(Protocol):
+    """The ability to set a fault for a change of a region, and then to order it. ``Faults`` does not require it."""
+
+    async def place_of(self, key: bytes) -> Place | None:
+        """Return where the region of ``key`` is; None if one of its replicas is not well."""
+        ...
+
+    async def hand_over(self, key: bytes, store: str) -> Evidence:
+        """Let a store lead the region of ``key``. If it has no replica, it gets one by a snapshot."""
+        ...
+
+    async def delay_links(self, sources: Sequence[str], node: str, ms: int) -> Evidence:
+        """Delay what these nodes send to one node, and nothing else; 0 removes the delay."""
+        ...
+
+
 class Membership(Protocol):
     """The ability to add and remove stores."""
 

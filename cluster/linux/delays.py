@@ -52,6 +52,7 @@ class Delays:
         self._zones: Zones | None = None
         self._zone_of: Mapping[str, str] = {}
         self._slow_ms: dict[str, int] = {}  # what a fault adds to the messages from a node
+        self._late_ms: dict[Link, int] = {}  # and to those of single links
         self._otherwise: frozenset[str] = frozenset()  # the nodes that ``networks`` degrades
         self._processes: dict[str, DelayProcess] = {}
         self._lock = asyncio.Lock()
@@ -90,11 +91,23 @@ class Delays:
         evidence = await self._networks.degrade(nodes, rest)
         return Evidence(evidence.verified and delayed.verified, evidence.measured | delayed.measured)
 
+    async def delay_links(self, sources: Sequence[str], node: str, ms: int) -> Evidence:
+        """Delay what these nodes send to one node. The rules are read back; a measurement would take too long.
+
+        Raises:
+            EnvironmentFailure: the node does not have the rules.
+        """
+        async with self._lock:
+            self._late_ms |= {(source, node): ms for source in sources}
+            await self._apply(only=node)
+        return Evidence(verified=True, measured={"from": list(sources), "to": node, "delay_ms": ms})
+
     def _planned_ms(self, source: str, target: str) -> int:
         """Return the round trip of a link."""
         zones, zone_of = self._zones, self._zone_of
         distance = zones.round_trip_ms(zone_of.get(source, ""), zone_of.get(target, "")) if zones else 0
-        return distance + self._slow_ms.get(source, 0) + self._slow_ms.get(target, 0)
+        late = self._late_ms.get((source, target), 0) + self._late_ms.get((target, source), 0)
+        return distance + late + self._slow_ms.get(source, 0) + self._slow_ms.get(target, 0)
 
     def _table(self, target: str, nodes: Sequence[Machine]) -> dict[str, int]:
         """Return the delays of the packets that arrive at a node; empty if there are none."""
@@ -103,10 +116,11 @@ class Delays:
         for node in nodes:
             if node.name != target:
                 distance = zones.one_way_ms(zone_of.get(node.name, ""), zone_of.get(target, "")) if zones else 0
-                table[node.address] = distance + self._slow_ms.get(node.name, 0)
+                late = self._late_ms.get((node.name, target), 0)
+                table[node.address] = distance + late + self._slow_ms.get(node.name, 0)
         return table if any(table.values()) else {}
 
-    async def _apply(self) -> None:
+    async def _apply(self, only: str = "") -> None:
         nodes = self._nodes()
         for name in self._processes.keys() - {node.name for node in nodes}:
             await self._processes.pop(name).close()
@@ -118,7 +132,7 @@ class Delays:
             await self._processes[node.name].serve(table)  # it stays without a table: packets may still wait
             await write_table(node, table)
 
-        await all_of(map(apply, nodes))
+        await all_of(apply(node) for node in nodes if only in ("", node.name))
 
     async def measure(self, links: Sequence[Link]) -> Evidence:
         """Measure round trips by connection attempts, which the kernel answers also for a dead or frozen server.
@@ -179,7 +193,7 @@ class Delays:
     async def clear(self) -> list[str]:
         """Remove all delays, also the rules of another harness; return a sentence if that fails."""
         async with self._lock:
-            self._zones, self._slow_ms = None, {}
+            self._zones, self._slow_ms, self._late_ms = None, {}, {}
             try:
                 await all_of(write_table(node, {}) for node in self._nodes())
             except EnvironmentFailure as failure:

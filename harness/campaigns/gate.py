@@ -23,12 +23,14 @@ from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.reach import ROWS, Reach, total_reach
 from quorumquake.harness.core.text import count, upper_first
+from quorumquake.harness.run.added_faults import with_added_faults
 from quorumquake.harness.run.plan import plan_run, spec_of, used_client
 from quorumquake.reports.console import say
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
 from quorumquake.reports.reach import row_name
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
+_UNNAMED: Final = ("all",)  # the faults of a file that names none: this very object
 _ADDED_BY_OPTION: Final = {"deep": "scans"}  # the workload that every gate with the option has
 _OF_WORKLOADS: Final = ("workload-opt", "model", "fail-fast")  # options that suit only the workloads of the file
 MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput")
@@ -51,7 +53,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
     """
 
     workloads: list[str]
-    nemesis: tuple[str, ...] = ("all",)
+    nemesis: tuple[str, ...] = _UNNAMED
     versions: list[str] = []
     upgrade: bool = False
     seeds: str = "1-3"
@@ -217,7 +219,9 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
         if releases:
             own["out"] = str(Path(common.get("out", RUN["out"].default)) / releases)
         name = ", ".join(filter(None, (workload, nemesis, releases, f"seed {seed}")))
-        yield name, spec_of(workload, {**options[workload], **own}, {})
+        spec = spec_of(workload, {**options[workload], **own}, {})
+        # Limits were chosen for the faults of ``all``, and the faults that --deep adds slow operations down.
+        yield name, with_added_faults(spec) if gate.nemesis is _UNNAMED and not gate.limits else spec
 
 
 def _run_round(

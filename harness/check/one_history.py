@@ -90,6 +90,7 @@ class Check:
             limit_ns=spec.time_limit_ns,
             overlap="" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations",
             counts_modes=settings.counts_modes,
+            optional=spec.added,
         )
 
     def history(

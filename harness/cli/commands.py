@@ -36,7 +36,7 @@ from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
 from quorumquake.harness.run.clusters import settings_of
-from quorumquake.harness.run.plan import Plan, plan_run, spec_of, used_client
+from quorumquake.harness.run.plan import Plan, plan_run, spec_of, unused_modes, used_client
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
 from quorumquake.harness.run.scenario import Recorded, Scenario, read_scenario, scenario_of, write_scenario
@@ -50,7 +50,7 @@ from quorumquake.reports.index import find_runs, write_index
 from quorumquake.reports.many_runs import verdict_of
 from quorumquake.reports.progress import LiveLine
 from quorumquake.reports.wording import left_out_words, tested_cluster
-from quorumquake.workloads.parts.registry import WORKLOADS, judges_only_timestamps, mistakes, summary
+from quorumquake.workloads.parts.registry import WORKLOADS, judges_only_timestamps, mistakes, summary, traits_of
 
 
 def run(
@@ -169,6 +169,8 @@ def _carry_out(plan: Plan, form: str | None) -> Finished:
     if finished.failure:
         say(finished.failure)
     show(run_output(finished.results, finished.history, form, finished.folder).rstrip("\n"))
+    if finished.results.valid is True and traits_of(plan.workload).has_transactions and (line := unused_modes(spec)):
+        say(line)
     return finished
 
 

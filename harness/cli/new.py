@@ -44,7 +44,7 @@ def new_workload(name: str, folder: Path) -> str:
     return f"""\
 {module}.py has a workload that works, and test_{module}.py tests it:
 
-    quorumquake run {module}:{class_name}
+    quorumquake run {module}:{class_name} --deep
     quorumquake run {module}:{class_name} --bug skip-write-conflict --seed 1
     pytest test_{module}.py
 
@@ -98,7 +98,7 @@ def new_examples(folder: Path) -> str:
 examples/ has the files that the documentation uses. Run them from this folder:
 
     quorumquake run bank --config examples/quorumquake.toml
-    quorumquake run examples.tickets:Tickets
+    quorumquake run examples.tickets:Tickets --deep
     quorumquake run http --target asgi:examples.payments.app:app --mapping examples/payments/payments.toml
 
 The last one needs more packages: {install_hint(extra="examples")}"""

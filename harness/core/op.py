@@ -130,3 +130,14 @@ def find_lock(error: str) -> tuple[int, str] | None:
     """Return the start_ts and the key in such an error; None if it names no lock."""
     match = _HELD.fullmatch(error)
     return (int(match[1]), match[2]) if match else None
+
+
+def is_txn(op: Op) -> bool:
+    """Whether its value is a list of micro-operations, as in ``[["append", 7, 3], ["r", 7, null]]``."""
+    return isinstance(op.value, list) and all(isinstance(each, list) and len(each) == 3 for each in op.value)
+
+
+def label_of(invocation: Op, index: int) -> str:
+    """Return the name that explanations use for the operation with this index in its file."""
+    identity = invocation.value.get("id") if isinstance(invocation.value, dict) else None
+    return f"T{identity}" if type(identity) is int else f"T{index}" if is_txn(invocation) else f"#{index}"

@@ -54,6 +54,7 @@ class Anomaly(msgspec.Struct, frozen=True):
         end_ns: when the last of them ended.
         faults: the faults in force between ``start_ns`` and ``end_ns``; None if the history records no faults.
         epoch: in a long run, the epoch whose history has ``ops``; unset: the common history has them.
+        requests: a sentence for each of the first ``ops`` whose requests had faults; unset if there is none.
     """
 
     name: str
@@ -65,6 +66,7 @@ class Anomaly(msgspec.Struct, frozen=True):
     end_ns: int | None = None
     faults: list[FaultSpan] | None = None
     epoch: int | msgspec.UnsetType = msgspec.UNSET
+    requests: list[str] | msgspec.UnsetType = msgspec.UNSET
 
 
 class Incident(msgspec.Struct, frozen=True):

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 import msgspec
 import numpy as np
 
-from quorumquake.harness.core.op import HEAL_ALL, REQUESTS, Op
+from quorumquake.harness.core.op import HEAL_ALL, REQUESTS, Op, label_of
 from quorumquake.harness.core.verdict import Anomaly, FaultSpan
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.foreign_faults import Span, spans_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.request_notes import Note, afterwards_in, request_words
 
 EXCEEDS_ASSUMPTIONS = frozenset({"clock-step", "stale-lease"})  # kinds that the system does not promise to survive
 FULL_DISK = ("disk-full",)  # the kinds that fill a disk, those under which writes hang or fail, and all of disks
@@ -24,6 +25,8 @@ FAILPOINT_PANIC = "failpoint-panic"
 ERROR_IN_FORCE = "error_while_in_force"
 # The one that says why it has changed nothing. Such a fault counts like one that could not be injected.
 NO_EFFECT = "no_effect"
+
+_EXPLAINED: Final = 8  # operations of an anomaly whose requests are described
 
 
 class ThreadRecovery(msgspec.Struct, frozen=True):
@@ -156,6 +159,7 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
         ops = [op.replace(time=op.index) for op in ops]
     faults = read_faults(ops, int(clock[-1]))
     unclear = None if any(map(_has_id, ops)) else spans_of(ops).unclear_ns
+    afterwards = afterwards_in(faults)
     found: list[Anomaly] = []
     for anomaly in anomalies:
         pairs = [(op, int(history.pair[op])) for op in anomaly.ops]
@@ -173,7 +177,19 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
                     FaultSpan(fault.kind, fault.targets, fault.start_ns * has_times, fault.end_ns * has_times)
                     for fault in active
                 ]
-        found.append(msgspec.structs.replace(anomaly, start_ns=begin, end_ns=end, faults=spans))
+        requests = (_request_sentences(history, pairs, afterwards) if faults else []) or msgspec.UNSET
+        found.append(msgspec.structs.replace(anomaly, start_ns=begin, end_ns=end, faults=spans, requests=requests))
+    return found
+
+
+def _request_sentences(
+    history: History, pairs: Sequence[tuple[int, int]], afterwards: Mapping[int, Sequence[Note]]
+) -> list[str]:
+    """Say what was done to the requests of the first of these operations, each an invocation and its completion."""
+    found = []
+    for begin, end in pairs[:_EXPLAINED]:
+        if end >= 0 and (words := request_words(history.op(end), afterwards)):
+            found.append(f"{label_of(history.op(begin), history.number(begin))}: {'; '.join(words)}.")
     return found
 
 

@@ -6,11 +6,12 @@ import dataclasses
 import secrets
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import msgspec
 
 from quorumquake.checkers.models import require_known
+from quorumquake.checkers.run.coverage import modes_missed
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import UserHosts, facilities_of
 from quorumquake.cluster.service import SERVICE
@@ -31,11 +32,14 @@ from quorumquake.harness.config.given_options import read_options, run_fields, u
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
 from quorumquake.harness.core.interfaces import HasModes, Workload
+from quorumquake.harness.core.op import ReadFrom
 from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.text import either
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.traces import TRACEPARENT
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.catalogue import FEATURES
+from quorumquake.harness.run.added_faults import not_added, with_added_faults
 from quorumquake.harness.run.clusters import faults_on_hosts, for_database, make_cluster, why_unsupported
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.version import own_version
@@ -56,7 +60,7 @@ from quorumquake.nemesis.schedule import (
 from quorumquake.nemesis.situation import Topology
 from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.client import Keyspace
-from quorumquake.workloads.parts.modes import Modes
+from quorumquake.workloads.parts.modes import MIXED_COMMITS, Modes
 from quorumquake.workloads.parts.registry import APPLICATION, make_workload, mistake_option, options_in_file, traits_of
 from quorumquake.workloads.parts.registry import workload_options as resolve_options
 
@@ -109,6 +113,7 @@ def plan_run(spec: RunSpec) -> Plan:
     if spec.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in spec.nemesis:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
     selection = select(spec.nemesis, cluster.capabilities(), cluster.nodes)
+    selection = msgspec.structs.replace(selection, skipped={**selection.skipped, **not_added(spec, cluster)})
     spec = _fitted(spec, features.settings)
     kinds = tuple(kind for kind in selection.kinds if names_of([kind])[0] in spec.nemesis)
     selection = msgspec.structs.replace(selection, kinds=kinds) if spec.left_out else selection
@@ -127,7 +132,8 @@ def _fitted(spec: RunSpec, settings: Settings) -> RunSpec:
         return spec
     election_ns = QUICK_ELECTION_NS if settings.has_quick_elections else ELECTION_NS
     stream = Streams(spec.seed)("left out")
-    left_out = choose_left_out(spec.nemesis, spec.unnamed, stream, limit_ns=spec.time_limit_ns, election_ns=election_ns)
+    competing = [name for name in spec.nemesis if name in spec.unnamed or name not in spec.added]
+    left_out = choose_left_out(competing, spec.unnamed, stream, limit_ns=spec.time_limit_ns, election_ns=election_ns)
     kept = tuple(name for name in spec.nemesis if name not in left_out)
     return dataclasses.replace(spec, nemesis=kept, left_out=left_out, unnamed=spec.unnamed if left_out else ())
 
@@ -222,6 +228,19 @@ def used_client(spec: RunSpec) -> str:
     return f" with {describe_library(spec.client)}{reason}" if spec.uses_library else ""
 
 
+def unused_modes(spec: RunSpec) -> str:
+    """Name the ways to commit and to read that a run on TiKV never asked for, and the option; empty for other runs."""
+    if spec.deep or not spec.uses_library or spec.operations is not None:
+        return ""
+    modes = Modes.of(spec)
+    asked = dict.fromkeys((*modes.commit, *modes.read_from), 1)
+    if not (unused := modes_missed(asked, (*MIXED_COMMITS, *get_args(ReadFrom)))):
+        return ""
+    option = "--deep" if spec.cluster_choice.owned else "--commit mixed --read-from mixed"
+    client = "" if spec.client == CLIENT_GO else f" --client {CLIENT_GO}"
+    return f"this run had no {either(unused)}; {option}{client} tests them"
+
+
 def make_spec(workload: str, workload_options: Mapping[str, Any] | None = None, **options: Any) -> RunSpec:
     """Make the spec of a run. Options have the same defaults as on the command line.
 
@@ -267,7 +286,7 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
         fields["image"] = fields["image"] or (
             f"quorumquake:{own_version().partition('+')[0]}" if "cluster" in typed else ""
         )
-    if names is None:
+    if is_unnamed := names is None:
         names = BUGS[bug].needs if bug else (ALL,) if cluster.owned else ()
     if fields["client"] is None:
         chosen = choose_library() if not fields["target"] else LibraryChoice(RUN["client"].off)
@@ -282,4 +301,5 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
     made = make_cluster(spec)
     nemesis = expand(names, made.capabilities(), made.nodes)
     unnamed = tuple(name for name in nemesis if name not in names) if cluster.owned and not cluster.simulated else ()
-    return dataclasses.replace(spec, nemesis=nemesis, unnamed=unnamed)
+    spec = dataclasses.replace(spec, nemesis=nemesis, unnamed=unnamed)
+    return with_added_faults(spec) if is_unnamed else spec

@@ -13,13 +13,13 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.checkers.txn.columns import micro_op_name
-from quorumquake.harness.core.op import Op
+from quorumquake.harness.core.op import Op, label_of
 from quorumquake.harness.core.text import ELLIPSIS, printable
 from quorumquake.harness.core.time import SECOND
 from quorumquake.reports.explorer.accesses import is_transaction
 from quorumquake.reports.explorer.lives import NO_WRITER, VersionHistory
 from quorumquake.reports.node_logs import NodeLogs
-from quorumquake.reports.operations import label_of, title_of
+from quorumquake.reports.operations import title_of
 
 BLOCK_OPS: Final = 512
 EXACT: Final = 1 << 53  # larger integers lose digits in a browser

@@ -112,7 +112,7 @@ _IN_DOCKER = "--cluster docker --seed 1"
 
 TRIALS = {
     "contract": Contract(),
-    "readme": Run("quorumquake run bank --cluster docker"),
+    "readme": Run("quorumquake run bank --cluster docker --deep --time-limit 3m"),
     "stale-lease": Run(  # five attempts, because one can meet a lock, or crash the store instead
         f"quorumquake run register {_IN_DOCKER} --nemesis stale-lease --workload-opt read_share=90 --fail-fast "
         "--time-limit 220",

@@ -17,13 +17,15 @@ import (
 
 // A fault does only what a network, a crash or a legal setting can do. Otherwise we would blame TiKV for our own bug.
 const (
-	disturbedShare = 0.3  // of the transactions; the others keep the cluster busy
-	briefShare     = 0.5  // of the disturbed ones: their locks expire almost at once
-	abandonedShare = 0.08 // of the disturbed ones
-	delayedShare   = 0.2  // of their requests that write; reads get a third of each share
-	lostShare      = 0.05
-	lateShare      = 0.05
-	stayingShare   = 0.5 // of all reads from a leader, while a former leader still answers
+	disturbedShare = 0.4  // of the transactions; the others keep the cluster busy
+	briefShare     = 0.75 // of the disturbed ones: their locks expire almost at once, so others need not wait for them
+	abandonedShare = 0.06 // of the disturbed ones
+	aimedShare     = 0.6  // of their requests of one kind get a fault
+	strayShare     = 0.06 // of their other requests
+	mostFaults     = 3    // of one transaction, so that its retries get through
+	delayedShare   = 0.6  // of the faults
+	lostShare      = 0.2  // the rest are late
+	stayingShare   = 0.5  // of all reads from a leader, while a former leader still answers
 
 	longestDelay = 600 * time.Millisecond
 	latest       = 1500 * time.Millisecond // a late request is sent after this time at most
@@ -205,9 +207,9 @@ func copyOf(req *tikvrpc.Request) *tikvrpc.Request {
 	return &twin
 }
 
-// drawWait returns a time from 10 ms to `longest`. Short ones are likelier.
+// drawWait returns a time from 30 ms to `longest`. Short ones are likelier.
 func drawWait(longest time.Duration) time.Duration {
-	const shortest = 10 * time.Millisecond
+	const shortest = 30 * time.Millisecond
 	return time.Duration(float64(shortest) * math.Pow(float64(longest/shortest), faults.draw()))
 }
 

@@ -72,12 +72,17 @@ type requestFault struct {
 	startTS        uint64
 }
 
+// aims are the kinds of requests at which the faults of a transaction can aim. Those that decide its outcome come often.
+var aims = []string{"prewrite", "prewrite", "prewrite", "commit", "commit", "commit", "lock", "status-check", "write"}
+
 // fate decides what happens to the requests of one transaction or snapshot, and remembers it.
 type fate struct {
 	mu          sync.Mutex
 	startTS     uint64
 	isDrawn     bool
 	isDisturbed bool
+	aim         string // the kind of request at which its faults aim
+	hits        int    // its faults so far
 	lifetimeMS  uint64 // of its locks; 0: client-go decides
 	writesLeft  int    // it is abandoned before its request with this number that is no read; 0: never
 	abandoned   bool
@@ -93,21 +98,32 @@ func (f *fate) next(about subject) (fault string, wait time.Duration) {
 	if !about.isRead && f.countDown() {
 		f.note("abandoned", about, 0)
 	}
-	x := faults.draw()
-	if about.isRead {
-		x *= 3
-	}
-	switch {
-	case f.isAbandoned():
+	if !f.isHit(about.name) {
 		return "", 0
+	}
+	switch x := faults.draw(); {
 	case x < delayedShare:
 		return "delayed", drawWait(longestDelay)
-	case x < delayedShare+lostShare:
+	case x < delayedShare+lostShare || about.isRead: // nothing shows a read that arrives late
 		return "lost", 0
-	case x < delayedShare+lostShare+lateShare && !about.isRead:
+	default:
 		return "late", drawWait(latest)
 	}
-	return "", 0
+}
+
+// isHit draws whether a request of a disturbed transaction gets a fault.
+func (f *fate) isHit(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	share := strayShare
+	if name == f.aim {
+		share = aimedShare
+	}
+	if f.abandoned || f.hits == mostFaults || faults.draw() >= share {
+		return false
+	}
+	f.hits++
+	return true
 }
 
 // draw decides at the first call whether the transaction is disturbed, and how.
@@ -116,6 +132,7 @@ func (f *fate) draw() bool {
 	defer f.mu.Unlock()
 	if !f.isDrawn {
 		f.isDrawn, f.isDisturbed = true, faults.draw() < disturbedShare
+		f.aim = aims[int(faults.draw()*float64(len(aims)))]
 		if f.isDisturbed && f.startTS != 0 && faults.draw() < abandonedShare {
 			f.writesLeft = 2 + int(faults.draw()*5)
 		}

@@ -1,0 +1,54 @@
+"""Says which stores have a region, and hands it over to a store that the caller has chosen before."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api.faults import Place
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
+from quorumquake.cluster.tikv.pd_operations import OPERATION_S
+
+
+class Handovers:
+    """Implements ``place_of`` and ``hand_over`` of ``cluster.api.faults.Aims``. Both raise PdError."""
+
+    def __init__(self, api: PdApi, name_at: Callable[[str], str]) -> None:
+        self._api, self._name_at = api, name_at
+
+    async def place_of(self, key: bytes) -> Place | None:
+        """Return where the region of a key is; None if one of its replicas is not well."""
+        stores = {each.id: each for each in await self._api.stores() if each.state == "Up"}
+        regions = await self._api.regions()
+        at = next((i for i, each in enumerate(regions) if each.contains(self._api.encode(key))), None)
+        if at is None or not regions[at].healthy or not stores.keys() >= set(regions[at].stores):
+            return None
+        region, names = regions[at], {number: self._name_at(each.address) for number, each in stores.items()}
+        followers = [each for each in region.stores if each != region.leader]
+        zones = {stores[each].zone for each in followers}
+        return Place(
+            region.id,
+            names[region.leader],
+            [names[each] for each in followers],
+            [names[each.id] for each in stores.values() if each.id not in region.stores and each.zone in zones],
+            names.get(regions[at - 1 if at else min(1, len(regions) - 1)].leader, ""),
+            {names[each.id]: each.address for each in stores.values()},
+        )
+
+    async def hand_over(self, key: bytes, store: str) -> Evidence:
+        """Let a store lead the region of a key. If it has no replica, it first replaces a follower of its zone."""
+        stores = {each.id: each for each in await self._api.stores()}
+        region = await self._api.region_of(key)
+        heir = next((each for each in stores.values() if self._name_at(each.address) == store), None)
+        if region is None or heir is None:
+            raise PdError(f"PD does not know the region, or {store}")
+        if is_new := heir.id not in region.stores:
+            of_zone = [each for each in region.stores if stores[each].zone == heir.zone] or region.stores
+            leaving = min(of_zone, key=lambda each: each == region.leader)
+            await self._api.transfer_region(region.id, heir.id, [each for each in region.stores if each != leaving])
+        else:
+            await self._api.transfer_leader(region.id, heir.id)
+        after = await until(lambda: self._api.region_of(key), lambda found: found.leader == heir.id, OPERATION_S)
+        if not (moved := after is not None and after.leader == heir.id):
+            await self._api.withdraw(region.id)
+        return Evidence(moved, {"region": region.id, "new_leader": store, "new_replica": is_new})

@@ -1,0 +1,82 @@
+"""What a history says of the faults of single requests: their counts, and sentences for the operations of a proof.
+
+An operation has those of its requests in ``ext``. A fault that came after its completion, such as that of a secondary
+commit, is in the evidence of the nemesis, together with the start_ts of the transaction.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, Protocol
+
+import msgspec
+
+from quorumquake.harness.core.op import READ, READBACK, REQUEST_FAULTS, STALE_READ, Op, transactions_in
+
+KIND: Final = "requests"
+Note = tuple[str, str, str, int]  # the fault, the request, the key and the milliseconds
+
+_SENTENCES: Final = {
+    "delayed": "its {request} arrived {ms:,} ms late",
+    "lost": "the answer to its {request} was lost",
+    "late": "its {request} timed out, and arrived {ms:,} ms later",
+    "abandoned": "its client died before its {request}",
+    "brief-lock": "its {request} gave the lock a lifetime of {ms:,} ms",
+    "former-leader": "a former leader answered its {request}",
+}
+_REQUESTS: Final = {"status-check": "check of the lock", "resolution": "resolution of the lock"}
+_ACCOUNT: Final = re.compile(r"(\d{8})(?:/\d+/)?")  # with the suffix of an epoch
+_REGION: Final = re.compile(r"^\d/")
+
+
+class _Fault(Protocol):
+    kind: str
+    measured: dict[str, Any]
+
+
+def count_request_faults(faults: Iterable[_Fault]) -> dict[str, dict[str, int]]:
+    """Return for each kind of request how often it had each fault."""
+    total: Counter[str] = Counter()
+    for fault in faults:
+        if fault.kind == KIND:
+            total.update(_read(fault.measured.get("counts"), dict[str, int]) or {})
+    found: dict[str, dict[str, int]] = {}
+    for name, count in total.most_common():
+        fault, _, request = name.partition(" ")
+        found.setdefault(request, {})[fault] = count
+    return found
+
+
+def afterwards_in(faults: Iterable[_Fault]) -> dict[int, list[Note]]:
+    """Return the faults that came after the completion of their operation, by the start_ts of its transaction."""
+    found: dict[int, list[Note]] = {}
+    for fault in faults:
+        rows = fault.measured.get("afterwards") if fault.kind == KIND else None
+        for start_ts, *note in _read(rows, list[tuple[int, str, str, str, int]]) or ():
+            found.setdefault(start_ts, []).append(tuple(note))
+    return found
+
+
+def request_words(completion: Op, afterwards: Mapping[int, Sequence[Note]]) -> list[str]:
+    """Say what was done to the requests of an operation."""
+    notes: list[Note] = _read((completion.ext or {}).get(REQUEST_FAULTS), list[Note]) or []
+    if afterwards:  # a read may use the start_ts of another transaction, but sends nothing after its completion
+        writers = [each for each in transactions_in(completion) if completion.f not in (READ, STALE_READ, READBACK)]
+        notes += [note for each in writers for note in afterwards.get(_read(each.get("start_ts"), int), ())]
+    return list(dict.fromkeys(_sentence(*note) for note in notes if note[0] in _SENTENCES))
+
+
+def _sentence(fault: str, request: str, key: str, ms: int) -> str:
+    account = _ACCOUNT.fullmatch(key)
+    name = f" of account {int(account[1])}" if account else key and f" of key {_REGION.sub('', key)}"
+    return _SENTENCES[fault].format(request=_REQUESTS.get(request, request) + name, ms=ms)
+
+
+def _read(value: Any, kind: Any) -> Any:
+    """Return a value of a history if it has this type, else None."""
+    try:
+        return msgspec.convert(value, kind)
+    except msgspec.ValidationError:
+        return None

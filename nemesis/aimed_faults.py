@@ -1,0 +1,226 @@
+"""Faults that aim at the moment in which a region changes: its leader, its replicas or its range.
+
+Such a moment lasts milliseconds, so watching for it is too slow. Each fault is set first, and then orders the change.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from abc import abstractmethod
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, ClassVar, Final, NamedTuple, cast
+
+from quorumquake.cluster.api import AIM_AT_CHANGES, DISTURB_REQUESTS, QUEUED_DELAY, Evidence
+from quorumquake.cluster.api.faults import Aims, Place
+from quorumquake.cluster.api.requests import REQUEST_KINDS
+from quorumquake.cluster.facilities import ClientRequests
+from quorumquake.harness.config.option_types import choice
+from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.effects import Late
+from quorumquake.nemesis.fault import InstantFault, Parameter
+from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
+from quorumquake.nemesis.targets import Plan, complete_key
+
+CHANGES: Final = ("transfer", "snapshot", "split", "merge")  # snapshot: a new replica leads as soon as it has the data
+EVERY_NS: Final = 15 * SECOND  # for each kind
+CATCH_S: Final = 0.7  # for a request of a region to be held; then the fault tries the next region
+REGIONS_TRIED: Final = 3
+CHANGE_S: Final = 5.0  # then the fault ends, and a later change does not count
+POLL_S: Final = 0.01
+
+
+class Trap(NamedTuple):
+    """What is in force while a region changes.
+
+    Attributes:
+        late: the delayed links.
+        caught: the kinds of requests to the region that are held. The change is ordered only when one of them waits.
+        shielded: the store at which all other requests wait from then on; empty: none.
+        before_s: from then to the order.
+        release_s: from the order to the release of ``caught``; None: they wait until PD reports the change.
+        after_s: from then until the fault may end.
+    """
+
+    late: Sequence[Late] = ()
+    caught: Sequence[str] = ()
+    shielded: str = ""
+    before_s: float = 0
+    release_s: float | None = None
+    after_s: float = 0
+
+
+class _Aimed(InstantFault):
+    """Sets a trap, orders a change, and lifts the trap. It is verified if PD reports the change in between."""
+
+    wording = ("fault at a change of a region", "faults at changes of regions")
+    needs = (AIM_AT_CHANGES, DISTURB_REQUESTS, QUEUED_DELAY)
+    needs_roles = (TIKV,)
+    in_all = False
+    needs_calm = True
+    real_ms = 4_000
+    parameters = (Parameter("change", choice(*CHANGES), default=CHANGES[0]),)
+    changes: ClassVar[Sequence[str]]  # one of them is drawn
+    first_ns: ClassVar[int]
+
+    def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
+        """They are due at regular times, and take the calm phases between the other faults."""
+        return [(start, 0) for start in range(min(self.first_ns, limit_ns // 4), limit_ns, EVERY_NS)]
+
+    def why_impossible(self, topology: Topology) -> str:
+        """A leader needs another store to hand over to."""
+        return super().why_impossible(topology) or ("it needs two stores" if len(topology.stores) < 2 else "")
+
+    def draw(self, stream: Stream, topology: Topology) -> Plan:
+        """Draw the key and the change."""
+        return {"key": stream.below(max(1, topology.keys)), "change": stream.choice(self.changes)}
+
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
+        """Without a key, it concerns the first one."""
+        return self.with_parameters(given, topology, {"key": complete_key(given, topology)})
+
+    def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
+        """PD may take long to give a change up."""
+        return CHANGE_S
+
+    @abstractmethod
+    def trap(self, place: Place, heir: str, topology: Topology) -> Trap:
+        """Return the trap for a change after which ``heir`` leads the keys."""
+
+    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
+        """Try the region of the drawn key, and then others, until the trap has caught a request."""
+        requests, tried = situation.requests, set[int]()
+        if requests is None:
+            raise NotApplicable("the clients do not run in processes of their own")
+        keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
+        for key in keys[:: max(1, len(keys) // 8)]:
+            place = await cast("Aims", situation.faults).place_of(key)
+            if place is None or not place.followers or place.region in tried or len(tried) == REGIONS_TRIED:
+                continue
+            tried.add(place.region)
+            heir = _heir(place, plan)
+            try:
+                evidence = await self._spring(
+                    self.trap(place, heir, situation.topology),
+                    place,
+                    situation,
+                    requests,
+                    lambda key=key, heir=heir: _order(plan, key, heir, situation),
+                )
+            finally:
+                await requests.hold(())
+            if evidence is not None:
+                return list(dict.fromkeys([place.leader, heir])), evidence
+        raise NotApplicable("no region had all its replicas and a request to hold")
+
+    async def _spring(
+        self,
+        trap: Trap,
+        place: Place,
+        situation: Situation,
+        requests: ClientRequests,
+        order: Callable[[], Awaitable[Evidence]],
+    ) -> Evidence | None:
+        """Order the change inside the trap; return None if the trap has caught nothing."""
+        clock = asyncio.get_running_loop()
+        caught = [f"{kind} in {place.region}" for kind in trap.caught]
+        others = [kind for kind in REQUEST_KINDS if trap.shielded and kind not in trap.caught]
+        shield = [f"{kind} at {place.addresses[trap.shielded]}" for kind in others]
+        async with asyncio.TaskGroup() as tasks, situation.under(trap.late) as late:
+            began = clock.time()
+            if caught and not await _catch(requests, caught):
+                return None
+            await requests.hold([*caught, *shield])
+            await asyncio.sleep(trap.before_s)
+            change = tasks.create_task(_timed(order(), began))
+            await asyncio.wait([change], timeout=trap.release_s or CHANGE_S)
+            is_inside = change.done()
+            held = await requests.hold(shield)
+            await asyncio.sleep(trap.after_s)
+            await requests.hold(())
+            if trap.release_s:  # the delay stays until PD has heard of the change
+                is_inside = bool((await asyncio.wait([change], timeout=CHANGE_S))[0])
+            ended_ms = round(1000 * (clock.time() - began))
+        evidence = change.result()
+        measured = {**evidence.measured, **late.measured, "held_requests": held, "lasted_ms": ended_ms}
+        return Evidence(evidence.verified and is_inside, measured)
+
+
+def _heir(place: Place, plan: Plan) -> str:
+    """Return the store that will lead the keys after the change. Without a spare store, a follower takes over."""
+    if plan["change"] in {"split", "merge"}:
+        return (place.neighbour if plan["change"] == "merge" else "") or place.leader
+    stores = (place.spare if plan["change"] == "snapshot" else []) or place.followers
+    return stores[plan["id"] % len(stores)]
+
+
+def _order(plan: Plan, key: bytes, heir: str, situation: Situation) -> Awaitable[Evidence]:
+    if plan["change"] == "split":
+        return situation.faults.split_region(b"%s~%d" % (key, plan["id"]))  # where no split has been
+    if plan["change"] == "merge":
+        return situation.faults.merge_region(key)
+    return cast("Aims", situation.faults).hand_over(key, heir)
+
+
+async def _timed(change: Awaitable[Evidence], began: float) -> Evidence:
+    """Add when PD reported the change, counted from the start of the trap."""
+    try:
+        evidence = await change
+    except Exception as error:  # noqa: BLE001 (PD refuses, for instance because the region is moving already)
+        return Evidence(verified=False, measured={"error": str(error)})
+    took_ms = round(1000 * (asyncio.get_running_loop().time() - began))
+    return Evidence(evidence.verified, {**evidence.measured, "changed_at_ms": took_ms})
+
+
+async def _catch(requests: ClientRequests, held: Sequence[str]) -> bool:
+    """Hold these requests; return whether one of them soon waits."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(CATCH_S):
+            while not await requests.hold(held):  # noqa: ASYNC110
+                await asyncio.sleep(POLL_S)
+            return True
+    return False
+
+
+class DeafLeader(_Aimed):
+    """The leader hears the other stores late, so it learns late that it leads no more. Clients reach it at once."""
+
+    kind = "deaf-leader"
+    changes = (*["transfer"] * 6, "split", "merge")
+    first_ns = 2 * SECOND
+    LATE_MS: ClassVar = 800  # well below the time until an election, also with the settings of --deep
+
+    def trap(self, place: Place, heir: str, topology: Topology) -> Trap:  # noqa: ARG002
+        """TCP needs one round trip to adapt to the delay."""
+        others = tuple(store for store in topology.stores if store != place.leader)
+        return Trap(
+            [Late(others, place.leader, self.LATE_MS)], before_s=self.LATE_MS / 1000, after_s=self.LATE_MS / 1000
+        )
+
+
+class LateHeir(_Aimed):
+    """The next leader hears PD late, and the first requests that it gets are writes from before the change."""
+
+    kind = "late-heir"
+    changes = (*["transfer"] * 6, "split", "merge")
+    first_ns = 7 * SECOND
+    LATE_MS: ClassVar = 1_500
+
+    def trap(self, place: Place, heir: str, topology: Topology) -> Trap:  # noqa: ARG002
+        """The report of the change is late too, so the writes do not wait for it."""
+        late = [Late(topology.pds, heir, self.LATE_MS)]
+        return Trap(late, ("prewrite", "write"), heir, before_s=0.2, release_s=0.4, after_s=0.4)
+
+
+class OpenLocks(_Aimed):
+    """The locks of a region stay open during the change, because all requests that would remove them wait."""
+
+    kind = "open-locks"
+    needs = (AIM_AT_CHANGES, DISTURB_REQUESTS)
+    changes = (*["snapshot"] * 6, "split", "merge")
+    first_ns = 12 * SECOND
+
+    def trap(self, place: Place, heir: str, topology: Topology) -> Trap:  # noqa: ARG002
+        """It needs no delay."""
+        return Trap(caught=("commit", "rollback", "resolution"))

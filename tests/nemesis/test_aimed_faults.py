@@ -1,0 +1,100 @@
+"""Faults at the moment of a change: the order of their steps, their evidence, and when they may begin."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+import pytest
+
+from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api.faults import Place
+from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis import aimed_faults
+from quorumquake.nemesis.registry import FAULTS
+from quorumquake.nemesis.schedule import PlannedFault
+from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
+from tests.nemesis.test_schedule_generator import play
+
+STORES = ("kv1", "kv2", "kv3", "kv4")
+
+
+class Stage:
+    """A region 7 that kv1 leads, and clients. It notes what is in force when a change is ordered."""
+
+    def __init__(self, waiting=1, ends_when_lifted=False):
+        self.waiting, self.ends_when_lifted = waiting, ends_when_lifted
+        self.held, self.late, self.orders = [], [], []
+
+    async def place_of(self, _key):
+        return Place(7, "kv1", ["kv2", "kv3"], ["kv4"], "kv3", {name: f"{name}:1" for name in STORES})
+
+    async def hold(self, held):
+        self.held = list(held)
+        return self.waiting
+
+    @contextlib.asynccontextmanager
+    async def under(self, effects):
+        self.late = [(each.sources, each.node) for each in effects]
+        yield Evidence(verified=True)
+        self.late = []
+
+    async def hand_over(self, _key, store):
+        self.orders.append((store, self.late, set(self.held)))
+        while self.ends_when_lifted and (self.held or self.late):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        return Evidence(verified=True)
+
+    async def merge_region(self, key):
+        return await self.hand_over(key, "merge")
+
+    def perform(self, kind, change):
+        situation = Situation(self, Topology(("pd1",), STORES, keys=1), [b"k"], requests=self, under=self.under)
+        return asyncio.run(FAULTS[kind].perform({"id": 2, "key": 0, "change": change}, situation))
+
+
+@pytest.fixture(autouse=True)
+def hurried(monkeypatch):
+    monkeypatch.setattr(aimed_faults.DeafLeader, "LATE_MS", 1)
+    monkeypatch.setattr(aimed_faults, "CATCH_S", 0.05)
+
+
+@pytest.mark.parametrize(
+    ("kind", "change", "ordered", "late", "held", "free"),
+    [
+        ("deaf-leader", "transfer", "kv2", [(("kv2", "kv3", "kv4"), "kv1")], set(), "read at kv1:1"),
+        ("late-heir", "transfer", "kv2", [(("pd1",), "kv2")], {"prewrite in 7", "read at kv2:1"}, "prewrite at kv2:1"),
+        ("late-heir", "merge", "merge", [(("pd1",), "kv3")], {"prewrite in 7", "lock at kv3:1"}, "read at kv1:1"),
+        ("open-locks", "snapshot", "kv4", [], {"commit in 7", "rollback in 7", "resolution in 7"}, "read in 7"),
+    ],
+)
+def test_the_fault_is_in_force_when_the_change_is_ordered(kind, change, ordered, late, held, free):  # noqa: PLR0917
+    stage = Stage()
+    _, evidence = stage.perform(kind, change)
+    ((store, late_then, held_then),) = stage.orders
+    assert (store, late_then) == (ordered, late)
+    assert held <= held_then
+    assert free not in held_then
+    assert (stage.held, stage.late) == ([], [])
+    assert evidence.verified
+    assert evidence.measured["changed_at_ms"] <= evidence.measured["lasted_ms"]
+
+
+def test_a_change_after_the_end_of_the_fault_does_not_verify_it(monkeypatch):
+    monkeypatch.setattr(aimed_faults, "CHANGE_S", 0.05)
+    assert not Stage(ends_when_lifted=True).perform("open-locks", "snapshot")[1].verified
+
+
+def test_no_change_is_ordered_while_no_request_waits():
+    stage = Stage(waiting=0)
+    with pytest.raises(NotApplicable):
+        stage.perform("late-heir", "transfer")
+    assert (stage.orders, stage.held, stage.late) == ([], [], [])
+
+
+@pytest.mark.parametrize(("pause_s", "started"), [(5, [6]), (30, [])])
+def test_it_waits_for_the_end_of_a_disruptive_fault_but_not_for_ever(pause_s, started):
+    pause = PlannedFault(1, "pause", SECOND, pause_s * SECOND, {"on": "one", "nodes": ["kv1"]})
+    aimed = PlannedFault(2, "open-locks", 2 * SECOND, 0, {"key": 0, "change": "split"})
+    done = play([pause, aimed], lambda _time, _f: False, real=True)
+    assert [at for at, f in done if f == "open-locks"] == started
