@@ -14,6 +14,7 @@ from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.meter import StoreMeter
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, until
 from quorumquake.harness.core.errors import EnvironmentFailure
+from quorumquake.harness.history.server_exits import FAILPOINT_PANIC_LINE
 
 READY_S: Final = 120.0
 SPLIT_S: Final = 60.0
@@ -152,7 +153,7 @@ class TikvProfile(ServerProfile):
         r"\[FATAL\].*\[backtrace="
         r'|"level":"FATAL".*"backtrace":'
         r'|\[FATAL\] \[[^]]*\] \["?panic"?\]'
-        f"|{ServerProfile.panic.pattern}"
+        f"|{FAILPOINT_PANIC_LINE.pattern}|{ServerProfile.panic.pattern}"
     )
 
     def __init__(self, api: PdApi, meter: StoreMeter | None = None) -> None:

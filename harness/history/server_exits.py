@@ -55,7 +55,8 @@ _ROUTINE: Final = re.compile(r'(?:\[|"level":")(?:DEBUG|INFO|WARN)', re.IGNORECA
 _TRACE: Final = re.compile(r' \[(?:backtrace|stack)=|,"(?:backtrace|stack)":')
 
 FAILPOINT_MARK: Final = "set by quorumquake"
-_AT_FAILPOINT: Final = re.compile(rf'"panic at the failpoint ([\w-]+) of (\S+), {FAILPOINT_MARK}"')
+# After a panic TiKV has two loggers, which may tear each other's lines. Only the message is written in one piece.
+FAILPOINT_PANIC_LINE: Final = re.compile(rf"panic at the failpoint ([\w-]+) of (\S+), {FAILPOINT_MARK}")
 
 
 def failpoint_message(action: str, point: str, node: str) -> str:
@@ -120,7 +121,7 @@ class ServerExit(msgspec.Struct):
     @property
     def failpoint(self) -> str:
         """The point at which the harness has made this server panic, by its first panic; empty if there is none."""
-        match = _AT_FAILPOINT.search(self.reason) if self.cause == "crash" else None
+        match = FAILPOINT_PANIC_LINE.search(self.reason) if self.cause == "crash" else None
         return match[1] if match and match[2] == self.node else ""
 
     @property

@@ -9,7 +9,7 @@ from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.history import History
-from tests.checkers.run.test_disk_exits import DEFECT, ended, panic
+from tests.checkers.run.test_disk_exits import DEFECT, ROUTINE, ended, panic
 
 OURS = panic("panic at the failpoint raft_after_save of kv1, set by quorumquake")
 
@@ -32,7 +32,9 @@ def judged(*exits, kind="failpoint-panic"):
         (ended(OURS, node="kv2"), False),
         (ended(OURS.replace("raft_after_save", "destroy_peer")), False),
         (ended(panic("failpoint raft_after_save panic")), False),  # the user has set it
-        (ended(OURS.replace("FATAL", "INFO"), code=139), False),
+        (ended(OURS.replace("panic at", "sleep at").replace("FATAL", "INFO"), code=139), False),
+        (ended(OURS.replace('["panic', '["[INFO] panic')), True),  # another thread has written into the line
+        (ended(*OURS.replace('["panic', f'["{ROUTINE}\npanic').splitlines()), True),
     ],
 )
 def test_only_a_panic_at_our_point_of_that_store_is_excused(exit_, valid):
