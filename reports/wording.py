@@ -8,7 +8,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from quorumquake.checkers.anomalies import ANOMALIES
-from quorumquake.checkers.client_library import CLIENT_CHECKERS, FALSE_FAILURE, NOT_READ_BACK
+from quorumquake.checkers.client_library import CLIENT_CHECKERS, FALSE_FAILURE, NOT_READ_BACK, REPEATED_WRITE
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.server_exits import SERVERS
@@ -101,7 +101,7 @@ def _verdict_words(results: Results) -> str:
         return f"Anomaly found{where}" + (f": {what}" if what else "")
     if _client_note(results) and not _reasons(results):
         verdict = f"Valid{where}, except for" if results.valid is True else f"Client anomaly{where}:"
-        return f"{verdict} {'failed commits that took effect' if FALSE_FAILURE in results.counts() else 'half commits'}"
+        return f"{verdict} {_client_error(results) or 'half commits'}"
     if results.valid is True and (known := known_labels(results.known)):
         return f"Valid{where}, apart from what is known: {known}"
     return f"Valid: no anomaly found{where}" if results.valid is True else f"Unknown: the run{where} proves nothing"
@@ -171,7 +171,7 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
         return f"{passed}{measured} {done}.{ignored}"
     reasons = _reasons(results)
     if client and not reasons:
-        doubt = "" if FALSE_FAILURE in results.counts() else ", but they cannot prove that TiKV kept its promises"
+        doubt = "" if _client_error(results) else ", but they cannot prove that TiKV kept its promises"
         return f"{client}. All other checks passed{doubt}. {done}."
     if client:
         reasons.insert(0, client)
@@ -191,6 +191,12 @@ def reading_words(results: Results) -> str:
         return ""
     what = f"{results.kind} history, {count(reading.operations, 'operation')}, {reading.format}"
     return ", ".join([what, *reading.assumed])
+
+
+def _client_error(results: Results) -> str:
+    """The anomaly of the client library in words, if it is one that leaves no doubt about TiKV; else empty."""
+    words = {FALSE_FAILURE: "failed commits that took effect", REPEATED_WRITE: "repeated writes"}
+    return next((text for name, text in words.items() if name in results.counts()), "")
 
 
 def _client_note(results: Results) -> str:
