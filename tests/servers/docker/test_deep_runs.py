@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from quorumquake.checkers.store.cold_keys import steps_of
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.op import COLLECT
 from quorumquake.harness.history.history import History
@@ -24,4 +25,5 @@ def test_a_deep_run_collects_garbage_and_names_what_the_stand_in_lacks(shell):
     assert "had no async commit, one-phase commit" in " ".join(done.stdout.split())
     run = shell.newest()
     assert any(op.f == COLLECT and op.value.get("in_force") for op in History.load(run.path).nemesis_ops())
+    assert any("versions" in op.value for op in steps_of(History.load(run.path)))  # the cold keys were read
     assert json.loads(run.spec.read_text())["description"]["configuration"]["kv"] == "small, deep"
