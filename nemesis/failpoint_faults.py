@@ -23,55 +23,28 @@ from quorumquake.nemesis.targets import Plan, find_available_targets
 
 # Requests pass these all the time.
 BUSY: Final = (
-    # Writes of transactions, which hold the latches of their keys.
-    "scheduler_async_snapshot_finish",
-    "txn_before_process_write",
-    "before-set-lock-in-memory",  # also holds the key's entry in the lock table, so readers of that key wait
-    "after_calculate_min_commit_ts",
-    "after_prewrite_one_key",
-    "raftkv_async_write",
-    "raftkv_async_write_finish",
+    # Writes, which hold the latches of their keys. At the third point, readers of the key wait too.
+    "scheduler_async_snapshot_finish", "txn_before_process_write", "before-set-lock-in-memory",
+    "after_calculate_min_commit_ts", "after_prewrite_one_key", "raftkv_async_write", "raftkv_async_write_finish",
     "scheduler_async_write_finish",
     # Reads.
-    "before-storage-check-memory-locks",
-    "cm_after_read_key_check",
-    "localreader_on_find_delegate",
-    "after_pass_lease_check",
-    "propose_readindex_from_follower",
-    "point_getter_get",
-    # Raft. All regions of the thread wait.
-    "after_propose",
-    "raft_before_save",
-    "raft_between_save",
-    "raft_after_save",
-    "raft_before_follower_send",
-    "on_handle_apply",
-    "before_nofity_apply_res",
-    "on_apply_res",
-    # The safe timestamp of stale reads.
-    "resolved_ts_after_handle_change_log",
-)
-# A store passes these only when a region changes.
+    "before-storage-check-memory-locks", "cm_after_read_key_check", "localreader_on_find_delegate",
+    "after_pass_lease_check", "propose_readindex_from_follower", "point_getter_get",
+    # Raft, and the safe timestamp of stale reads. All regions of the thread wait.
+    "after_propose", "raft_before_save", "raft_between_save", "raft_after_save", "raft_before_follower_send",
+    "on_handle_apply", "before_nofity_apply_res", "on_apply_res", "resolved_ts_after_handle_change_log",
+)  # fmt: skip
+# A store passes these only in a split, a merge, a snapshot, or a move of a replica or a leader.
 RARE: Final = (
-    "apply_before_split",
-    "on_split_invalidate_locks",
-    "apply_before_prepare_merge",
-    "apply_after_prepare_merge",
-    "on_apply_res_prepare_merge",
+    "apply_before_split", "on_split_invalidate_locks",
+    "apply_before_prepare_merge", "apply_after_prepare_merge", "on_apply_res_prepare_merge",
     "apply_before_commit_merge",
-    "snapshot_enter_do_build",
-    "raft_before_apply_snap",
-    "raft_after_apply_snap",
-    "region_apply_snap",
-    "region_apply_snap_before_write",
-    "apply_snapshot_finished",
-    "raft_before_applying_snap_finished",
-    "change_peer_after_update_region",
-    "destroy_peer",
-    "raft_store_after_destroy_peer",
+    "snapshot_enter_do_build", "raft_before_apply_snap", "raft_after_apply_snap", "region_apply_snap",
+    "region_apply_snap_before_write", "apply_snapshot_finished", "raft_before_applying_snap_finished",
+    "change_peer_after_update_region", "destroy_peer", "raft_store_after_destroy_peer",
     "invalidate_locks_before_transfer_leader",  # holds a read lock on the region's pessimistic locks
     "resolved_ts_after_scanner_get_snapshot",
-)
+)  # fmt: skip
 # Here ``return`` only postpones work.
 POSTPONING: Final = (
     "delay_update_max_ts",  # a new leader asks PD for a timestamp one second later

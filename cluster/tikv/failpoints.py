@@ -7,6 +7,7 @@ import contextlib
 import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final
 
 import httpx
@@ -17,6 +18,7 @@ from quorumquake.cluster.hosts.servers import Servers
 from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.access import PLAIN
 from quorumquake.cluster.tikv.layout import KV_STATUS_PORT
+from quorumquake.cluster.tikv.pd_api import until
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.faults import NO_EFFECT
 from quorumquake.harness.history.server_exits import FAILPOINT_MARK, failpoint_message
@@ -24,8 +26,7 @@ from quorumquake.harness.system.aio import all_of
 
 ANSWER_S: Final = 10.0  # one thread serves the status port, and also the metrics
 OPEN_S: Final = 5.0  # a store opens that port only after it has registered with PD
-RESTART_S: Final = 10.0  # for a store that has panicked to be started again
-_PAUSE_S: Final = 0.2
+RESTART_S: Final = 10.0  # for the watch of exits to start a store that has panicked
 _LISTED: Final = re.compile(r"^([^=\n]+)=(.*)$", re.MULTILINE)
 
 ReadLog = Callable[[str, int], Awaitable[bytes]]  # what a node has logged since a time, in ns since 1970
@@ -52,10 +53,8 @@ class StoreFailpoints:
 
     async def require(self, image: str) -> None:
         """Raise an EnvironmentFailure unless all stores were built with failpoints."""
-        deadline = time.monotonic() + OPEN_S
         for server in self._servers.of("tikv"):
-            while not await self._listens(server.name) and time.monotonic() < deadline:  # noqa: ASYNC110
-                await asyncio.sleep(_PAUSE_S)
+            await until(partial(self._listens, server.name), bool, OPEN_S)
             if await self._list(server.name) is None:
                 raise EnvironmentFailure(
                     f"{image} has no failpoints: for --nemesis failpoints, build TiKV with `make fail_release`, "
@@ -78,8 +77,8 @@ class StoreFailpoints:
         await all_of(self._remove(node, {actions_of(each, node) for each in points}.__contains__) for node in nodes)
         if key not in self._since:  # another process has set them
             return Evidence(verified=True)
-        if any(point.action == "panic" for point in points):
-            await asyncio.gather(*map(self._wait_for_restart, nodes))
+        if any(point.action == "panic" for point in points):  # the next fault expects a store that runs
+            await all_of(until(self._servers[node].state, lambda it: it.status != "dead", RESTART_S) for node in nodes)
         fired = {node: names for node in nodes if (names := await self._find_fired(node, points, self._since[key]))}
         self._since.pop(key, None)
         return Evidence(True, {"fired": fired} if fired else {NO_EFFECT: "no log shows that a failpoint fired"})
@@ -90,7 +89,9 @@ class StoreFailpoints:
         for server in self._servers.of("tikv"):
             with contextlib.suppress(EnvironmentFailure):
                 listed = await self._list(server.name) or {}
-                found += [f"{server.name} has the failpoint {name}" for name in listed if _is_ours(listed[name])]
+                found += [
+                    f"{server.name} has the failpoint {name}" for name in listed if FAILPOINT_MARK in listed[name]
+                ]
         return found
 
     async def clear(self) -> list[str]:
@@ -98,7 +99,7 @@ class StoreFailpoints:
         failures: list[str] = []
         for server in self._servers.of("tikv"):
             try:
-                await self._remove(server.name, _is_ours)
+                await self._remove(server.name, lambda actions: FAILPOINT_MARK in actions)
             except EnvironmentFailure as failure:
                 failures.append(str(failure))
         return failures
@@ -118,12 +119,6 @@ class StoreFailpoints:
         for name, actions in (await self._list(node) or {}).items():
             if matches(actions):
                 await self._request(node, "DELETE", name)
-
-    async def _wait_for_restart(self, node: str) -> None:
-        """Give the watch of exits time to start a dead store, because the next fault expects it to run."""
-        deadline = time.monotonic() + RESTART_S
-        while (await self._servers[node].state()).status == "dead" and time.monotonic() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(_PAUSE_S)
 
     async def _find_fired(self, node: str, points: Sequence[Failpoint], since_ns: int) -> list[str]:
         log = await self._read_log(node, since_ns)
@@ -154,7 +149,3 @@ class StoreFailpoints:
             return None if answer.status_code == httpx.codes.NOT_FOUND else answer.raise_for_status().text
         except httpx.HTTPError as error:
             raise EnvironmentFailure(f"cannot reach the failpoints of {node}: {type(error).__name__}") from None
-
-
-def _is_ours(actions: str) -> bool:
-    return FAILPOINT_MARK in actions

@@ -11,10 +11,8 @@ from typing import Any, Final
 
 from quorumquake.harness.core.rng import Streams
 
-Setting = bool | int | str
-
 # Stored runs draw their settings again from their seeds, so do not change the values of a key.
-CHOICES: Final[Mapping[str, tuple[Setting, ...]]] = {
+CHOICES: Final[Mapping[str, tuple[bool | int | str, ...]]] = {
     "rocksdb.titan.enabled": (False, True),
     "rocksdb.defaultcf.titan.min-blob-size": ("256B", "1KB", "32KB"),
     "rocksdb.defaultcf.titan.min-gc-batch-size": ("64KB", "16MB"),
@@ -37,7 +35,7 @@ CHOICES: Final[Mapping[str, tuple[Setting, ...]]] = {
 }
 
 
-def draw_settings(seed: int, given: Mapping[str, Any]) -> dict[str, Setting]:
+def draw_settings(seed: int, given: Mapping[str, Any]) -> dict[str, Any]:
     """Draw a value for each key that the user's configuration, ``given``, does not set."""
     streams = Streams(seed).below("settings")
     return {key: streams(key).choice(values) for key, values in CHOICES.items() if not _has(given, key)}
