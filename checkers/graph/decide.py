@@ -80,8 +80,8 @@ def decide(
         return Decision(known, isolated, groups, _named(cells), [])
     cells |= {cell: False for cell in cells if _name(cell) in ruled_out}
     refuted = _search(Orders(case, chains, isolated, moments), cells, asked, deadline, report)
-    cells = {cell: valid for cell, valid in cells.items() if valid != "unknown" or _is_wanted(cell, asked)}
-    return Decision(known, isolated, groups, _named(cells), refuted)
+    wanted = [cell for cell, valid in cells.items() if valid != "unknown" or _is_wanted(cell, asked)]
+    return Decision(known, isolated, groups, _named({cell: cells[cell] for cell in wanted}), refuted)
 
 
 def certain_dependencies(case: Case, chains: Chains | None) -> tuple[Dependencies, Dependencies]:

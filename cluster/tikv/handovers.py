@@ -48,7 +48,11 @@ class Handovers:
             await self._api.transfer_region(region.id, heir.id, [each for each in region.stores if each != leaving])
         else:
             await self._api.transfer_leader(region.id, heir.id)
-        after = await until(lambda: self._api.region_of(key), lambda found: found.leader == heir.id, OPERATION_S)
-        if not (moved := after is not None and after.leader == heir.id):
+
+        async def has_moved() -> bool:
+            found = await self._api.region_of(key)
+            return found is not None and found.leader == heir.id
+
+        if not (moved := bool(await until(has_moved, bool, OPERATION_S))):
             await self._api.withdraw(region.id)
         return Evidence(moved, {"region": region.id, "new_leader": store, "new_replica": is_new})

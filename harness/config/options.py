@@ -412,6 +412,11 @@ class RunSpec:
         """Whether the cluster is an SQL database."""
         return self.cluster_choice.sql
 
+    @property
+    def may_add_faults(self) -> bool:
+        """Whether the run has more faults than ``all`` unless its options name some."""
+        return self.deep and self.cluster_choice.owned and not self.simulated and not self.target
+
     def command_line(self) -> str:
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
         words = ["quorumquake", "run", self.workload]

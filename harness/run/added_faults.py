@@ -15,7 +15,7 @@ ADDED: Final = ("requests", "aimed", "store-power-loss")
 
 def with_added_faults(spec: RunSpec) -> RunSpec:
     """Add those that cluster, client and machine allow. A short run may leave out the disruptive ones."""
-    if not spec.deep or spec.simulated or not spec.cluster_choice.owned or spec.target:
+    if not spec.may_add_faults:
         return spec
     cluster = make_cluster(dataclasses.replace(spec, nemesis=ADDED))
     possible = [name for name in ADDED if not why_unavailable(name, cluster.capabilities(), cluster.nodes)]

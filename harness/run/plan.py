@@ -230,10 +230,10 @@ def used_client(spec: RunSpec) -> str:
 
 def unused_modes(spec: RunSpec) -> str:
     """Name the ways to commit and to read that a run on TiKV never asked for, and the option; empty for other runs."""
-    if spec.deep or not spec.uses_library or spec.operations is not None:
+    if not spec.uses_library or spec.operations is not None or features_of(spec).settings.counts_modes:
         return ""
     modes = Modes.of(spec)
-    asked = dict.fromkeys((*modes.commit, *modes.read_from), 1)
+    asked: dict[str, int] = dict.fromkeys((*modes.commit, *modes.read_from), 1)
     if not (unused := modes_missed(asked, (*MIXED_COMMITS, *get_args(ReadFrom)))):
         return ""
     option = "--deep" if spec.cluster_choice.owned else "--commit mixed --read-from mixed"

@@ -27,11 +27,12 @@ const (
 	lostShare      = 0.2  // the rest are late
 	stayingShare   = 0.5  // of all reads from a leader, while a former leader still answers
 
-	longestDelay = 600 * time.Millisecond
-	latest       = 1500 * time.Millisecond // a late request is sent after this time at most
-	lateTimeout  = 3 * time.Second         // then it is given up, so it arrives within 5 s or never
-	stayTimeout  = 200 * time.Millisecond  // for a former leader to answer
-	fateLifetime = 30 * time.Second        // client-go works so long in the background for a transaction
+	longestDelay   = 600 * time.Millisecond
+	latest         = 1500 * time.Millisecond // a late request is sent after this time at most
+	lateTimeout    = 3 * time.Second         // then it is given up, so it arrives within 5 s or never
+	stayTimeout    = 200 * time.Millisecond  // for a former leader to answer
+	attemptTimeout = 2500 * time.Millisecond // then client-go tries another store; by itself it waits for 30 s
+	fateLifetime   = 30 * time.Second        // client-go works so long in the background for a transaction
 )
 
 var errNoAnswer = errors.New("the fault `requests` lost the request or its answer")
@@ -83,6 +84,9 @@ func (c *faultyClient) SendRequest(
 	about := subjectOf(req)
 	if about.name == "" {
 		return c.Client.SendRequest(ctx, store, req, timeout)
+	}
+	if faults.areOn() { // not always: the final reads may be long
+		timeout = min(timeout, attemptTimeout)
 	}
 	w := c.witnessOf(ctx, about)
 	fault, wait := w.fate.next(about)
