@@ -9,12 +9,14 @@ from __future__ import annotations
 import codecs
 import io
 import os
+import re
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, cast
 
 import numpy as np
 
+from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import READ
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE, Chunk, receive_chunk
@@ -25,10 +27,11 @@ from quorumquake.harness.history.importers.native_build import reader_program
 from quorumquake.harness.history.importers.native_edn import QUESTION, EdnAnswers
 from quorumquake.harness.history.importers.records import Plain, Unusual, is_plain_name
 from quorumquake.harness.history.importers.words import ABSENT
-from quorumquake.harness.history.interning import FIRST_INTEGER
+from quorumquake.harness.history.interning import FIRST_INTEGER, NIL
 from quorumquake.harness.history.source import Source
 
 _WORTHWHILE: Final = 4 << 20  # bytes; Python reads less before the program has started
+_DIGITS: Final = re.compile(rb'"\d+"')
 _BLOCK: Final = 1 << 20  # bytes of the history in a chunk
 
 
@@ -99,7 +102,8 @@ def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:
     if not isinstance(form, Plain) or form.is_literal:
         return True
     written, returned = set[int](), set[int]()  # the codes of texts
-    for header, columns in ((chunk.header, chunk.columns) for chunk in chunks):
+    for chunk in chunks:
+        header, columns = chunk.header, chunk.columns
         f, types, is_client = columns["f"], columns["type"], columns["process"] >= 0
         if not all(is_plain_name(header.f_names[code]) for code in np.flatnonzero(np.bincount(f[is_client])).tolist()):
             raise Unusual
@@ -110,9 +114,24 @@ def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:
             is_asked = np.repeat(types == INVOKE_CODE, 1 if "field.value" in columns else columns["rows"])
             written.update(values[is_text & is_asked].tolist())
             returned.update(values[is_text & ~is_asked].tolist())
-        ends = header.start + np.cumsum(columns["length"], dtype=np.int64)
-        for at in np.flatnonzero(is_read & (types != INVOKE_CODE) & (types != OK_CODE)).tolist():
-            span = source.read(int(ends[at]) - int(columns["length"][at]), int(ends[at]))
+        for span in _spans(source, chunk, is_read & (types != INVOKE_CODE) & (types != OK_CODE)):
             if ABSENT.search(span.decode("utf-8", "replace").lower()):
                 form.screen([form.op(span, 0)], {})
-    return returned <= written
+    return returned <= written and not (written and _has_digits_beside_numbers(chunks, source))
+
+
+def _has_digits_beside_numbers(chunks: Sequence[Chunk], source: Source) -> bool:
+    """Whether registers have numbers, and perhaps texts such as "5", which may be the same values."""
+    columns = [(chunk, chunk.columns["field.value"]) for chunk in chunks if "field.value" in chunk.columns]
+    if not any(((values >= FIRST_INTEGER) & (values != NIL)).any() for _, values in columns):
+        return False
+    texts = (span for chunk, values in columns for span in _spans(source, chunk, values < FIRST_INTEGER))
+    return any(map(_DIGITS.search, texts))
+
+
+def _spans(source: Source, chunk: Chunk, chosen: Mask) -> Iterator[bytes]:
+    """Yield the text of the chosen entries of a chunk."""
+    lengths = chunk.columns["length"]
+    ends = chunk.header.start + np.cumsum(lengths, dtype=np.int64)
+    for end, length in zip(ends[chosen].tolist(), lengths[chosen].tolist(), strict=True):
+        yield source.read(end - length, end)

@@ -16,7 +16,7 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Integers
 from quorumquake.harness.core.op import INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
-from quorumquake.harness.history.columns import INVOKE_CODE, NEMESIS_CODE
+from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE
 from quorumquake.harness.history.format import FIELDS, Block, ints, make_block
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import role_of
@@ -164,34 +164,37 @@ class Plain:
         self.add_assumptions(source, has_gaps=has_gaps, is_untimed=is_untimed)
 
     def _block(self, ops: Sequence[Op], records: Records, asked: dict[Any, Any]) -> Block:
-        for op in [op for op in ops if op.f is None or type(op.process) is str]:
-            self.foreign |= op.f is None or op.type != INFO
-            self.complete(op)
         try:
             block = make_block(ops, records.start, records.lengths)
         except (OverflowError, TypeError):
             raise Unusual from None
-        is_nemesis = np.flatnonzero(block.process < 0).tolist()
-        if (block.time < UNSET).any() or any(ops[at].process != NEMESIS for at in is_nemesis):
+        nemesis = [ops[at] for at in np.flatnonzero(block.process < 0).tolist()]
+        if (block.time < UNSET).any() or any(op.process != NEMESIS for op in nemesis):
             raise Unusual
-        self.screen([op for op in ops if op.process != NEMESIS] if is_nemesis else ops, asked)
+        for op in nemesis + [op for op in ops if op.f is None]:
+            self.foreign |= op.f is None or op.type != INFO
+            self.complete(op)
+        block.type[block.process < 0] = INFO_CODE
+        self.screen([op for op in ops if op.process != NEMESIS] if nemesis else ops, asked)
         return block
 
     def screen(self, ops: Sequence[Op], asked: dict[Any, Any]) -> None:
         """Raise ``Unusual`` unless these entries of clients are plain. ``asked`` has the last invocations."""
         if self.is_literal:
             return
-        names, notes = {op.f for op in ops}, {name for op in ops if op.ext for name in op.ext} - self._ignored
-        if not all(map(is_plain_name, names)) or not {*map(role_of, notes - _NOTES)} <= _HARMLESS | _CLOCKS:
+        noted, results = [op for op in ops if op.ext or op.error], list[Any]()
+        roles = set(map(role_of, {name for op in noted for name in op.ext or ()} - self._ignored - _NOTES))
+        if not all(map(is_plain_name, {op.f for op in ops})) or not roles <= _HARMLESS | _CLOCKS:
             raise Unusual
-        for op in ops if names & _ECHOED else ():
+        if any(op.f == READ and op.type != OK and words.says_absent(op.error) for op in noted if op.error):
+            raise Unusual
+        for op in ops:
             if op.type == INVOKE:
                 asked[op.process] = op.value
-            elif op.f in _ECHOED and op.value is not None and op.value != asked.get(op.process, op.value):
+            elif op.f in _ECHOED and op.value != asked.get(op.process, op.value) and op.value is not None:
                 raise Unusual
-        if any(op.f == READ and op.type != OK and words.says_absent(op.error) for op in ops if op.error):
-            raise Unusual
-        results = [op.value for op in ops if op.type == OK]
+            elif op.type == OK:
+                results.append(op.value)
         json = ENCODER.encode_lines(results)  # it shows much faster than a loop that no value ends with a text
         if (b'"]' in json or b'"\n' in json) and any(map(_has_odd_text, results)):
             raise Unusual

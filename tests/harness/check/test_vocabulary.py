@@ -249,6 +249,7 @@ WITH_INVOCATIONS = {
     "a learnt word": ([write("done", asked=None), read("done")], "written=completion", True),
     "another value": ([write(5, asked=0), read(5)], "written=completion", True),
     "a number as a text": ([write(1), read("1")], "values=numbers", True),
+    "a text as a number": ([write("1"), read(1)], "values=numbers", True),
     "a field has the written value": ([write(None, done={"wrote": 5}), read(5)], "output=wrote", True),
     "an acknowledgement": ([write("OK", asked=5), read(5)], "", True),
     **{f"a cas answers {no!r}": ([write(1), call("cas", no, asked=[2, 3]), read(1)], "", True) for no in (False, 0)},
