@@ -30,6 +30,7 @@ from quorumquake.harness.history.history import History
 READS: Final = ("get", "batch-get", "scan")
 FOUND: Final = "found"  # in ``ext`` of a compare-and-swap that did not swap: the value that it found
 UNCOUNTED: Final = 10  # the attempts that are assumed if the library never returned, as when its process was killed
+_MOST: Final = 1_000  # attempts, whatever a file says
 
 
 class RawRegisters:
@@ -69,7 +70,7 @@ class RepeatedWrites:
         evidence.add_all(REPEATED_WRITE, denied, explain)
         judged = once.judge(context)
         for each in judged.evidence.anomalies:
-            text = f"a write took effect twice. Otherwise, {each.explanation.partition(': ')[2]}"
+            text = f"only a write that client-go sent more than once explains this: {each.explanation.partition(': ')[2]}"
             evidence.add(REPEATED_WRITE, lambda *explained: explained, each.ops, text)
         twice = judged.details["keys_broken"]
         details = {"denied_swaps": len(denied), "keys_written_twice": twice}
@@ -147,7 +148,7 @@ def _by_key(call: Op, end: Op, *, with_repeats: bool) -> Iterator[tuple[str, Any
     counted = notes.get(ATTEMPTS) or [UNCOUNTED if end.type == INFO else 1] * len(call.value)
     for pair, attempts in zip(call.value, counted, strict=True):
         yield f, pair, end.type if attempts else FAIL
-        for _ in range(attempts - 1 if with_repeats else 0):
+        for _ in range(min(attempts, _MOST) - 1 if with_repeats else 0):
             yield f, pair, INFO
 
 

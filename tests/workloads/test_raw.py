@@ -1,21 +1,28 @@
 """The workload ``raw``: whom it blames, and where it may run. tests/real has it on TiKV."""
 
 import asyncio
+import gzip
+import re
 import time
+from pathlib import Path
 
+import msgspec
 import pytest
 
+from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.api.raw import RawAnswer
 from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.access_check import probe
 from quorumquake.cluster.tikv.layout import config_of
 from quorumquake.cluster.tikv.pd_api import PdApi, encode_key
 from quorumquake.harness.check.one_history import Check
-from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from quorumquake.harness.features.deep.padding import PaddedStore, Padding
 from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.stored import features_of
+from quorumquake.reports.wording import headline
 from tests.workloads.raw_model import Model, history_on
 
 AT_PD = {"cluster": "pd://127.0.0.1:1", "client": "client-go"}  # no test connects to it
@@ -96,6 +103,29 @@ def test_the_option_decides_on_the_library_and_never_on_tikv(option, expected):
     assert (blamed(repeated, client_anomalies=option), blamed(single, client_anomalies=option)) == (expected, OF_TIKV)
 
 
+def recorded(name):
+    """Return the beginning of a run on a real TiKV. In ``lease``, we had planted a lease that never expires."""
+    lines = gzip.decompress((Path(__file__).parent / "raw_histories" / f"{name}.jsonl.gz").read_bytes())
+    return msgspec.json.Decoder(Op).decode_lines(lines)
+
+
+@pytest.mark.parametrize(("name", "expected"), [("kill", {}), ("requests", OF_LIBRARY), ("lease", OF_TIKV)])
+def test_the_blame_in_a_run_on_a_real_tikv(name, expected):
+    assert blamed(History.from_ops(recorded(name))) == expected
+
+
+def test_without_the_attempts_tikv_would_be_blamed():
+    ops = [op.replace(ext=None) if op.type == OK else op for op in recorded("requests")]
+    assert blamed(History.from_ops(ops)) == OF_TIKV
+
+
+def test_the_headline_names_the_library():
+    spec = make_spec("raw", raw_cluster=True, **AT_PD)
+    results = Check(features_of(spec)).history(History.from_ops(recorded("requests")))
+    results.verdicts = [each for each in results.verdicts if each.checker != "coverage"]  # it has no final phase
+    assert re.match("Client anomaly.*repeated writes", headline(results))
+
+
 def test_an_anomaly_names_the_operations_of_the_raw_history():
     history = one_after_another(batch(1, 1), put(2), ("scan", [[1, 1], [0, 1]], OK, {}))
     (anomaly,) = verdicts_on(history)[TIKV].anomalies
@@ -156,6 +186,17 @@ def test_repeated_writes_do_not_keep_the_search_from_an_anomaly_at_the_end():
 def test_raw_keys_and_transactions_do_not_meet(workload, options, hint):
     with pytest.raises(UsageError, match=hint):
         plan_run(make_spec(workload, **options))
+
+
+@pytest.mark.parametrize(("version", "hint"), [("V2", "--keyspace NAME"), ("V1", "omit --keyspace")])
+def test_the_probe_makes_only_a_raw_call_and_knows_the_wrong_api_version(version, hint):
+    class Refuses:
+        async def raw(self, *_):
+            raise UnavailableBeforeCommit(f"Api version in request does not match, cmd: raw_get, storage: {version},")
+
+    asyncio.run(probe(Model(0, 0), ["pd"]))
+    with pytest.raises(EnvironmentFailure, match=hint):
+        asyncio.run(probe(Refuses(), ["pd"]))
 
 
 def test_a_deep_run_pads_the_values_and_collects_no_garbage():

@@ -231,11 +231,6 @@ class GoRawStore(GoStore):
         keys = (key or b"" for key in reply.values[::2])
         return RawAnswer(list(zip(keys, reply.values[1::2], strict=True)), reply.attempts)
 
-    async def resolve_locks(self, start: bytes, end: bytes) -> int:
-        """Do nothing: raw keys have no locks."""
-        del start, end
-        return 0
-
 
 def _error_of(reply: Reply) -> errors.StoreError:
     """Return the error in a reply, with what client-go itself said of a commit, and the deadline that ended it."""
