@@ -234,11 +234,16 @@ class NemesisClient:
             await admit(fault.kind, injection, self._hosts)
         active.targets = injection.targets
         self._write_to_journal(active, [*injection.effects, *injection.then])
-        evidence = await self._active.inject(active, injection.effects)
-        if injection.then:
-            evidence = merge_evidence(
-                [("first", evidence), ("then", await self._active.inject(active, injection.then))]
-            )
+        try:
+            evidence = await self._active.inject(active, injection.effects)
+            if injection.then:
+                then = await self._active.inject(active, injection.then)
+                evidence = merge_evidence([("first", evidence), ("then", then)])
+        except Exception:
+            # The history does not count a failed start, and its next attempt may wait for the clients to recover.
+            with contextlib.suppress(Exception):  # the effects then stay registered, for the stop or heal_all
+                await self._undo(active)
+            raise
         return injection.targets, evidence
 
     async def _stop(self, fault: Fault, fault_id: int) -> Performed:

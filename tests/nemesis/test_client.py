@@ -148,10 +148,10 @@ def test_each_attempt_has_its_own_journal_entry(docker_like, tmp_path, monkeypat
     async def main():
         with monkeypatch.context() as patch:
             patch.setattr(docker_like.faults, "kill", kill_and_fail)
-            assert (await nemesis.do("start-kill", id=1, on="one", nodes=["kv1"])).error
-        with monkeypatch.context() as patch:
             patch.setattr(docker_like.faults, "start", start_unseen)
-            assert not (await nemesis.do("start-kill", id=1, on="one", nodes=["kv1"])).error
+            assert (await nemesis.do("start-kill", id=1, on="one", nodes=["kv1"])).error
+        assert docker_like.abnormal() == []  # a start that fails is undone at once
+        assert not (await nemesis.do("start-kill", id=1, on="one", nodes=["kv1"])).error
         assert len(open_entries(path)) == 2
         await nemesis.do("stop-kill", id=1)
         assert len(open_entries(path)) == 1
