@@ -104,11 +104,20 @@ def metrics_read(results):
     return results.reach.counts.get("flushes") is None and (FAILED, "valid, but no metrics were read")
 
 
+def tikv_not_blamed(results):
+    others = {each.name for each in results.anomalies()} - {"repeated-write"}
+    return others and (FAILED, f"also {', '.join(sorted(others))}")
+
+
 def several_epochs(results):
     return results.details_of("epochs").get("epochs", 0) < 2 and (FAILED, "valid, but in one epoch")
 
 
 _IN_DOCKER = "--cluster docker --seed 1"
+_RAW = (
+    f"quorumquake run raw {_IN_DOCKER} --deep --nemesis partition,kill,schedule,requests --time-limit 50 "
+    "--client-anomalies ignore"
+)
 
 TRIALS = {
     "contract": Contract(),
@@ -144,6 +153,8 @@ TRIALS = {
         f"quorumquake run append {_IN_DOCKER} --deep --epoch-size 250 --nemesis partition,kill --time-limit 50",
         also=several_epochs,
     ),
+    "raw": Run(_RAW),
+    "raw-v2": Run(f"{_RAW} --api-version 2"),
     "pd-power-loss": Run(
         "quorumquake run register --cluster docker --nemesis power-loss --seed 95 --time-limit 30",
         ExitCode.ANOMALY,
@@ -156,6 +167,13 @@ TRIALS = {
         ExitCode.ANOMALY,
         "false-failure",
         needs=(pipelining,),
+        is_finding=True,
+    ),
+    "raw-repeats": Run(
+        "quorumquake run raw --cluster docker --nemesis requests --time-limit 30 --client-anomalies fail",
+        ExitCode.ANOMALY,
+        "repeated-write",
+        also=tikv_not_blamed,
         is_finding=True,
     ),
 }
