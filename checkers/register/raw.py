@@ -70,7 +70,8 @@ class RepeatedWrites:
         evidence.add_all(REPEATED_WRITE, denied, explain)
         judged = once.judge(context)
         for each in judged.evidence.anomalies:
-            text = f"only a write that client-go sent more than once explains this: {each.explanation.partition(': ')[2]}"
+            proof = each.explanation.partition(": ")[2]
+            text = f"only a write that client-go sent more than once explains this: {proof}"
             evidence.add(REPEATED_WRITE, lambda *explained: explained, each.ops, text)
         twice = judged.details["keys_broken"]
         details = {"denied_swaps": len(denied), "keys_written_twice": twice}
