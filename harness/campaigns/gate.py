@@ -221,7 +221,8 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
         name = ", ".join(filter(None, (workload, nemesis, releases, f"seed {seed}")))
         spec = spec_of(workload, {**options[workload], **own}, {})
         # Limits were chosen for the faults of ``all``, and the faults that --deep adds slow operations down.
-        yield name, with_added_faults(spec) if gate.nemesis is _UNNAMED and not gate.limits else spec
+        is_open = gate.nemesis is _UNNAMED and not gate.limits
+        yield name, with_added_faults(spec, options[workload].get("workload-opt", ())) if is_open else spec
 
 
 def _run_round(

@@ -23,7 +23,7 @@ _SENTENCES: Final = {
     "lost": "the answer to its {request} was lost",
     "late": "its {request} timed out, and arrived {ms:,} ms later",
     "abandoned": "its client died before its {request}",
-    "brief-lock": "its {request} gave the lock a lifetime of {ms:,} ms",
+    "brief-lock": "its locks had a lifetime of {ms:,} ms",
     "former-leader": "a former leader answered its {request}",
 }
 _REQUESTS: Final = {"status-check": "check of the lock", "resolution": "resolution of the lock"}

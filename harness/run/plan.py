@@ -291,7 +291,8 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
     if fields["client"] is None:
         chosen = choose_library() if not fields["target"] else LibraryChoice(RUN["client"].off)
         fields |= {"client": chosen.name, "client_reason": chosen.reason}
-    fields["workload_options"] = resolve_options(workload, fields["workload_options"])
+    given = fields["workload_options"]
+    fields["workload_options"] = resolve_options(workload, given)
     fields["accepted"] = read_known(Path(fields["known"])) if fields["known"] else ()
     # Elections of a real cluster take up to 20 s, so one minute may be too short for a verdict.
     fields["extends"] = cluster.owned and not cluster.simulated and not _FIXES_LENGTH & {*typed, *file}
@@ -302,4 +303,4 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
     nemesis = expand(names, made.capabilities(), made.nodes)
     unnamed = tuple(name for name in nemesis if name not in names) if cluster.owned and not cluster.simulated else ()
     spec = dataclasses.replace(spec, nemesis=nemesis, unnamed=unnamed)
-    return with_added_faults(spec) if is_unnamed else spec
+    return with_added_faults(spec, given) if is_unnamed else spec

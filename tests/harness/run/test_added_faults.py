@@ -24,6 +24,13 @@ class TestInDocker:
         assert all((name in plan.spec.nemesis) != bool(plan.selection.skipped.get(name)) for name in ADDED)
         assert "--nemesis" not in shlex.split(plan.spec.command_line())
 
+    def test_the_bank_is_wider_unless_the_options_name_faults_or_its_size(self):
+        sizes = [
+            make_spec("bank", own, **DEEP | other).workload_options["accounts"]
+            for own, other in (({}, {}), ({"total": 10}, {}), ({}, {"nemesis": "all"}))
+        ]
+        assert sizes == [40, 8, 8]
+
     @pytest.mark.parametrize("other", [{"nemesis": "all"}, {"nemesis": "kill"}, {"deep": False}])
     def test_named_faults_and_other_runs_stay(self, other):
         assert not set(ADDED) & set(make_spec("bank", **DEEP | other).nemesis)
