@@ -9,9 +9,10 @@ import asyncio
 import contextlib
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, ClassVar, Final, NamedTuple, cast
 
-from quorumquake.cluster.api import AIM_AT_CHANGES, DISTURB_REQUESTS, QUEUED_DELAY, Evidence
+from quorumquake.cluster.api import AIM_AT_CHANGES, DISTURB_REQUESTS, QUEUED_DELAY, Evidence, Faults
 from quorumquake.cluster.api.faults import Aims, Place
 from quorumquake.cluster.api.requests import REQUEST_KINDS
 from quorumquake.cluster.facilities import ClientRequests
@@ -37,7 +38,7 @@ class Trap(NamedTuple):
     Attributes:
         late: the delayed links.
         caught: the kinds of requests to the region that are held. The change is ordered only when one of them waits.
-        shielded: the store at which all other requests wait from then on; empty: none.
+        shielded: the store whose other requests wait from then on, also those for the regions that it leads.
         before_s: from then to the order.
         release_s: from the order to the release of ``caught``; None: they wait until PD reports the change.
         after_s: from then until the fault may end.
@@ -99,20 +100,21 @@ class _Aimed(InstantFault):
             if place is None or not place.followers or place.region in tried or len(tried) == REGIONS_TRIED:
                 continue
             tried.add(place.region)
-            heir = _heir(place, plan)
+            change = _possible(plan["change"], place)
+            heir = _heir(place, change, plan["id"])
+            trap, order = (
+                self.trap(place, heir, situation.topology),
+                partial(_order, change, key, heir, situation.faults, plan["id"]),
+            )
             try:
-                evidence = await self._spring(
-                    self.trap(place, heir, situation.topology),
-                    place,
-                    situation,
-                    requests,
-                    lambda key=key, heir=heir: _order(plan, key, heir, situation),
-                )
+                evidence = await self._spring(trap, place, situation, requests, order)
             finally:
                 await requests.hold(())
             if evidence is not None:
-                return list(dict.fromkeys([place.leader, heir])), evidence
-        raise NotApplicable("no region had all its replicas and a request to hold")
+                return list(dict.fromkeys([place.leader, heir])), Evidence(
+                    evidence.verified, {"change": change, **evidence.measured}
+                )
+        raise NotApplicable("no region had a leader, a follower and a request to hold")
 
     async def _spring(
         self,
@@ -126,7 +128,8 @@ class _Aimed(InstantFault):
         clock = asyncio.get_running_loop()
         caught = [f"{kind} in {place.region}" for kind in trap.caught]
         others = [kind for kind in REQUEST_KINDS if trap.shielded and kind not in trap.caught]
-        shield = [f"{kind} at {place.addresses[trap.shielded]}" for kind in others]
+        led = [f"in {region}" for region in place.led.get(trap.shielded, ()) if region != place.region]
+        shield = [f"{kind} {where}" for kind in others for where in (f"at {place.addresses[trap.shielded]}", *led)]
         async with asyncio.TaskGroup() as tasks, situation.under(trap.late) as late:
             began = clock.time()
             if caught and not await _catch(requests, caught):
@@ -147,20 +150,25 @@ class _Aimed(InstantFault):
         return Evidence(evidence.verified and is_inside, measured)
 
 
-def _heir(place: Place, plan: Plan) -> str:
-    """Return the store that will lead the keys after the change. Without a spare store, a follower takes over."""
-    if plan["change"] in {"split", "merge"}:
-        return (place.neighbour if plan["change"] == "merge" else "") or place.leader
-    stores = (place.spare if plan["change"] == "snapshot" else []) or place.followers
-    return stores[plan["id"] % len(stores)]
+def _possible(change: str, place: Place) -> str:
+    """Return the change, or a transfer if the region cannot have it at once."""
+    return (
+        "transfer"
+        if (change == "merge" and not place.neighbour) or (change == "snapshot" and not place.spare)
+        else change
+    )
 
 
-def _order(plan: Plan, key: bytes, heir: str, situation: Situation) -> Awaitable[Evidence]:
-    if plan["change"] == "split":
-        return situation.faults.split_region(b"%s~%d" % (key, plan["id"]))  # where no split has been
-    if plan["change"] == "merge":
-        return situation.faults.merge_region(key)
-    return cast("Aims", situation.faults).hand_over(key, heir)
+def _heir(place: Place, change: str, number: int) -> str:
+    """Return the store that will lead the keys after the change."""
+    stores = {"transfer": place.followers, "snapshot": place.spare, "split": [place.leader], "merge": [place.neighbour]}
+    return stores[change][number % len(stores[change])]
+
+
+def _order(change: str, key: bytes, heir: str, faults: Faults, number: int) -> Awaitable[Evidence]:
+    if change == "split":
+        return faults.split_region(b"%s~%d" % (key, number))  # where no split has been
+    return faults.merge_region(key) if change == "merge" else cast("Aims", faults).hand_over(key, heir)
 
 
 async def _timed(change: Awaitable[Evidence], began: float) -> Evidence:

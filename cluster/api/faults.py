@@ -204,8 +204,10 @@ class Place(msgspec.Struct, frozen=True):
 
     Attributes:
         spare: stores that could replace one of its followers.
-        neighbour: the leader of the region into which ``merge_region`` would merge it; empty if there is none.
+        neighbour: the leader of the region into which ``merge_region`` would merge it; empty if there is none, or if
+            PD would first have to move replicas.
         addresses: ``HOST:PORT`` of each store.
+        led: the ids of the regions that each store leads.
     """
 
     region: int
@@ -214,13 +216,14 @@ class Place(msgspec.Struct, frozen=True):
     spare: list[str]
     neighbour: str
     addresses: dict[str, str]
+    led: dict[str, list[int]]
 
 
 class Aims(Protocol):
     """The ability to set a fault for a change of a region, and then to order it. ``Faults`` does not require it."""
 
     async def place_of(self, key: bytes) -> Place | None:
-        """Return where the region of ``key`` is; None if one of its replicas is not well."""
+        """Return where the region of ``key`` is; None if it has no leader."""
         ...
 
     async def hand_over(self, key: bytes, store: str) -> Evidence:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.faults import Place
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
-from quorumquake.cluster.tikv.pd_operations import OPERATION_S
+
+HAND_OVER_S: Final = 5.0
 
 
 class Handovers:
@@ -17,22 +19,25 @@ class Handovers:
         self._api, self._name_at = api, name_at
 
     async def place_of(self, key: bytes) -> Place | None:
-        """Return where the region of a key is; None if one of its replicas is not well."""
+        """Return where the region of a key is; None if it has no leader."""
         stores = {each.id: each for each in await self._api.stores() if each.state == "Up"}
         regions = await self._api.regions()
         at = next((i for i, each in enumerate(regions) if each.contains(self._api.encode(key))), None)
-        if at is None or not regions[at].healthy or not stores.keys() >= set(regions[at].stores):
+        if at is None or regions[at].leader not in stores:
             return None
         region, names = regions[at], {number: self._name_at(each.address) for number, each in stores.items()}
-        followers = [each for each in region.stores if each != region.leader]
+        followers = [each for each in region.voters if each != region.leader and each in stores]
         zones = {stores[each].zone for each in followers}
+        neighbour = regions[at - 1 if at else min(1, len(regions) - 1)]
+        merges_at_once = neighbour is not region and set(neighbour.stores) == set(region.stores)
         return Place(
             region.id,
             names[region.leader],
             [names[each] for each in followers],
             [names[each.id] for each in stores.values() if each.id not in region.stores and each.zone in zones],
-            names.get(regions[at - 1 if at else min(1, len(regions) - 1)].leader, ""),
+            names.get(neighbour.leader, "") if merges_at_once else "",
             {names[each.id]: each.address for each in stores.values()},
+            {name: [each.id for each in regions if each.leader == number] for number, name in names.items()},
         )
 
     async def hand_over(self, key: bytes, store: str) -> Evidence:
@@ -53,6 +58,6 @@ class Handovers:
             found = await self._api.region_of(key)
             return found is not None and found.leader == heir.id
 
-        if not (moved := bool(await until(has_moved, bool, OPERATION_S))):
+        if not (moved := bool(await until(has_moved, bool, HAND_OVER_S))):
             await self._api.withdraw(region.id)
         return Evidence(moved, {"region": region.id, "new_leader": store, "new_replica": is_new})

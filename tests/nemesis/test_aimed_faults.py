@@ -27,7 +27,7 @@ class Stage:
         self.held, self.late, self.orders = [], [], []
 
     async def place_of(self, _key):
-        return Place(7, "kv1", ["kv2", "kv3"], ["kv4"], "kv3", {name: f"{name}:1" for name in STORES})
+        return Place(7, "kv1", ["kv2", "kv3"], ["kv4"], "kv3", {name: f"{name}:1" for name in STORES}, {"kv2": [8]})
 
     async def hold(self, held):
         self.held = list(held)
@@ -63,7 +63,14 @@ def hurried(monkeypatch):
     ("kind", "change", "ordered", "late", "held", "free"),
     [
         ("deaf-leader", "transfer", "kv2", [(("kv2", "kv3", "kv4"), "kv1")], set(), "read at kv1:1"),
-        ("late-heir", "transfer", "kv2", [(("pd1",), "kv2")], {"prewrite in 7", "read at kv2:1"}, "prewrite at kv2:1"),
+        (
+            "late-heir",
+            "transfer",
+            "kv2",
+            [(("pd1",), "kv2")],
+            {"prewrite in 7", "read at kv2:1", "read in 8"},
+            "prewrite at kv2:1",
+        ),
         ("late-heir", "merge", "merge", [(("pd1",), "kv3")], {"prewrite in 7", "lock at kv3:1"}, "read at kv1:1"),
         ("open-locks", "snapshot", "kv4", [], {"commit in 7", "rollback in 7", "resolution in 7"}, "read in 7"),
     ],
