@@ -44,7 +44,7 @@ from quorumquake.cluster.hosts.docker.objects import (
     remove_cluster,
 )
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster, own_identity, temporary_folder
-from quorumquake.cluster.hosts.host import Host
+from quorumquake.cluster.hosts.host import STOP_S, Host
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.process import require_memory
@@ -66,6 +66,7 @@ T = TypeVar("T")
 Origin = Literal["for a run", "to stay", "existing"]
 
 MEMORY_PER_NODE_MB: Final = 200
+QUICK_STOP_S: Final = 10
 _OTHER_IMAGES: Final = "choose others with --pd-image, --kv-image and --version"
 
 
@@ -104,6 +105,7 @@ class DockerCluster(TikvCluster):
         self.shares_machine = shares_machine
         self._remote = None if shares_machine else remote.RemoteAccess(engine, layout.name, layout.options.subnet)
         self._origin: Origin = origin
+        self._stop_s = QUICK_STOP_S if layout.options.stops_quickly and not next_release else STOP_S
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
         events = self._remote.find_events if self._remote else partial(find_events, engine, layout.name)
         trial = partial(try_commands if shares_machine else remote.try_commands, engine)
@@ -132,6 +134,7 @@ class DockerCluster(TikvCluster):
 
     def _host(self, node: NodeSpec, image: str) -> DockerHost:
         spec = HostSpec(node.name, node.role, node.address, node.port, image, self.layout.command(node), FOLDER)
+        spec = msgspec.structs.replace(spec, stop_s=self._stop_s)
         if self.layout.options.disks:
             spec = msgspec.structs.replace(spec, disk=folder_of(self._engine) / self.layout.name / node.name, data=DATA)
         return (remote.RemoteHost if self._remote else DockerHost)(self._engine, self.layout.name, spec)

@@ -175,6 +175,11 @@ class DockerOptions:
     disks: bool = docker_option(False, FLAG, "A disk for each node, as the faults of disks need it.", off=False)
 
     @property
+    def stops_quickly(self) -> bool:
+        """Whether a store ends within seconds after SIGTERM, unless it waits for a PD that is down."""
+        return self.deep
+
+    @property
     def kv_layers(self) -> tuple[str, ...]:
         """The names of the settings that lie over TiKV's configuration, the lowest first."""
         return (*(["deep"] if self.deep else []), *(["api-v2"] if self.api_v2 else []))

@@ -51,6 +51,7 @@ class HostSpec(msgspec.Struct, frozen=True):
             removes it together with the last container that uses it.
         disk: the folder of this machine with the node's own disk; None if it has none.
         data: the folder within ``volume`` that is on this disk.
+        stop_s: from SIGTERM to SIGKILL.
     """
 
     name: str
@@ -62,6 +63,7 @@ class HostSpec(msgspec.Struct, frozen=True):
     volume: str
     disk: Path | None = None
     data: str = ""
+    stop_s: int = STOP_S
 
 
 class DockerHost:
@@ -117,7 +119,7 @@ class DockerHost:
             case "start":
                 await call(api.start, self._server)
             case "stop":
-                await call(api.stop, self._server, timeout=STOP_S)
+                await call(api.stop, self._server, timeout=self._spec.stop_s)
             case "pause":
                 await call(api.pause, self._server)
             case "resume":

@@ -27,7 +27,7 @@ const (
 	lostShare      = 0.2  // the rest are late
 	stayingShare   = 0.5  // of all reads from a leader, while a former leader still answers
 
-	longestDelay   = 600 * time.Millisecond
+	longestDelay   = time.Second
 	latest         = 1500 * time.Millisecond // a late request is sent after this time at most
 	lateTimeout    = 3 * time.Second         // then it is given up, so it arrives within 5 s or never
 	stayTimeout    = 200 * time.Millisecond  // for a former leader to answer
@@ -211,9 +211,9 @@ func copyOf(req *tikvrpc.Request) *tikvrpc.Request {
 	return &twin
 }
 
-// drawWait returns a time from 30 ms to `longest`. Short ones are likelier.
+// drawWait returns a time from 80 ms to `longest`. Short ones are likelier.
 func drawWait(longest time.Duration) time.Duration {
-	const shortest = 30 * time.Millisecond
+	const shortest = 80 * time.Millisecond
 	return time.Duration(float64(shortest) * math.Pow(float64(longest/shortest), faults.draw()))
 }
 
