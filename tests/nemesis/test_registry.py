@@ -5,11 +5,14 @@ from __future__ import annotations
 import pytest
 
 from quorumquake.cluster.api import (
+    AIM_AT_CHANGES,
     ASPECTS,
     CUT_CONNECTIONS,
     CUT_OFF_CLIENTS,
+    DISTURB_REQUESTS,
     HURRY_COMMITS,
     KILL_CLIENT,
+    QUEUED_DELAY,
     Capability,
     Failpoints,
     Faults,
@@ -20,9 +23,10 @@ from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.nemesis.registry import FAULTS, NEMESES, beyond_assumptions, expand, select
 
-OF_CLIENTS = {KILL_CLIENT, CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS}
-METHODS = sorted({method for fault in FAULTS.values() for method in fault.needs} - OF_CLIENTS)
-EVERYTHING = dict.fromkeys([*METHODS, *ASPECTS, *OF_CLIENTS], Capability(available=True))
+OF_CLIENTS = {KILL_CLIENT, CUT_CONNECTIONS, CUT_OFF_CLIENTS, HURRY_COMMITS, DISTURB_REQUESTS}
+OF_AIMS = {AIM_AT_CHANGES, QUEUED_DELAY}
+METHODS = sorted({method for fault in FAULTS.values() for method in fault.needs} - OF_CLIENTS - OF_AIMS)
+EVERYTHING = dict.fromkeys([*METHODS, *ASPECTS, *OF_CLIENTS, *OF_AIMS], Capability(available=True))
 SIMULATED = SimCluster(Streams(1)).capabilities()
 
 

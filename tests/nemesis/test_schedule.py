@@ -190,7 +190,8 @@ small_topologies = st.builds(
 @settings(deadline=None)
 @given(seeds, kind_sets, small_topologies)
 def test_every_plan_has_a_target_in_the_smallest_cluster(seed, kinds, topology):
-    kinds = [kind for kind in kinds if kind != "zone-loss"]  # zones need three stores
+    several = {"zone-loss", "deaf-leader", "late-heir", "open-locks"}  # these need several stores
+    kinds = [kind for kind in kinds if kind not in several]
     schedule = draw_schedule(kinds, topology, Streams(seed), interval_ns=2 * SECOND, limit_ns=60 * SECOND)
     for fault in schedule.faults:
         if "on" in fault.plan:
