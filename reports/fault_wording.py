@@ -30,7 +30,7 @@ def in_force_words(anomaly: Anomaly) -> str:
     """Say when the anomaly happened and under which faults; empty if the history records no faults."""
     if anomaly.faults is None or anomaly.start_ns is None or anomaly.end_ns is None:
         return ""
-    faults = fault_names(anomaly.faults) or "none"
+    faults = fault_names(anomaly.faults) or ("requests" if anomaly.requests else "none")  # a round that was cut short
     when = f" ({period(anomaly.start_ns, anomaly.end_ns)})" if anomaly.end_ns else ""  # 0: the history has no times
     requests = [printable(each, 2 * _LIMIT) for each in anomaly.requests or ()]
     return " ".join([f"Faults in force at that time{when}: {faults}.", *requests])

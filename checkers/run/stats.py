@@ -19,6 +19,7 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, INFO_CODE, INVOKE_CODE, OK_CODE
 from quorumquake.harness.history.faults import InjectedFault, ThreadRecovery, faults_of
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.request_notes import REQUEST_ROUND
 
 NOTABLE_NS: Final = SECOND  # shorter outages are not reported
 _NEVER: Final = np.iinfo(np.int64).max
@@ -181,7 +182,8 @@ def measure_recovery(faults: Sequence[InjectedFault], history: HistoryLike, thre
 
     Process ``p`` belongs to the client thread ``p % threads``. If ``threads`` is 0, each process counts as a thread.
     """
-    ended = [fault for fault in faults if fault.healed and fault.error is None]
+    # Rounds of disturbed requests end in the middle of other faults, which would be blamed on them.
+    ended = [fault for fault in faults if fault.healed and fault.error is None and fault.kind != REQUEST_ROUND]
     ends = np.array([fault.end_ns for fault in ended], np.int64)
     times: list[list[tuple[int, int | None]]] = [[] for _ in ended]  # for each fault: (thread, time until its success)
     for thread, invoked, succeeded in _by_thread(history, threads) if ended else ():

@@ -15,7 +15,7 @@ import msgspec
 
 from quorumquake.harness.core.op import READ, READBACK, REQUEST_FAULTS, STALE_READ, Op, transactions_in
 
-KIND: Final = "requests"
+REQUEST_ROUND: Final = "requests"  # the kind of fault
 Note = tuple[str, str, str, int]  # the fault, the request, the key and the milliseconds
 
 _SENTENCES: Final = {
@@ -40,7 +40,7 @@ def count_request_faults(faults: Iterable[_Fault]) -> dict[str, dict[str, int]]:
     """Return for each kind of request how often it had each fault."""
     total: Counter[str] = Counter()
     for fault in faults:
-        if fault.kind == KIND:
+        if fault.kind == REQUEST_ROUND:
             total.update(_read(fault.measured.get("counts"), dict[str, int]) or {})
     found: dict[str, dict[str, int]] = {}
     for name, count in total.most_common():
@@ -53,7 +53,7 @@ def afterwards_in(faults: Iterable[_Fault]) -> dict[int, list[Note]]:
     """Return the faults that came after the completion of their operation, by the start_ts of its transaction."""
     found: dict[int, list[Note]] = {}
     for fault in faults:
-        rows = fault.measured.get("afterwards") if fault.kind == KIND else None
+        rows = fault.measured.get("afterwards") if fault.kind == REQUEST_ROUND else None
         for start_ts, *note in _read(rows, list[tuple[int, str, str, str, int]]) or ():
             found.setdefault(start_ts, []).append(tuple(note))
     return found

@@ -143,3 +143,17 @@ def test_a_program_that_ends_is_started_again_or_else_the_run_fails(lab, play, m
             await delays.end()
 
     play(body)
+
+
+def test_single_links_are_late_in_one_direction_only(lab, play):
+    n1, n2, n3, n4, n5 = lab.nodes
+
+    async def body(delays):
+        await delays.delay_links(["n2", "n3"], "n1", 80)
+        assert round_trip_ms(lab, n2.pid, n1) >= 80
+        assert await delay_queue.read_table(n1) == {n2.address: 80, n3.address: 80, n4.address: 0, n5.address: 0, "": 0}
+        assert await delay_queue.read_table(n2) is None
+        await delays.delay_links(["n2", "n3"], "n1", 0)
+        assert await delays.residue() == []
+
+    play(body)
