@@ -22,7 +22,7 @@ from quorumquake.checkers.register.columns import CAS, RegisterEncoder, operatio
 from quorumquake.checkers.register.explain import Narrator
 from quorumquake.checkers.register.linearizability import Judgement, linearizability, verdict_on
 from quorumquake.harness.core.interfaces import CheckContext
-from quorumquake.harness.core.op import ATTEMPTS, FAIL, INFO, INVOKE, NEMESIS, OK, Op, OpType
+from quorumquake.harness.core.op import ATTEMPTS, FAIL, INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
@@ -139,13 +139,13 @@ def _by_key(call: Op, end: Op, *, with_repeats: bool) -> Iterator[tuple[str, Any
     """Yield name, value and outcome of the operations on single registers that an operation consists of."""
     if call.f in READS:
         for pair in end.value if end.type == OK else ():
-            yield "read", pair, OK
+            yield READ, pair, OK
         return
     f, notes = "cas" if call.f == "cas" else "write", end.ext or {}
     if FOUND in notes:
         key, (expected, _) = call.value[0]
         found = notes[FOUND]  # a refusal that returns the expected value contradicts itself: nothing wrote this text
-        yield "read", [key, f"not swapped at the expected value {found}" if found == expected else found], OK
+        yield READ, [key, f"not swapped at the expected value {found}" if found == expected else found], OK
     counted = notes.get(ATTEMPTS) or [UNCOUNTED if end.type == INFO else 1] * len(call.value)
     for pair, attempts in zip(call.value, counted, strict=True):
         yield f, pair, end.type if attempts else FAIL

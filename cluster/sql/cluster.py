@@ -15,6 +15,7 @@ import msgspec
 from quorumquake.cluster import api
 from quorumquake.cluster.api import Capability, OnStep, ignore_step
 from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.facilities import Facilities, Session
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sql.claims import claims_of, name_server
@@ -34,6 +35,7 @@ _TELLING: Final = (
 )
 _REPLICAS: Final = "it needs the replicas of TiKV, which SQL does not show"
 _LACKING: Final = {
+    RAW_KEYS: "it needs a real TiKV, such as --cluster docker",
     **dict.fromkeys((api.TIMESTAMPS, api.COLLECT_GARBAGE), NO_TIMESTAMPS),
     **dict.fromkeys((api.READ_REPLICAS, api.CHOOSE_LEADERS, api.PLACE_REPLICAS), _REPLICAS),
 }

@@ -129,7 +129,7 @@ TRIALS = {
         "stale-read",
         needs=(clocks,),
     ),
-    "deep": Run(f"quorumquake run bank {_IN_DOCKER} --deep --time-limit 120", also=every_row_reached),
+    "deep": Run(f"quorumquake run bank {_IN_DOCKER} --deep --nemesis all --time-limit 120", also=every_row_reached),
     "disks": Run(
         f"quorumquake run bank {_IN_DOCKER} --deep --nemesis store-power-loss,disk-stall,disk-slow,disk-full "
         "--time-limit 120",

@@ -23,8 +23,6 @@ from quorumquake.cluster.api import LOGICAL_BITS, Store
 from quorumquake.cluster.api.errors import Aborted, KeyExists, LostValue, StoreError, TooOld
 from quorumquake.cluster.api.store import Compacts, ReadsReplicas
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.harness.check.whole_run import why_reads_may_lag
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.generators import NextOp, Wrapper, each, is_taken, later, phases, time_limit
@@ -210,6 +208,9 @@ class ColdKeys(Feature):
 
     @contextlib.asynccontextmanager
     async def beside(self) -> AsyncIterator[None]:
+        from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (the check of a run loads no client)
+        from quorumquake.cluster.tikv.clients.client_go.store import GoStores  # noqa: PLC0415
+
         run = self.run
         assert run.folder is not None
         access = dataclasses.replace(Access.of(self.spec), names=facilities_of(run.cluster).names)

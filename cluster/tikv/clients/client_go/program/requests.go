@@ -51,8 +51,7 @@ func (abandonment) Unwrap() error { return context.Canceled }
 // answer it withholds. client-go uses SendRequestAsync only with an option that we do not set.
 type faultyClient struct {
 	tikv.Client
-	writers sync.Map       // the *witness of each transaction by its start_ts
-	late    sync.WaitGroup // the late requests that are still on their way
+	writers sync.Map // the *witness of each transaction by its start_ts
 }
 
 // follow lets the faults find a transaction by the requests that client-go sends for it in the background.
@@ -135,11 +134,9 @@ func (c *faultyClient) SendRequest(
 
 // sendLate sends a request that client-go has given up, on the same connection as all others.
 func (c *faultyClient) sendLate(w *witness, store string, req *tikvrpc.Request, wait time.Duration) {
-	c.late.Add(1)
 	faults.underWay.Add(1)
 	time.AfterFunc(wait, func() {
 		defer faults.underWay.Add(-1)
-		defer c.late.Done()
 		ctx, cancel := context.WithTimeout(context.Background(), lateTimeout)
 		defer cancel()
 		if !w.fate.isAbandoned() {

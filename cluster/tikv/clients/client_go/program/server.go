@@ -186,12 +186,9 @@ func (c *client) close(context.Context, *request, *reply) error {
 	default:
 		return nil
 	}
-	if c.faulty == nil || faults.underWay.Load() == 0 {
+	if faults.underWay.Load() == 0 {
 		return connection.Close()
 	}
-	go func() { // a late request outlives its client
-		c.faulty.late.Wait()
-		_ = connection.Close()
-	}()
+	time.AfterFunc(latest+lateTimeout, func() { _ = connection.Close() }) // a late request outlives its client
 	return nil
 }
