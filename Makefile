@@ -84,7 +84,7 @@ long-servers: $(READY)
 long-others: $(READY)
 	nice -n 5 $(LONG) -n auto -m '(long or hypothesis) and not servers'
 
-# It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/real-clusters.md.
+# It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/how-to/docker.md.
 test-real: $(READY)
 	@$(BIN)/python -m tests.real
 

@@ -1,7 +1,7 @@
 """Faults at the failpoints of TiKV. They are not part of ``all``: the published images have no failpoints.
 
 A sleep is what a scheduler may do to any thread, and a panic is a kill at an exact place. ``return`` skips code, so it
-is allowed only where TiKV does the same work later. docs/failpoints.md says how to review another point.
+is allowed only where TiKV does the same work later. docs/reference/failpoints.md says how to review another point.
 """
 
 from __future__ import annotations

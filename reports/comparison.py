@@ -23,7 +23,7 @@ from quorumquake.reports.change import (
 from quorumquake.reports.upgrade import NodeCost
 
 ERROR: Final = 0.01  # probability that a comparison of equal releases shows a difference
-SEEDS: Final = 8  # on each side, enough for the intervals of 64 numbers; docs/releases.md names it
+SEEDS: Final = 8  # on each side, enough for the intervals of 64 numbers; docs/how-to/releases.md names it
 WORSE: Final = "worse"
 BETTER: Final = "better"
 SAME: Final = "no difference"

@@ -23,7 +23,8 @@ from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, Validity
 
 ORDERS: Final = ("any order", "by session", "in real time")  # the columns of ``checkers.models.TABLE``
-# What PostgreSQL and TiDB call the levels. The repeatable read of others is another one, see docs/checking.md.
+# What PostgreSQL and TiDB call the levels. The repeatable read of others is another one.
+# See docs/explanation/checkers.md.
 SQL: Final[Mapping[str, str]] = {
     READ_UNCOMMITTED: "read uncommitted",
     READ_COMMITTED: "read committed",

@@ -3,7 +3,7 @@
     uvicorn examples.payments.app:app
 
 It connects to the cluster at ``PD`` (pd://127.0.0.1:2379) with the client library ``TIKV_CLIENT`` (client-go, if it can
-be used). The same code runs in the simulation of quorumquake, see docs/services.md.
+be used). The same code runs in the simulation of quorumquake, see docs/how-to/services.md.
 """
 
 from __future__ import annotations

@@ -133,7 +133,7 @@ def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
 
-    FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see docs/ci.md.
+    FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see docs/how-to/ci.md.
     """
     return _load("campaigns.gate").run_gate(file, typed, junit)
 

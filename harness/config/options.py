@@ -220,7 +220,11 @@ class RunSpec:
         "Faults to inject, or all, or none. [default: all, with --deep more; at a URL none; with --bug its needs]",
     )
     hosts: str = fault_option(
-        "", FILE, "Nodes of a running cluster that faults may touch; see docs/hosts.md.", needs=RUNNING, off=""
+        "",
+        FILE,
+        "Nodes of a running cluster that faults may touch; see docs/how-to/own-cluster.md.",
+        needs=RUNNING,
+        off="",
     )
     nemesis_interval_s: float = fault_option("5s", DURATION, "Mean time between faults.")
     lease_step_s: float = fault_option(
@@ -239,7 +243,9 @@ class RunSpec:
     latency: int = cluster_option(
         1, whole_number(1, 100), "Latency of the simulated network, as a multiple of 0.3 ms.", needs=SIM, off=1
     )
-    zones: str = cluster_option("", ZONES, "Zones for the nodes, simulated or in Docker; see docs/zones.md.", off="")
+    zones: str = cluster_option(
+        "", ZONES, "Zones for the nodes, simulated or in Docker; see docs/how-to/zones.md.", off=""
+    )
     round_trips: str = cluster_option("", ROUND_TRIPS, "Round trips between the zones. [default: 60ms]", off="")
     client_zone: str = cluster_option("", text("ZONE"), "Zone of the clients. [default: the first]", off="")
     bug: str | None = fault_option(
@@ -304,7 +310,7 @@ class RunSpec:
         off=False,
     )
     vary_settings: bool = cluster_option(
-        False, FLAG, "Draw settings of TiKV from the seed; see docs/deep.md.", needs=DOCKER, off=False
+        False, FLAG, "Draw settings of TiKV from the seed; see docs/how-to/deep.md.", needs=DOCKER, off=False
     )
     value_size: str = load_option(
         "", VALUE_SIZE, "Pad values to this size; mixed: around 255 bytes, and up to 100 KB.", off=""
@@ -323,7 +329,7 @@ class RunSpec:
         off="unknown",
     )
     target: str = cluster_option("", TARGET, "Service to test with the workload http.", off="")
-    mapping: str = cluster_option("", FILE, "How to use that service; see docs/services.md.", off="")
+    mapping: str = cluster_option("", FILE, "How to use that service; see docs/how-to/services.md.", off="")
     upgrade_to: str = fault_option(
         "", text("TAG"), "Replace the nodes one by one by images with this tag.", needs=DOCKER, off=""
     )
@@ -331,10 +337,13 @@ class RunSpec:
     epoch_size: int | None = check_option(
         None,
         whole_number(10),
-        "Operations after which a run goes on with fresh keys; see docs/long-runs.md. [default: 1000000, then fewer]",
+        "Operations after which a run goes on with fresh keys; see docs/how-to/long-runs.md."
+        " [default: 1000000, then fewer]",
         off=None,
     )
-    known: str = check_option("", FILE, "TOML file with anomalies that do not fail the run; see docs/known.md.", off="")
+    known: str = check_option(
+        "", FILE, "TOML file with anomalies that do not fail the run; see docs/how-to/known.md.", off=""
+    )
     workload_options: dict[str, Any] = load_option({}, PAIRS, "Option of the workload.", name="workload-opt")  # noqa: RUF009
     out: str = output_option("runs", text("DIR"), "Folder for the run folders.")
     trace_url: str = output_option(
@@ -461,7 +470,9 @@ class HistoryOptions:
         "", VALUE, "Value of registers before the first write. [default: as the reads show]"
     )
     columns: dict[str, str] | None = option(  # noqa: RUF009 (``option`` returns a field)
-        None, COLUMNS, "What columns, fields and operations mean, such as key=doc_id; see docs/history.md."
+        None,
+        COLUMNS,
+        "What columns, fields and operations mean, such as key=doc_id; see docs/reference/history-formats.md.",
     )
     order: str | None = option(
         None, choice("lines", "times"), "What says which operation came first. [default: both must agree]"
@@ -484,7 +495,9 @@ class CheckOptions(HistoryOptions, Output):
 class GuaranteeOptions(Output):
     """What ``quorumquake guarantees`` tests."""
 
-    only: tuple[str, ...] = check_option("none", NAMES, "Promises to test; see docs/guarantees.md. [default: all]")
+    only: tuple[str, ...] = check_option(
+        "none", NAMES, "Promises to test; see docs/how-to/guarantees.md. [default: all]"
+    )
     max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
 
 

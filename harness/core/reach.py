@@ -1,4 +1,7 @@
-"""What a run reached: how often the servers did the things in which their bugs hide. docs/reach.md explains each."""
+"""What a run reached: how often the servers did the things in which their bugs hide.
+
+docs/reference/reach.md explains each.
+"""
 
 from __future__ import annotations
 

@@ -1,17 +1,17 @@
-"""Writes ``docs/anomalies.md`` from ``checkers/anomalies.py``. Run it after each change of that table."""
+"""Writes ``docs/reference/anomalies.md`` from ``checkers/anomalies.py``. Run it after each change of that table."""
 
 from collections.abc import Mapping
 from pathlib import Path
 
 from quorumquake.checkers.anomalies import GROUPS, Description
 
-PAGE = Path(__file__).parents[2] / "docs" / "anomalies.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/anomalies.md"
 
 BEGINNING = """\
 # Anomalies
 
 An anomaly is a broken promise, with the operations that prove it. This page lists all that quorumquake reports;
-`quorumquake list anomalies` prints the same. [How a verdict is reached](checking.md) explains the checkers, the
+`quorumquake list anomalies` prints the same. [Verdicts](../explanation/verdicts.md) explains the checkers, the
 consistency models, and the cycles `G0` to `G2-item`, whose names follow Adya (1999) and Elle. Bouajjani and others
 (2017) gave the names with capitals to anomalies of registers. In the workload `levels`, the checkers of registers have
 the names of its reads, such as `copy-read`.

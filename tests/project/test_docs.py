@@ -39,9 +39,9 @@ from tests.project import anomalies_page
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-PAGES = sorted([*ROOT.glob("*.md"), *DOCS.glob("*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *DOCS.rglob("*.md")])
 
-OPTIONS = (DOCS / "options.md").read_text()
+OPTIONS = (DOCS / "reference/options.md").read_text()
 
 
 def rows(text):
@@ -187,12 +187,12 @@ def test_links_lead_to_files_and_headings(page):
 
 def test_the_index_has_every_page():
     index = (DOCS / "README.md").read_text()
-    assert [page.name for page in DOCS.glob("*.md") if f"| [{page.name}]" not in index] == ["README.md"]
+    assert [page.name for page in DOCS.rglob("*.md") if f"]({page.relative_to(DOCS)})" not in index] == ["README.md"]
 
 
 def test_the_command_for_each_extra_names_its_packages():
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    page = (DOCS / "install.md").read_text()
+    page = (DOCS / "how-to/install.md").read_text()
     for extra in extras.keys() - {"dev"}:
         names = " ".join(re.split(r"[^\w-]", each)[0] for each in extras[extra])
         assert f"| `{extra}` | `pip install {names}` |" in page
@@ -225,7 +225,7 @@ def test_every_option_of_run_has_a_row_with_its_default(option):
 
 
 def test_the_cluster_commands_and_their_options_are_documented():
-    page = (DOCS / "real-clusters.md").read_text()
+    page = (DOCS / "how-to/docker.md").read_text()
     for name, command in cli.commands["cluster"].commands.items():
         row = next(row for row in rows(page) if row[0].startswith(f"`quorumquake cluster {name}"))
         for parameter in command.params:
@@ -245,13 +245,13 @@ def test_the_options_of_the_other_commands_are_documented():
 
 
 def test_the_options_of_isolation_are_documented():
-    page = (DOCS / "databases.md").read_text()
+    page = (DOCS / "how-to/databases.md").read_text()
     for parameter in cli.commands["isolation"].params[1:]:
         assert f"`{parameter.opts[0]}`" in page
 
 
 def test_every_promise_and_its_workloads_are_documented():
-    page = (DOCS / "guarantees.md").read_text()
+    page = (DOCS / "how-to/guarantees.md").read_text()
     for guarantee in GUARANTEES:
         workloads = ", ".join(f"`{name}`" for name in dict.fromkeys(name for name, _ in guarantee.workloads))
         assert row_of(page, f"`{guarantee.name}`")[1:] == [guarantee.promise, workloads]
@@ -266,7 +266,7 @@ def test_every_key_of_the_file_is_an_option():
 
 
 def test_the_scenario_in_the_documentation_is_valid(tmp_path):
-    blocks = re.findall(r"```toml\n(.*?)```", (DOCS / "scenarios.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```toml\n(.*?)```", (DOCS / "reference/scenarios.md").read_text(), re.DOTALL)
     shrunk, by_hand, operations = blocks
     (tmp_path / "c.toml").write_text(f'scenario = 1\nworkload = "bank"\n{shrunk}')
     assert len(plan_run(read_scenario(tmp_path / "c.toml", {}).spec).schedule.faults) == 2
@@ -277,7 +277,7 @@ def test_the_scenario_in_the_documentation_is_valid(tmp_path):
 
 
 def test_every_parameter_of_a_fault_is_documented():
-    page = (DOCS / "scenarios.md").read_text()
+    page = (DOCS / "reference/scenarios.md").read_text()
     for fault in FAULTS.values():
         for parameter in fault.parameters:
             assert f"`{parameter.name}`" in row_of(page, f"`{fault.kind}`")[1]
@@ -298,7 +298,7 @@ def test_every_option_of_a_workload_has_a_row_with_its_default(workload):
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_every_workload_is_described(workload):
-    page = (DOCS / "workloads.md").read_text()
+    page = (DOCS / "reference/workloads.md").read_text()
     assert f"\n## `{workload}`\n" in page
     assert (
         WORKLOADS[workload].claim.replace("-", " ") in page.partition(f"\n## `{workload}`\n")[2].partition("\n## ")[0]
@@ -338,16 +338,16 @@ def test_the_example_in_the_docs_is_that_of_the_file():
 
 
 def test_every_planted_bug_is_documented():
-    assert [row[0] for row in rows((DOCS / "found-bugs.md").read_text())] == [f"`{name}`" for name in BUGS]
+    assert [row[0] for row in rows((ROOT / "tests/scenarios/README.md").read_text())] == [f"`{name}`" for name in BUGS]
 
 
 def test_every_rare_state_is_documented():
-    found = rows((DOCS / "exploring.md").read_text())
+    found = rows((DOCS / "how-to/explore.md").read_text())
     assert [(f"`{name}`", text) for name, text in STATES.items()] == [tuple(row) for row in found if len(row) == 2]
 
 
 def test_every_option_of_the_search_has_a_row():
-    page = (DOCS / "exploring.md").read_text()
+    page = (DOCS / "how-to/explore.md").read_text()
     assert [row[0] for row in rows(page) if row[0].startswith("`--")] == [f"`--{name}`" for name in sorted_options()]
     assert set(re.findall(r"`--([\w-]+)`", page)) >= set(VARIED)
 
@@ -357,24 +357,24 @@ def sorted_options():
 
 
 def test_the_page_of_anomalies_is_that_of_the_table():
-    text = (DOCS / "anomalies.md").read_text()
+    text = (DOCS / "reference/anomalies.md").read_text()
     assert text == anomalies_page.page(), "run `.venv/bin/python tests/project/anomalies_page.py`"
 
 
 def test_every_consistency_model_is_documented():
-    page = (DOCS / "checking.md").read_text()
+    page = (DOCS / "explanation/verdicts.md").read_text()
     for model in models.ALL_MODELS:
         assert model in page
 
 
 def test_every_kind_of_history_is_documented():
-    page = (DOCS / "checking.md").read_text()
+    page = (DOCS / "explanation/verdicts.md").read_text()
     for name in KINDS:
         assert row_of(page, f"`{name}`")
 
 
 def test_every_documented_benchmark_exists():
-    page = (DOCS / "performance.md").read_text()
+    page = (DOCS / "reference/performance.md").read_text()
     named = re.findall(r"`bench_(\w+)\.py([^`]*)`", page)
     assert len(named) >= 8
     for name, arguments in named:
@@ -384,7 +384,7 @@ def test_every_documented_benchmark_exists():
 
 
 def test_every_checker_of_the_bank_is_explained():
-    page = (DOCS / "checking.md").read_text()
+    page = (DOCS / "explanation/verdicts.md").read_text()
     options = {option.name: option.default for option in WORKLOADS["bank"].OPTIONS}
     for checker in [*WORKLOADS["bank"](options, "docs").checkers(), Stats()]:
         assert f"| `{checker.name}` |" in page
@@ -395,7 +395,7 @@ def test_every_checker_of_the_bank_is_explained():
 
 
 def test_every_file_and_field_of_a_run_is_explained():
-    page = (DOCS / "history.md").read_text()
+    page = (DOCS / "reference/run-folder.md").read_text()
     for name in (
         run_folder.SPEC,
         run_folder.HISTORY,
@@ -413,7 +413,7 @@ def test_every_file_and_field_of_a_run_is_explained():
 
 
 def test_constants_agree_with_the_code():
-    page = (DOCS / "simulation.md").read_text()
+    page = (DOCS / "explanation/simulation.md").read_text()
     kv, pds = peer.RAFT_CONFIG, pd.RAFT_CONFIG
 
     def s(ns):

@@ -42,7 +42,7 @@ def test_the_examples_are_distributed(builder):
 
 
 def test_pages_that_run_an_example_say_how_to_get_it():
-    for page in (EXAMPLES.parent / "README.md", *EXAMPLES.parent.glob("docs/*.md")):
+    for page in (EXAMPLES.parent / "README.md", *EXAMPLES.parent.glob("docs/**/*.md")):
         text = page.read_text()
         if any(line.startswith("    ") and "examples" in line for line in text.splitlines()):
             assert "quorumquake new examples" in text, page.name
@@ -79,7 +79,7 @@ def test_the_example_file_of_options_gives_a_schedule(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("page", ["python.md", "ci.md", "own-tests.md"])
+@pytest.mark.parametrize("page", ["reference/python.md", "how-to/ci.md", "how-to/own-tests.md"])
 def test_python_examples_in_the_docs_run(page, tmp_path):
     text = (EXAMPLES.parent / "docs" / page).read_text()
     blocks = [block.partition("```")[0] for block in text.split("```python\n")[1:]]

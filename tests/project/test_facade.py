@@ -23,7 +23,7 @@ def test_every_name_is_documented(name):
         text = value.__doc__
         assert text
         assert len(text.split()) > 2
-    page = (ROOT / "docs" / "python.md").read_text()
+    page = (ROOT / "docs/reference/python.md").read_text()
     assert f"`{name}`" in page
 
 

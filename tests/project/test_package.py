@@ -123,7 +123,7 @@ def test_a_project_may_have_folders_of_the_same_names(installed, tmp_path):
     for folder in ("reports", "cluster", "harness"):
         (project / folder).mkdir(parents=True)
         (project / folder / "__init__.py").write_text("OWN = True\n")
-    example = (ROOT / "docs" / "ci.md").read_text().split("## From pytest", 1)[1]
+    example = (ROOT / "docs/how-to/ci.md").read_text().split("## From pytest", 1)[1]
     example = example.split("```python\n", 1)[1].split("```", 1)[0]
     own = "def test_own_folders():\n    import cluster, harness, reports\n    assert cluster.OWN and harness.OWN\n"
     (project / "test_bank.py").write_text(f"{example}\n\n{own}")
@@ -143,7 +143,7 @@ def test_doctor_finds_nothing_wrong_in_an_installed_package(installed, tmp_path)
 
 def documented_steps(system):
     """The shell commands of the job for a CI system, with a number for that of the job."""
-    page = (ROOT / "docs" / "ci.md").read_text()
+    page = (ROOT / "docs/how-to/ci.md").read_text()
     job = page.partition(f"\n## {system}\n")[2].partition("```yaml\n")[2].partition("```")[0]
     steps = re.findall(r"^ +- (?:run: )?((?:pip|quorumquake) .+)$", job, flags=re.MULTILINE)
     assert len(steps) == 2

@@ -97,7 +97,7 @@ def test_the_recipe_for_a_workload_works(tree):
     assert "duplicated" in {anomaly["name"] for anomaly in results(broken)["anomalies"]}
     assert (tree / "runs" / "queue" / "latest" / "report.html").is_file()
     _lint(tree, "workloads/queue.py")
-    for name in ("tests/workloads/saboteurs.py", "tests/workloads/test_saboteurs.py", "docs/workloads.md"):
+    for name in ("tests/workloads/saboteurs.py", "tests/workloads/test_saboteurs.py", "docs/reference/workloads.md"):
         (tree / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, tree / name)
     [command] = [shlex.split(line)[1:] for line in section.splitlines() if line.startswith("    .venv/bin/pytest ")]

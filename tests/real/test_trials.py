@@ -69,6 +69,6 @@ def test_the_table():
 
 
 def test_the_table_in_the_docs_has_every_trial():
-    page = (ROOT / "docs/real-clusters.md").read_text()
+    page = (ROOT / "docs/how-to/docker.md").read_text()
     rows = page[page.index("| versions ") :].partition("\n\n")[0].splitlines()[2:]
     assert [row.split("|")[2].strip() for row in rows] == [*TRIALS, "all"]

@@ -1,4 +1,4 @@
-"""Every workload against every saboteur. The table in docs/workloads.md has the verdict of each cell.
+"""Every workload against every saboteur. The table in docs/reference/workloads.md has the verdict of each cell.
 
 A new workload is tested before it has a row there: it must notice every saboteur that finds something to strike.
 """
@@ -50,7 +50,7 @@ OPTIONS = {
 
 def documented():
     """Return the cells of the table, by workload and saboteur."""
-    page = (Path(__file__).parents[2] / "docs" / "workloads.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/workloads.md").read_text()
     table = page[page.index("| workload | drops |") :].partition("\n\n")[0]
     (_, *columns), _, *rows = ([cell.strip(" `") for cell in line.split("|")[1:-1]] for line in table.splitlines())
     return {workload: dict(zip(columns, cells, strict=True)) for workload, *cells in rows}

@@ -1,4 +1,7 @@
-"""The hosts file: the nodes that faults may touch, how to reach them, and the user's own faults (docs/hosts.md)."""
+"""The hosts file: the nodes that faults may touch, how to reach them, and the user's own faults.
+
+docs/reference/hosts-file.md describes it.
+"""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from quorumquake.harness.run.scenario import read_scenario
 from tests.support import properties
 
 SCENARIOS = Path(__file__).parents[2] / "scenarios"
-FOUND_BUGS = (SCENARIOS.parents[1] / "docs" / "found-bugs.md").read_text()
+FOUND_BUGS = (SCENARIOS / "README.md").read_text()
 AT_ONCE = """skip-write-conflict drop-secondary conflict-with-itself committed-twice locked-after-commit read-skips-lock
     commit-reported-failed async-lock-skipped old-read-index lease-after-merge read-after-split read-from-destroyed"""
 SHORTER = {

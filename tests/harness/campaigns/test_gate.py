@@ -101,7 +101,7 @@ def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
 
 
 def test_the_gate_of_the_guide_runs_both_releases_alike(tmp_path):
-    page = Path(__file__).parents[3] / "docs" / "releases.md"
+    page = Path(__file__).parents[3] / "docs/how-to/releases.md"
     (tmp_path / "release.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])
     specs = [spec for _, spec in _runs(read_gate(tmp_path / "release.toml"), 1, {"out": "results"})]
     releases = {}
