@@ -13,7 +13,7 @@ UV := uv==0.13.15
 unexport PYTHONDONTWRITEBYTECODE # the tests start hundreds of processes, which start faster from bytecode
 MAKEFLAGS += --no-print-directory
 
-.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-real bench wheels lock clean
+.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-real bench docs wheels lock clean
 
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
@@ -21,12 +21,14 @@ help:
 	@echo "make test-long  the other tests: many seeds, Docker, Go, SQL servers, Chromium"
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
+	@echo "make docs       write the tables of the manual that come from the code"
 	@echo "make bench      the benchmarks"
 	@echo "make wheels     dist/: a wheel with client-go for each platform, one without"
 	@echo "make lock       renew the versions in requirements/"
 
 setup: $(READY)
 
+# An environment that works keeps its Python: `venv` of another one would mix the two.
 $(READY): pyproject.toml $(LOCK)
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed; set PYTHON=/path/to/python3" >&2; exit 4; }
 	@"$(PYTHON)" -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
@@ -35,7 +37,7 @@ $(READY): pyproject.toml $(LOCK)
 		|| { package=python3.$$("$(PYTHON)" -c 'import sys; print(sys.version_info[1])')-venv; \
 		echo "$(PYTHON) has no venv: on Debian or Ubuntu, run 'sudo apt install $$package'" >&2; exit 4; }
 	@echo "setting up $(VENV) ..."
-	@"$(PYTHON)" -m venv $(VENV)
+	@$(BIN)/python -m pip --version >/dev/null 2>&1 || "$(PYTHON)" -m venv $(VENV)
 	@$(PIP) --requirement $(LOCK)
 	@$(PIP) --no-build-isolation --editable .
 	@touch $(READY)
@@ -84,9 +86,12 @@ long-servers: $(READY)
 long-others: $(READY)
 	nice -n 5 $(LONG) -n auto -m '(long or hypothesis) and not servers'
 
-# It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/how-to/docker.md.
+# It reads the variables PD_IMAGE, KV_IMAGE, VERSION, UPGRADE_TO and ONLY; see docs/explanation/what-was-tried.md.
 test-real: $(READY)
 	@$(BIN)/python -m tests.real
+
+docs: $(READY)
+	$(BIN)/python -m tests.project.reference_tables
 
 bench: $(READY)
 	$(BIN)/python benchmarks/run_all.py

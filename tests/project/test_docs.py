@@ -16,12 +16,10 @@ from quorumquake.checkers.run.stats import Stats
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sim import client_locks, client_rpc, network, node, pd, peer
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.cluster.sim.states import STATES
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.harness.campaigns.promises import GUARANTEES
-from quorumquake.harness.cli.parser import VARIED, cli, invoke
+from quorumquake.harness.cli.parser import cli, invoke
 from quorumquake.harness.config.given_options import read_file
-from quorumquake.harness.config.options import EXPLORE, IN_FILE, SERVERS
+from quorumquake.harness.config.options import IN_FILE
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import Op
@@ -35,7 +33,7 @@ from quorumquake.harness.run.scenario import read_scenario
 from quorumquake.nemesis.registry import FAULTS, NEMESES, expand
 from quorumquake.nemesis.targets import Aim
 from quorumquake.workloads.parts.registry import WORKLOADS, mistakes, workload_class
-from tests.project import anomalies_page
+from tests.project import reference_tables
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -62,7 +60,7 @@ def row_of(text, first):
 def command_lines():
     for page in PAGES:
         section = ""
-        for number, raw in enumerate(page.read_text().splitlines(), start=1):
+        for number, raw in enumerate(page.read_text().replace(" \\\n", " ").splitlines(), start=1):
             section = raw if raw.startswith("## ") else section
             if page.name == "CONTRIBUTING.md" and section.startswith("## Add"):
                 continue  # tests/project/test_recipes.py runs these, after what they need was added
@@ -102,7 +100,7 @@ def test_command_lines_are_valid(line):
     name, given = parse(line)
     if name != "run" or given["workload"] in (None, "WORKLOAD"):  # a scenario has a workload of its own
         return
-    assert workload_class(given["workload"])
+    assert ":" in given["workload"] or workload_class(given["workload"])  # the reader has written one with a colon
     assert given["bug"] is None or given["bug"] in {**BUGS, **mistakes()}
     for nemesis in given["nemesis"] or ["all"]:
         assert nemesis in {*NEMESES, "all", "none"}
@@ -150,9 +148,8 @@ def test_a_wrong_command_in_a_sentence_is_detected(words):
     assert wrong_word(f"quorumquake {words}") == words.split()[-1]
 
 
-def test_list_takes_the_names_of_its_row(capsys):
-    names = re.findall(r"`(\w+)`", row_of(OPTIONS, "`quorumquake list [WHAT]`")[1])
-    assert len(names) == 6
+def test_list_takes_the_documented_names(capsys):
+    names = re.findall(r"`quorumquake list \[(.+?)\]`", OPTIONS)[0].split("|")
     for name in names:
         assert invoke(["list", name]) == ExitCode.VALID
     capsys.readouterr()
@@ -198,78 +195,50 @@ def test_the_command_for_each_extra_names_its_packages():
         assert f"| `{extra}` | `pip install {names}` |" in page
 
 
+def test_the_manual_stays_short():
+    assert sum(len(page.read_text().split()) for page in PAGES) <= 52_000
+
+
+# Tables that come from the code.
+
+
+def test_the_generated_tables_are_current():
+    texts = {page.name: page.read_text() for page in DOCS.rglob("*.md")}
+    assert [name for name, text in texts.items() if reference_tables.refreshed(text) != text] == [], "run `make docs`"
+    marked = [found[2] for text in texts.values() for found in reference_tables.MARKED.finditer(text)]
+    assert sorted(marked) == sorted(reference_tables.TABLES)
+
+
+def test_a_stale_table_is_written_again():
+    text = reference_tables.refreshed("before\n<!-- generated: faults -->\n| `gone` |\n<!-- end -->\nafter\n")
+    assert "`gone`" not in text
+    assert row_of(text, "`clock`")[1] == "`clock-skew`, `clock-drift`"
+    assert (text.split()[0], text.split()[-1]) == ("before", "after")
+
+
+def test_the_pages_that_help_texts_and_comments_name_exist():
+    packages = [path.resolve() for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()]
+    sources = [path.read_text() for package in packages for path in package.rglob("*.py")]
+    named = {name for text in sources for name in re.findall(r"docs/[\w/-]+\.md", text)}
+    assert "docs/how-to/known.md" in named
+    assert [name for name in named if not (ROOT / name).exists()] == []
+
+
 # Options.
 
 
 RUN = {parameter.opts[0]: parameter for parameter in cli.commands["run"].params if isinstance(parameter, click.Option)}
 
 
-@pytest.mark.parametrize("option", RUN)
-def test_every_option_of_run_has_a_row_with_its_default(option):
-    default = row_of(OPTIONS, f"`{option}`")[1].strip("`")
-    entry = IN_FILE.get(option.removeprefix("--"))
-    if entry and entry.default:
-        assert default == str(entry.default)
-    else:
-        assert default in {
-            "",
-            "none",
-            "drawn",
-            "the server's",
-            "its claim",
-            "one for small machines",
-            "all`; at a URL `none",
-            "client-go` if possible",
-            "the workload's",
-        }
-
-
-def test_the_cluster_commands_and_their_options_are_documented():
-    page = (DOCS / "how-to/docker.md").read_text()
-    for name, command in cli.commands["cluster"].commands.items():
-        row = next(row for row in rows(page) if row[0].startswith(f"`quorumquake cluster {name}"))
-        for parameter in command.params:
-            if isinstance(parameter, click.Option):
-                assert f"`{parameter.opts[0]}`" in (page if name == "up" else row[2])
-
-
-def test_the_options_of_the_other_commands_are_documented():
-    for name, command in cli.commands.items():
-        if name in ("run", "guarantees", "explore", "isolation"):
-            continue
-        row = next(row for row in rows(OPTIONS) if row[0].startswith(f"`quorumquake {name}"))
-        for parameter in command.params:
-            if isinstance(parameter, click.Option):
-                option = f"`{parameter.opts[0]}`"
-                assert option in row[2] or ("below" in row[2] and row_of(OPTIONS, option))
-
-
-def test_the_options_of_isolation_are_documented():
-    page = (DOCS / "how-to/databases.md").read_text()
-    for parameter in cli.commands["isolation"].params[1:]:
-        assert f"`{parameter.opts[0]}`" in page
-
-
-def test_every_promise_and_its_workloads_are_documented():
-    page = (DOCS / "how-to/guarantees.md").read_text()
-    for guarantee in GUARANTEES:
-        workloads = ", ".join(f"`{name}`" for name in dict.fromkeys(name for name, _ in guarantee.workloads))
-        assert row_of(page, f"`{guarantee.name}`")[1:] == [guarantee.promise, workloads]
-    for parameter in cli.commands["guarantees"].params:
-        if parameter.opts[0] not in {f"--{name}" for name in (*SERVERS, "format")}:
-            assert f"`{parameter.opts[0]}`" in page
-
-
 def test_every_key_of_the_file_is_an_option():
     once = {"--config", "--dry-run", "--seeds", "--repeat", "--junit", "--scenario", "--save-scenario"}
     assert {f"--{key}" for key in IN_FILE} == set(RUN) - once
+    assert all(f"`{option.removeprefix('--')}`" in OPTIONS for option in once)
 
 
 def test_the_scenario_in_the_documentation_is_valid(tmp_path):
     blocks = re.findall(r"```toml\n(.*?)```", (DOCS / "reference/scenarios.md").read_text(), re.DOTALL)
-    shrunk, by_hand, operations = blocks
-    (tmp_path / "c.toml").write_text(f'scenario = 1\nworkload = "bank"\n{shrunk}')
-    assert len(plan_run(read_scenario(tmp_path / "c.toml", {}).spec).schedule.faults) == 2
+    by_hand, operations = blocks
     (tmp_path / "a.toml").write_text(by_hand)
     assert len(plan_run(read_scenario(tmp_path / "a.toml", {}).spec).schedule.faults) == 2
     (tmp_path / "b.toml").write_text(f'scenario = 1\nworkload = "append"\n{operations}\nfaults = []')
@@ -280,47 +249,25 @@ def test_every_parameter_of_a_fault_is_documented():
     page = (DOCS / "reference/scenarios.md").read_text()
     for fault in FAULTS.values():
         for parameter in fault.parameters:
-            assert f"`{parameter.name}`" in row_of(page, f"`{fault.kind}`")[1]
+            assert f"`{parameter.name}`" in next(row[1] for row in rows(page) if f"`{fault.kind}`" in row[0])
     for role in get_args(Aim)[2:]:
-        assert row_of(page, f'`"{role}"`')
-
-
-@pytest.mark.parametrize("workload", WORKLOADS)
-def test_every_option_of_a_workload_has_a_row_with_its_default(workload):
-    own = {row[1]: row[2:] for row in rows(OPTIONS) if row[0] == f"`{workload}`"}
-    assert own.keys() == {f"`{option.name}`" for option in WORKLOADS[workload].OPTIONS}
-    for option in WORKLOADS[workload].OPTIONS:
-        default, meaning = own[f"`{option.name}`"]
-        assert default == f"`{option.default}`"
-        for choice in option.choices:
-            assert f"`{choice}`" in meaning
+        assert any(f'`"{role}"`' in row[0] for row in rows(page))
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_every_workload_is_described(workload):
-    page = (DOCS / "reference/workloads.md").read_text()
-    assert f"\n## `{workload}`\n" in page
-    assert (
-        WORKLOADS[workload].claim.replace("-", " ") in page.partition(f"\n## `{workload}`\n")[2].partition("\n## ")[0]
-    )
+    assert f"**`{workload}`**" in (DOCS / "reference/workloads.md").read_text()
 
 
 def test_the_usual_locks_of_workloads_are_documented():
     unusual = {name: each.usual_locks for name, each in WORKLOADS.items() if each.usual_locks != "optimistic"}
-    assert dict(re.findall(r"`([\w-]+)` is `(mixed|pessimistic)`", OPTIONS)) == unusual
     assert all(f"{locks} for {name}" in IN_FILE["locks"].help for name, locks in unusual.items())
 
 
 def test_the_faults_of_a_cluster_at_a_url_are_documented():
     capabilities = ExternalCluster("pd://127.0.0.1:2379", "client-go", Proxy()).capabilities()
-    assert re.findall(r"`([\w-]+)`", row_of(OPTIONS, "`pd://`, SQL")[1]) == list(expand(["all"], capabilities))
-
-
-def test_every_nemesis_has_a_row_with_its_kinds():
-    for name, nemesis in NEMESES.items():
-        row = row_of(OPTIONS, f"`{name}`")
-        assert re.findall(r"`([^`]+)`", row[1]) == list(nemesis.kinds)
-    assert {kind for nemesis in NEMESES.values() for kind in nemesis.kinds} == set(FAULTS)
+    row = row_of((DOCS / "reference/faults.md").read_text(), "`pd://`, SQL")
+    assert re.findall(r"`([\w-]+)`", row[1]) == list(expand(["all"], capabilities))
 
 
 def test_one_table_has_all_exit_codes():
@@ -337,40 +284,16 @@ def test_the_example_in_the_docs_is_that_of_the_file():
 # Bugs, anomalies, files, constants.
 
 
-def test_every_planted_bug_is_documented():
-    assert [row[0] for row in rows((ROOT / "tests/scenarios/README.md").read_text())] == [f"`{name}`" for name in BUGS]
-
-
-def test_every_rare_state_is_documented():
-    found = rows((DOCS / "how-to/explore.md").read_text())
-    assert [(f"`{name}`", text) for name, text in STATES.items()] == [tuple(row) for row in found if len(row) == 2]
-
-
-def test_every_option_of_the_search_has_a_row():
-    page = (DOCS / "how-to/explore.md").read_text()
-    assert [row[0] for row in rows(page) if row[0].startswith("`--")] == [f"`--{name}`" for name in sorted_options()]
-    assert set(re.findall(r"`--([\w-]+)`", page)) >= set(VARIED)
-
-
-def sorted_options():
-    return [*(name for name in EXPLORE if name != "format"), "format"]
-
-
-def test_the_page_of_anomalies_is_that_of_the_table():
-    text = (DOCS / "reference/anomalies.md").read_text()
-    assert text == anomalies_page.page(), "run `.venv/bin/python tests/project/anomalies_page.py`"
-
-
 def test_every_consistency_model_is_documented():
-    page = (DOCS / "explanation/verdicts.md").read_text()
+    page = (DOCS / "explanation/checkers.md").read_text()
     for model in models.ALL_MODELS:
         assert model in page
 
 
 def test_every_kind_of_history_is_documented():
-    page = (DOCS / "explanation/verdicts.md").read_text()
+    page = (DOCS / "explanation/checkers.md").read_text()
     for name in KINDS:
-        assert row_of(page, f"`{name}`")
+        assert any(f"`{name}`" in row[0] for row in rows(page))
 
 
 def test_every_documented_benchmark_exists():
@@ -384,7 +307,7 @@ def test_every_documented_benchmark_exists():
 
 
 def test_every_checker_of_the_bank_is_explained():
-    page = (DOCS / "explanation/verdicts.md").read_text()
+    page = (DOCS / "explanation/checkers.md").read_text() + (DOCS / "explanation/verdicts.md").read_text()
     options = {option.name: option.default for option in WORKLOADS["bank"].OPTIONS}
     for checker in [*WORKLOADS["bank"](options, "docs").checkers(), Stats()]:
         assert f"| `{checker.name}` |" in page

@@ -8,6 +8,7 @@ from quorumquake.harness.core.verdict import Results
 from tests.real.servers import ROOT
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row, table
 from tests.real.trials import TRIALS, Run
+from tests.support import tutorial
 
 RUNS = {name: trial for name, trial in TRIALS.items() if isinstance(trial, Run)}
 VALID, STALE, FALSE_FAILURE = "718083286", "2490996910", "632837192"  # seeds
@@ -27,6 +28,10 @@ def test_the_trials_have_the_commands_of_the_readme_and_of_the_findings():
     assert [TRIALS["readme"].command] == commands_in("README.md")
     findings = [each for each in commands_in("docs/findings.md") if "standin" not in each]
     assert [trial.command for trial in RUNS.values() if trial.is_finding] == findings
+
+
+def test_the_trials_have_the_commands_and_exit_codes_of_the_tutorial():
+    assert tutorial.docker_runs() == [(RUNS[name].command, RUNS[name].code) for name in ("readme", "stale-lease")]
 
 
 @pytest.mark.parametrize(
@@ -69,6 +74,6 @@ def test_the_table():
 
 
 def test_the_table_in_the_docs_has_every_trial():
-    page = (ROOT / "docs/how-to/docker.md").read_text()
+    page = (ROOT / "docs/explanation/what-was-tried.md").read_text()
     rows = page[page.index("| versions ") :].partition("\n\n")[0].splitlines()[2:]
     assert [row.split("|")[2].strip() for row in rows] == [*TRIALS, "all"]

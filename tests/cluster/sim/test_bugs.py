@@ -52,6 +52,10 @@ def documented_run(bug):
     return make_spec(BUGS[bug].workload, bug=bug, **BUGS[bug].options, **options | shorter)
 
 
+def test_the_table_of_selftest_has_every_bug():
+    assert re.findall(r"^\| `([\w-]+)` \|", FOUND_BUGS, flags=re.MULTILINE) == list(BUGS)
+
+
 @pytest.mark.parametrize("bug", BUGS)
 def test_the_shortest_run_shows_the_bug(bug):
     scenario = read_scenario(SCENARIOS / f"{bug}.toml", {})

@@ -100,6 +100,16 @@ def test_a_broken_limit_fails_the_gate_and_is_reported_to_ci(tmp_path):
     assert "anomaly" not in done.stdout
 
 
+def test_the_first_gate_in_ci_tests_a_release_in_docker(tmp_path):
+    page = Path(__file__).parents[3] / "docs/how-to/ci.md"
+    (tmp_path / "gate.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])
+    specs = [spec for _, spec in _runs(read_gate(tmp_path / "gate.toml"), 1, {})]
+    assert [(spec.workload, spec.cluster, spec.deep) for spec in specs] == [
+        ("bank", "docker", True),
+        ("scans", "docker", True),
+    ]
+
+
 def test_the_gate_of_the_guide_runs_both_releases_alike(tmp_path):
     page = Path(__file__).parents[3] / "docs/how-to/releases.md"
     (tmp_path / "release.toml").write_text(page.read_text().partition("```toml\n")[2].partition("```")[0])

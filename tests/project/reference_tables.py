@@ -1,0 +1,191 @@
+"""Writes the tables of the manual that come from the code. ``make docs`` runs it.
+
+A page marks each such table with ``<!-- generated: NAME -->`` and ``<!-- end -->``; ``TABLES`` has the names.
+"""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+
+import click
+
+from quorumquake.checkers.anomalies import GROUPS
+from quorumquake.cluster.sim.bugs.catalogue import BUGS
+from quorumquake.cluster.sim.states import STATES
+from quorumquake.harness.campaigns.promises import GUARANTEES
+from quorumquake.harness.cli.parser import cli
+from quorumquake.harness.config.options import IN_FILE, Group
+from quorumquake.nemesis.registry import NEMESES
+from quorumquake.workloads.parts.registry import WORKLOADS, summary
+
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+MARKED = re.compile(r"(<!-- generated: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
+
+
+def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return a table in Markdown."""
+    first, *others = (f"| {' | '.join(cells)} |\n" for cells in (head, *rows))
+    return first + "|---" * len(head) + "|\n" + "".join(others)
+
+
+def code(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+def options_of(command: click.Command) -> list[click.Option]:
+    return [each for each in command.params if isinstance(each, click.Option)]
+
+
+def sentence(option: click.Option) -> str:
+    """Return the help of an option without its default, as Markdown for a page in ``reference/``."""
+    text = (option.help or "").partition(" [default")[0]
+    text = re.sub(r"--[a-z-]+|\w+://[^\s,]*(?<![.:])", r"`\g<0>`", text)
+    return re.sub(r"docs/((?:[\w-]+/)?([\w-]+)\.md)", r"[\2](../\1)", text)
+
+
+def meaning(option: click.Option) -> str:
+    """Return what an option does, which values it takes, and its default."""
+    name, metavar = option.opts[0].removeprefix("--"), option.metavar or ""
+    bounds = re.search(r"number (from \d+ to \d+)$", IN_FILE[name].type.expected) if name in IN_FILE else None
+    values = f"One of {code(metavar.split('|'))}" if re.fullmatch(r"[a-z-]+(\|[a-z-]+)+", metavar) else ""
+    values = values or (bounds[1].capitalize() if bounds else "")
+    stated = re.search(r"\[default: (.*)\]", option.help or "")
+    default = stated[1] if stated else str(option.default) if option.show_default else ""
+    default = re.sub(r"--[a-z-]+", r"`\g<0>`", default)
+    return " ".join(filter(None, (sentence(option), values and f"{values}.", default and f"Default: {default}.")))
+
+
+def run_options() -> str:
+    groups: dict[Group, list[tuple[str, str]]] = {group: [] for group in Group}
+    for option in options_of(cli.commands["run"]):
+        groups[getattr(option, "group", Group.GENERAL)].append((code(option.opts[:1]), meaning(option)))
+    return "\n".join(
+        table(("option" if group is Group.GENERAL else group.lower(), "meaning"), rows)
+        for group, rows in groups.items()
+    )
+
+
+def leaves(group: click.Group, words: str = "quorumquake") -> Iterator[tuple[str, click.Command]]:
+    """Yield each command that has no subcommands, with the words that call it."""
+    for name, command in group.commands.items():
+        if isinstance(command, click.Group):
+            yield from leaves(command, f"{words} {name}")
+        else:
+            yield f"{words} {name}", command
+
+
+def other_commands() -> str:
+    """List each command, and describe the options that no earlier command has with the same meaning."""
+    described = {(each.opts[0], sentence(each)) for each in options_of(cli.commands["run"])}
+    lines = []
+    for words, command in leaves(cli):
+        if command is cli.commands["run"]:
+            continue
+        context = click.Context(command)
+        arguments = [each.make_metavar(context) for each in command.params if isinstance(each, click.Argument)]
+        own = [each for each in options_of(command) if (each.opts[0], sentence(each)) not in described]
+        shared = code(each.opts[0] for each in options_of(command) if each not in own)
+        described |= {(each.opts[0], sentence(each)) for each in own}
+        purpose = (command.help or "").strip().partition("\n")[0]
+        purpose = re.sub(r"--[a-z-]+", r"`\g<0>`", purpose)
+        lines.append(f"- `{' '.join([words, *arguments])}`: {purpose}" + (f" Takes {shared}." if shared else ""))
+        lines += [f"  - `{each.opts[0]}`: {meaning(each)}" for each in own]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def faults() -> str:
+    rows = [
+        (code([name]), code(each.kinds) if each.kinds != (name,) else "", each.summary)
+        for name, each in NEMESES.items()
+    ]
+    in_all = code(name for name, each in NEMESES.items() if each.in_all)
+    return table(("name", "kinds", "what happens"), rows) + f"\n{textwrap.fill(f'`all` stands for {in_all}.', 120)}\n"
+
+
+def workloads() -> str:
+    rows = []
+    for name, workload in WORKLOADS.items():
+        reads = "".join(str(option.default) for option in workload.OPTIONS if option.name == "read_share")
+        rows.append((code([name]), summary(workload), workload.claim, reads))
+    return table(("workload", "what it does", "claim", "reads"), rows)
+
+
+def workload_options() -> str:
+    """List the options, each with the workloads that share its default. Two options have tables of their own."""
+    users: dict[tuple[str, str], dict[str, list[str]]] = {}
+    for name, workload in WORKLOADS.items():
+        for option in workload.OPTIONS:
+            if option.name not in ("read_share", "mistake"):
+                text = option.help + (f": {code(option.choices)}" if option.choices else "")
+                users.setdefault((option.name, text), {}).setdefault(str(option.default), []).append(name)
+    rows = [
+        (code([name]), text, "; ".join(f"{default} in {code(names)}" for default, names in defaults.items()))
+        for (name, text), defaults in users.items()
+    ]
+    return table(("option", "meaning", "default"), rows)
+
+
+def mistakes() -> str:
+    rows = [
+        (code([name]), code([mistake]), text)
+        for name, workload in WORKLOADS.items()
+        for mistake, text in workload.MISTAKES.items()
+    ]
+    return table(("workload", "mistake", "what is wrong"), rows)
+
+
+def anomalies() -> str:
+    sections = []
+    for title, group in GROUPS.items():
+        width = 3 if any(entry.breaks for entry in group.values()) else 2
+        rows = [(code([name]), entry.sentence, entry.breaks or "")[:width] for name, entry in group.items()]
+        checkers = dict.fromkeys(name for entry in group.values() for name in entry.checkers.split(", "))
+        listed = textwrap.fill(f"Checkers: {code(checkers)}.", 120, break_on_hyphens=False)
+        sections.append(f"## {title}\n\n{table(('name', 'meaning', 'rules out')[:width], rows)}\n{listed}\n")
+    return "\n".join(sections)
+
+
+def bugs() -> str:
+    rows = [(code([name]), bug.summary, bug.seen_in.partition(" (")[0]) for name, bug in BUGS.items()]
+    return table(("bug", "what is wrong", "seen in"), rows)
+
+
+def promises() -> str:
+    rows = [
+        (code([each.name]), each.promise, code(dict.fromkeys(name for name, _ in each.workloads)))
+        for each in GUARANTEES
+    ]
+    return table(("name", "promise", "workloads"), rows)
+
+
+def states() -> str:
+    return table(("state", "runs in which"), [(code([name]), text) for name, text in STATES.items()])
+
+
+TABLES: dict[str, Callable[[], str]] = {
+    "options": run_options,
+    "commands": other_commands,
+    "faults": faults,
+    "workloads": workloads,
+    "workload-options": workload_options,
+    "mistakes": mistakes,
+    "anomalies": anomalies,
+    "bugs": bugs,
+    "promises": promises,
+    "states": states,
+}
+
+
+def refreshed(text: str) -> str:
+    """Return the text of a page with its marked tables as the code has them now."""
+    return MARKED.sub(lambda found: f"{found[1]}\n{TABLES[found[2]]()}\n{found[3]}", text)
+
+
+if __name__ == "__main__":
+    for page in DOCS.rglob("*.md"):
+        before = page.read_text(encoding="utf-8")
+        if (after := refreshed(before)) != before:
+            page.write_text(after, encoding="utf-8")
