@@ -88,9 +88,14 @@ func (c *faultyClient) SendRequest(
 		timeout = min(timeout, attemptTimeout)
 	}
 	w := c.witnessOf(ctx, about)
-	fault, wait := w.fate.next(about)
+	var fault string
+	var wait time.Duration
+	faults.whileOn(func() {
+		if fault, wait = w.fate.next(about); fault == "delayed" {
+			w.fate.note(fault, about, wait)
+		}
+	})
 	if fault == "delayed" {
-		w.fate.note(fault, about, wait)
 		sleep(ctx, wait)
 	}
 	if held := faults.hold(ctx, about.name, req.RegionId, store); held > 0 {
@@ -102,24 +107,26 @@ func (c *faultyClient) SendRequest(
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
-	if ms := w.fate.lockLifetime(); ms > 0 && shortenLocks(req, ms) {
-		w.fate.note("brief-lock", about, time.Duration(ms)*time.Millisecond)
-	}
-	switch fault {
-	case "late":
-		w.noteUnanswered(req)
-		w.fate.note(fault, about, wait)
+	isOn := faults.whileOn(func() {
+		if ms := w.fate.lockLifetime(); ms > 0 && shortenLocks(req, ms) {
+			w.fate.note("brief-lock", about, time.Duration(ms)*time.Millisecond)
+		}
+		if fault == "late" || fault == "lost" {
+			w.noteUnanswered(req)
+			w.fate.note(fault, about, wait)
+		}
+	})
+	switch {
+	case isOn && fault == "late":
 		c.sendLate(w, store, copyOf(req), wait)
 		return nil, errNoAnswer
-	case "lost":
-		w.noteUnanswered(req)
+	case isOn && fault == "lost":
 		unwatched, cancel := context.WithCancel(context.Background()) // `ctx` has the witness
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()
 		if _, err := c.Client.SendRequest(unwatched, store, req, timeout); err != nil {
 			return nil, err
 		}
-		w.fate.note(fault, about, 0)
 		return nil, errNoAnswer
 	}
 	if resp := c.askFormerLeader(ctx, w, about, req); resp != nil {

@@ -29,6 +29,7 @@ type replica struct {
 
 type switchboard struct {
 	used, on   atomic.Bool
+	round      sync.RWMutex // see whileOn
 	underWay   atomic.Int64 // late requests
 	mu         sync.Mutex
 	random     *rand.Rand
@@ -54,6 +55,16 @@ func newSwitchboard() *switchboard {
 func (s *switchboard) wereUsed() bool { return s.used.Load() }
 func (s *switchboard) areOn() bool    { return s.on.Load() }
 
+// whileOn lets a fault happen only within a round, so that the report of that round counts it.
+func (s *switchboard) whileOn(happen func()) bool {
+	s.round.RLock()
+	defer s.round.RUnlock()
+	if s.areOn() {
+		happen()
+	}
+	return s.areOn()
+}
+
 func (s *switchboard) draw() float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,7 +73,9 @@ func (s *switchboard) draw() float64 {
 
 // disturb starts the faults with the seed r.ts. With 0 it ends them, waits for the late requests, and reports.
 func (s *switchboard) disturb(ctx context.Context, r *request, answer *reply) error {
+	s.round.Lock()
 	s.on.Store(r.ts != 0)
+	s.round.Unlock()
 	if r.ts != 0 {
 		s.used.Store(true)
 		atomic.StoreUint64(&transaction.ManagedLockTTL, lockLifetimeMS)

@@ -92,7 +92,7 @@ type fate struct {
 
 // next returns the fault of the next request, if it has one, and how long it takes.
 func (f *fate) next(about subject) (fault string, wait time.Duration) {
-	if !faults.areOn() || !f.draw() {
+	if !f.draw() {
 		return "", 0
 	}
 	if !about.isRead && f.countDown() {
