@@ -144,7 +144,8 @@ def test_a_drift_is_verified_and_ends_without_a_step(child, ppm):
         remaining = ended.measured["monotonic_ms"]
         assert abs(remaining) > 1
         assert (remaining > 0) == (ppm > 0)
-        assert remaining == pytest.approx(ended.measured["monotonic_before_ms"], abs=1)
+        drifted = ended.measured["stood_still_ms"] * abs(ppm) / 1e6  # between the two readings, on a busy machine
+        assert remaining == pytest.approx(ended.measured["monotonic_before_ms"], abs=1 + drifted)
         assert not some.needs_restart(child.pid)
         assert image_of(child.pid) != our_vdso().image
         await asyncio.sleep(ended.measured["monotonic_true_in_s"] + 0.2)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import time
 from pathlib import Path
 
@@ -45,6 +46,10 @@ def traces_of(cluster):
         except OSError:  # that of another test
             continue
     return [*ROOT.glob(f"*/{cluster}"), *(text for text in texts if str(ROOT) in text and f"/{cluster}/" in text)]
+
+
+def control_groups_of(containers):
+    return [folder for folder, _, _ in os.walk("/sys/fs/cgroup") if any(each in folder for each in containers)]
 
 
 async def verified(fault):
@@ -120,7 +125,7 @@ def test_what_the_faults_lack_is_said_in_one_sentence(monkeypatch, disks, shares
 
 
 @cleaning
-def test_clean_removes_the_disks_of_a_harness_that_was_killed_among_its_faults(shell):
+def test_clean_removes_the_disks_of_a_harness_that_was_killed_among_its_faults(shell, docker_engine):
     faults = ('kind = "disk-slow", on = "pd1"', 'kind = "disk-full", on = "pd1"', 'kind = "disk-stall", on = "kv1"')
     run = shell.start(*scenario(shell, "set", 600, *(f'at = "1s", {fault}' for fault in faults)), *TWO_NODES)
     deadline = time.monotonic() + 300
@@ -131,17 +136,16 @@ def test_clean_removes_the_disks_of_a_harness_that_was_killed_among_its_faults(s
         assert time.monotonic() < deadline
         time.sleep(0.2)
     (name,) = shell.clusters()
-    pid = asyncio.run(DockerCluster.existing(name).hosts["pd1"].state()).pid
-    groups = [line.split(":", 2) for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines()]
+    # By the containers, not by their processes: a server may end on its full disk.
+    containers = [each.id for each in docker_engine.containers.list(all=True, filters={"name": name}, sparse=True)]
+    assert control_groups_of(containers)
     run.kill()
     run.communicate()
     assert len(traces_of(name)) == 5  # a folder, two mounts and two loop devices
     cleaned = shell.run("cluster", "clean")
     assert cleaned.returncode == 0, cleaned.stderr
     assert traces_of(name) == shell.clusters() == []
-    assert not any(
-        Path(f"/sys/fs/cgroup/{kind}/{group}").exists() for _, kind, group in groups if kind in ("blkio", "")
-    )
+    assert control_groups_of(containers) == []
 
 
 def until_anomaly(shell, *words):
