@@ -276,6 +276,21 @@ _OF_DATA: Final = {
     "replicas-differ": Description("replicas", "Replicas differ",
         "A key has another value on another replica, at the same timestamp."),
 }  # fmt: skip
+_OF_PROGRAMS: Final = {
+    "uncommitted-read": Description("fuzz", "Read of an uncommitted value",
+        "A call returned a value that nobody had committed."),
+    "wrong-snapshot": Description("fuzz", "Wrong snapshot",
+        "A read did not return the newest version at its timestamp."),
+    "stale-snapshot": Description("fuzz", "Stale snapshot",
+        "A snapshot that was taken after a commit had returned lies before that commit."),
+    "outdated-answer": Description("fuzz", "Outdated answer",
+        "A lock, or a get at the highest timestamp, missed a commit that came before it."),
+    "missed-conflict": Description("fuzz", "Missed conflict",
+        "A transaction committed, although another one had written a key that it wrote or locked."),
+    "duplicate-insert": Description("fuzz", "Duplicate insert", "An insert of a key that existed was committed."),
+    "wrong-retry": Description("fuzz", "Wrong answer to a repeated request",
+        "The answer to a request was lost, and its repetition got one that the first could not have got."),
+}  # fmt: skip
 _OF_CLUSTER: Final = {
     "server-crash": Description("servers", "Server crashed",
         "A server crashed, although it must survive all faults of this run."),
@@ -295,6 +310,7 @@ GROUPS: Final[Mapping[str, Mapping[str, Description]]] = {
     "Sets, counters, queues, timestamps and locks": _OF_COLLECTIONS,
     "Payments": _OF_PAYMENTS,
     "Stored data": _OF_DATA,
+    "Programs of fuzz": _OF_PROGRAMS,
     "The cluster": _OF_CLUSTER,
 }
 ANOMALIES: Final[Mapping[str, Description]] = {

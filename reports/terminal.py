@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 from rich.console import Console
+from rich.table import Table
 from rich.text import Text
 
 from quorumquake.checkers.models import VISIBLE, weakest_broken
@@ -110,6 +111,16 @@ class Page:
     def verbatim(self, name: str, text: str) -> None:
         """Add an entry to copy, a path or a command: it stays on one line, whatever its length."""
         self._print(self._named(name, printable(text, _LINE)))
+
+    def table(self, rows: Sequence[Sequence[str]]) -> None:
+        """Add columns without a head. A long cell goes on in its own column."""
+        grid = Table.grid(padding=(0, 1))
+        for position in range(len(rows[0])):
+            grid.add_column(justify="left" if position else "right", overflow="fold")
+        for row in rows:
+            grid.add_row(*(Text(printable(cell, _LINE)) for cell in row))
+        for line in self._console.render_lines(grid, self._console.options.update_width(self._width - 2), pad=False):
+            self._print(Text(f"  {''.join(segment.text for segment in line)}".rstrip()))
 
     def text(self) -> str:
         """End the page and return it."""

@@ -19,6 +19,7 @@ from quorumquake.harness.config.options import (
     CERTIFICATES,
     CHECK,
     EXPLORE,
+    FUZZ,
     GUARANTEES,
     HISTORY,
     HOSTS,
@@ -124,6 +125,30 @@ def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
     give stay as they are.
     """
     return _load("campaigns.explore").explore(workload, typed)
+
+
+@cli.command(cls=GroupedCommand)
+@click.argument("file", required=False, type=click.Path(path_type=Path))
+@takes(
+    {
+        "cluster": replace(RUN["cluster"], help="The cluster: in Docker, or running at pd://. [default: docker]"),
+        "time-limit": replace(RUN["time-limit"], help="Time after which no program is drawn. [default: 10m]"),
+        "concurrency": replace(RUN["concurrency"], type=whole_number(1, 64), help="Programs at a time. [default: 6]"),
+        "client-anomalies": replace(RUN["client-anomalies"], help="Verdict if client-go gave a wrong answer."),
+    },
+    {name: RUN[name] for name in ("seed", "known", "out")},
+    ACCESS,
+    SERVERS,
+    FUZZ,
+)
+@_JUNIT
+def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCode:
+    """Search for short programs that break a real TiKV.
+
+    Draws transactions over the calls of client-go, holds or loses single requests, and shrinks each program that breaks
+    a promise. With FILE, the program.json of a finding, it repeats that program ten times.
+    """
+    return _load("campaigns.fuzz.command").fuzz(file, typed, junit)
 
 
 @cli.command()

@@ -519,12 +519,20 @@ class ExploreOptions(Output):
     scheduler: str = option("", SCHEDULER, "Let the workers of this dask scheduler carry out the runs.")
 
 
+@dataclass(frozen=True, kw_only=True)
+class FuzzOptions(Output):
+    """What ``quorumquake fuzz`` has besides the options of a run."""
+
+    without: tuple[str, ...] = load_option("none", NAMES, "Kinds of steps to leave out; see docs/how-to/fuzz.md.")
+
+
 RUN: Final = options_of(RunSpec)
 SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
 GUARANTEES: Final = options_of(GuaranteeOptions)
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
+FUZZ: Final = options_of(FuzzOptions)
 CHECK: Final = options_of(CheckOptions)
 HISTORY: Final = options_of(HistoryOptions)
 OF_TABLES: Final = {"columns": HISTORY["columns"]}

@@ -23,6 +23,8 @@ func useAccess(arguments []string) []string {
 	keyspace := flags.String("keyspace", "", "name of a keyspace, for API version 2")
 	flags.StringVar(&clientZone, "zone", "", "zone of the clients, whose replicas are preferred")
 	flags.BoolVar(&rawOnly, "raw", false, "make no transactional call")
+	flags.StringVar(&fuzzPrefix, "fuzz", "", "carry out the programs of `quorumquake fuzz` below this prefix")
+	flags.BoolVar(&ownCluster, "own-cluster", false, "these programs may split and merge regions, and move leaders")
 	known := names{}
 	flags.Func("name", "NAME=ADDRESS of a server that this machine does not know by its name", known.add)
 	flags.Parse(arguments)

@@ -24,12 +24,18 @@ func main() {
 	endWithParent()
 	debug.SetGCPercent(400) // the heap is small, and each collection takes CPU time from the cluster under test
 	logErrors()
+	arguments := useAccess(os.Args[1:])
+	if fuzzPrefix != "" {
+		if err := interpret(strings.Split(arguments[0], ",")); err != nil {
+			fmt.Fprintln(os.Stderr, "client-go:", err)
+		}
+		os.Exit(0)
+	}
 	conn, err := net.FileConn(os.Stdin)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "client-go: quorumquake starts this program, with a socket as its standard input:", err)
 		os.Exit(2)
 	}
-	arguments := useAccess(os.Args[1:])
 	useRoutes(arguments[1:])
 	server := newServer(strings.Split(arguments[0], ","), newReplies(conn))
 	if err = server.serve(bufio.NewReaderSize(conn, 1<<16)); err != nil {

@@ -1,0 +1,233 @@
+"""What TiKV promises for the calls of a small program, as one model. It knows versions and timestamps, but no locks.
+
+A key is a list of versions. A commit adds its writes at its timestamp; one whose outcome is unknown does so at any
+timestamp, or never. A program is valid if one such choice keeps all rules. An error breaks none.
+
+=====================  ==================================================  ============================================
+call                   promise                                             where it is written
+=====================  ==================================================  ============================================
+every read             a committed value, or the transaction's own write   client-go: ``KVUnionStore``, ``KVTxn.Get``
+get, batch get, scans  the newest version at the timestamp, in order       kvrpcpb: ``GetRequest``, ``ScanRequest``
+... follower, stale    the same                                            TiDB's manual: Follower Read, Stale Read
+get at the highest     no older than the last acknowledged commit          client-go: ``KVSnapshot.get``, maxTimestamp
+read committed         only a committed value                              client-go: ``txnsnapshot.RC``
+lock with values       no older than the version at its timestamp          kvrpcpb: ``PessimisticLockRequest``
+insert                 the key is absent, if the transaction commits       kvrpcpb: ``Op``, ``AlreadyExist``
+commit                 nobody else wrote its keys since it began, or       TiDB's manual: Transaction Isolation Levels,
+                       since it locked them; later snapshots show it       Pessimistic Transaction Mode
+failed commit          no effect, unless the error says "undetermined"     client-go: ``ErrResultUndetermined``
+=====================  ==================================================  ============================================
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import msgspec
+
+from quorumquake.harness.core.steps import ABSENT, INITIAL, LOCKS, READS, SCANS, WRITES, Outcome, Step, Trace
+
+Time = tuple[int, int]  # a timestamp, and the rank among the unknown commits that follow it
+
+
+class Violation(msgspec.Struct, frozen=True):
+    """A broken rule.
+
+    Attributes:
+        rule: the name of the anomaly.
+        steps: the numbers of the steps that show it; the first is the call that broke the rule.
+        explanation: in a sentence or two.
+        by_library: whether the requests show that client-go gave the wrong answer, and not TiKV.
+    """
+
+    rule: str
+    steps: tuple[int, ...]
+    explanation: str
+    by_library: bool = False
+
+
+@dataclass
+class _Txn:
+    who: int
+    start_ts: int
+    writes: dict[str, str] = field(default_factory=dict)
+    since: dict[str, int] = field(default_factory=dict)  # from when on nobody else may write each key
+    inserts: set[str] = field(default_factory=set)
+    number: int = 0  # of its commit
+    commit: Outcome | None = None
+
+
+class _Read(NamedTuple):
+    number: int
+    step: Step
+    outcome: Outcome
+    key: str
+    value: str
+    own: str | None  # the last write of its transaction
+
+    def wrong(self, rule: str, why: str, *others: int) -> Violation:
+        what = f"{self.key} = {self.value}" if self.value else f"no {self.key}"
+        by_library = self.own is not None or (self.value == ABSENT and self.key in self.outcome.unasked)
+        blame = " client-go never asked the region of that key." if by_library and self.own is None else ""
+        steps = (self.number, *filter(None, others))
+        return Violation(rule, steps, f"Step {self.number} returned {what}, {why}.{blame}", by_library)
+
+
+class _Version(NamedTuple):
+    time: Time
+    value: str
+    txn: _Txn | None = None
+
+    @property
+    def number(self) -> int:
+        return self.txn.number if self.txn else 0
+
+    def __str__(self) -> str:
+        what = f"the value {self.value}" if self.value else "no value"
+        return f"{what}, committed by step {self.number}" if self.txn else f"{what} from the start"
+
+
+def judge(trace: Trace) -> Violation | None:
+    """Return the first rule that a program has broken; None if it is valid."""
+    txns, reads = _replay(trace)
+    if found := next(itertools.chain(_disorder(trace), _future_commits(trace)), None):
+        return found
+    found = _least_violations(trace, txns, reads)
+    failed = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "fail"]
+    for size in range(1, len(failed) + 1) if found else ():
+        for doubted in itertools.combinations(failed, size):
+            if not _least_violations(trace, txns, reads, doubted):
+                why = f"The commit of step {doubted[0].number} failed with a definite error, but step"
+                why += f" {found[0].steps[0]} shows that it took effect."
+                by_library = all(txn.commit and txn.commit.committed for txn in doubted)
+                return Violation("false-failure", (doubted[0].number, found[0].steps[0]), why, by_library)
+    return found[0] if found else None
+
+
+def _replay(trace: Trace) -> tuple[list[_Txn], list[_Read]]:
+    """Return what each transaction would commit, and each value that a call has returned."""
+    txns: dict[int, _Txn] = {}
+    reads: list[_Read] = []
+    for number, step, outcome in trace.rows():
+        txn = txns.setdefault(step.who, _Txn(step.who, outcome.start_ts)) if outcome.start_ts else _Txn(0, 0)
+        if step.call == "commit":
+            txn.number, txn.commit = number, outcome
+        if outcome.status != "ok":
+            continue
+        values = dict.fromkeys(step.keys if step.call in SCANS else "", ABSENT) | dict(outcome.values)
+        own = txn.writes if step.call in READS else {}
+        reads += [_Read(number, step, outcome, key, value, own.get(key)) for key, value in values.items()]
+        for key in outcome.locked:
+            txn.since.setdefault(key, outcome.ts)
+        if step.call in WRITES:
+            if step.call == "insert" and step.keys not in txn.writes:
+                txn.inserts.add(step.keys)
+            txn.writes[step.keys] = ABSENT if step.call == "delete" else str(number)
+            txn.since.setdefault(step.keys, txn.start_ts)
+    for txn in txns.values():
+        for key in txn.inserts if txn.who not in trace.program.pessimistic else ():
+            if txn.writes[key] == ABSENT:  # inserted and deleted: the commit only checks that the key is absent
+                del txn.writes[key], txn.since[key]
+    return list(txns.values()), reads
+
+
+def _disorder(trace: Trace) -> Iterator[Violation]:
+    for number, step, outcome in trace.rows():
+        keys = [key for key, _ in outcome.values]
+        if step.call in SCANS and keys != sorted(set(keys) & set(step.keys), reverse="reverse" in step.call):
+            yield Violation("wrong-scan", (number,), f"Step {number} scanned {step.keys} and returned {''.join(keys)}.")
+
+
+def _future_commits(trace: Trace) -> Iterator[Violation]:
+    """A snapshot that is taken after a commit has returned must not lie before it."""
+    rows = trace.rows()
+    first = {outcome.start_ts: number for number, _, outcome in reversed(rows) if outcome.start_ts}
+    for number, step, outcome in rows:
+        is_fresh = number in first.values() if step.who else step.call in READS and step.how in ("", "follower")
+        ts = (outcome.start_ts or outcome.ts) if is_fresh else 0
+        for other, call, done in rows if ts else ():
+            if call.call == "commit" and done.status == "ok" and done.ended < outcome.began and done.ts > ts:
+                why = f"Step {number} began after the commit of step {other} had returned, but at a lower timestamp."
+                yield Violation("stale-snapshot", (number, other), why)
+
+
+def _least_violations(
+    trace: Trace, txns: Sequence[_Txn], reads: Sequence[_Read], doubted: Sequence[_Txn] = ()
+) -> list[Violation]:
+    """Return what is broken under the best choice for the unknown commits. ``doubted`` are unknown, too."""
+    known = {txn.who: (txn.commit.ts, 0) for txn in txns if txn.commit and txn.commit.status == "ok"}
+    unknown = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "info"] + list(doubted)
+    stamps = sorted({ts for outcome in trace.outcomes for ts in (outcome.ts, outcome.start_ts) if ts})
+    least: list[Violation] | None = None
+    for choice in _choices(unknown, stamps):
+        found = list(itertools.islice(_violations(txns, reads, known | choice), len(least) if least else None))
+        if least is None or len(found) < len(least):
+            least = found
+        if not least:
+            break
+    return least or []
+
+
+def _choices(unknown: Sequence[_Txn], stamps: Sequence[int]) -> Iterator[dict[int, Time]]:
+    """Yield each way in which some of these transactions can commit between the timestamps."""
+    for size in range(len(unknown) + 1):
+        for order in itertools.permutations(unknown, size):
+            for after in itertools.combinations_with_replacement(stamps, size):
+                pairs = list(zip(order, after, strict=True))
+                if all(ts >= max(txn.since.values()) for txn, ts in pairs):
+                    yield {txn.who: (ts, rank) for rank, (txn, ts) in enumerate(pairs, start=1)}
+
+
+def _violations(txns: Sequence[_Txn], reads: Sequence[_Read], commits: Mapping[int, Time]) -> Iterator[Violation]:
+    versions = {key: [_Version((0, 0), value)] for key, value in INITIAL.items()}
+    committed = sorted((txn for txn in txns if txn.who in commits), key=lambda txn: commits[txn.who])
+    for txn in committed:
+        for key, value in txn.writes.items():
+            versions[key].append(_Version(commits[txn.who], value, txn))
+    yield from filter(None, (_judge_read(read, versions[read.key]) for read in reads))
+    for txn in committed:
+        yield from _judge_commit(txn, commits[txn.who], versions)
+
+
+def _judge_read(read: _Read, versions: Sequence[_Version]) -> Violation | None:
+    step, outcome = read.step, read.outcome
+    if read.own is not None:
+        return None if read.value == read.own else read.wrong("internal", "although its transaction wrote otherwise")
+    possible = [each for each in versions if not each.txn or (each.txn.commit or outcome).began < outcome.ended]
+    if read.value != ABSENT and all(each.value != read.value for each in possible):
+        return read.wrong("uncommitted-read", "which nobody had committed")
+    if step.how.startswith("read-committed") or (step.how == "highest" and step.call != "get"):
+        return None
+    if step.how == "highest":
+        *_, newest = (each for each in versions if not each.txn or _acknowledged(each.txn, before=outcome.began))
+    else:
+        *_, newest = (each for each in versions if each.time <= (outcome.ts, 0))
+    if step.how == "highest" or step.call in LOCKS:
+        right = [each.value for each in possible if each.time >= newest.time]
+        rule, why = "outdated-answer", f"although that key had {newest}"
+    else:
+        right, rule, why = [newest.value], "wrong-snapshot", f"but at its timestamp that key had {newest}"
+    return None if read.value in right else read.wrong(rule, why, newest.number)
+
+
+def _acknowledged(txn: _Txn, before: float = float("inf")) -> bool:
+    return txn.commit is not None and txn.commit.status == "ok" and txn.commit.ended < before
+
+
+def _judge_commit(txn: _Txn, time: Time, versions: Mapping[str, Sequence[_Version]]) -> Iterator[Violation]:
+    for key, since in txn.since.items():
+        for other in versions[key]:
+            if other.txn is not txn and (since, 0) < other.time <= time:
+                why = f"Step {txn.number} committed, although step {other.number} had committed {key} since"
+                why += " its transaction " + ("began." if since == txn.start_ts else "locked that key.")
+                yield Violation("missed-conflict", (txn.number, other.number), why)
+    for key in sorted(txn.inserts):
+        if key in txn.writes or _acknowledged(txn):
+            until = time if key in txn.writes else (txn.start_ts, 0)
+            *_, before = (each for each in versions[key] if each.txn is not txn and each.time <= until)
+            if before.value != ABSENT:
+                why = f"Step {txn.number} committed an insert of {key}, although that key had {before}."
+                yield Violation("duplicate-insert", (txn.number,), why)

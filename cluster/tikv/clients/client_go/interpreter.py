@@ -1,0 +1,138 @@
+"""The processes that carry out the programs of ``quorumquake fuzz``, and the same interpreter as a file for others."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import re
+import textwrap
+from collections import Counter
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from quorumquake.cluster.hosts.tunnels import go_environment
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.client_go.build import client_version
+from quorumquake.harness.core.known import without_numbers
+from quorumquake.harness.core.steps import Outcome, Program, Trace
+from quorumquake.harness.system.aio import all_of
+from quorumquake.harness.system.go_program import CLIENT
+
+PROGRAM_S: Final = 60.0  # client-go retries for 20 to 40 s
+_FAILURES_IN_A_ROW: Final = 2  # of each lane; then the cluster counts as gone
+_IMPORTS: Final = re.compile(r"^import \(\n(.*?)^\)\n", re.MULTILINE | re.DOTALL)
+_decode: Final = msgspec.json.Decoder(tuple[Outcome, ...] | str).decode
+
+
+class Interpreters:
+    """Lanes that each run one program at a time, in a process of their own and below a prefix of their own.
+
+    Attributes:
+        borders: where regions must begin, so that each lane has two.
+        errors: why programs did not run to their end, and how often.
+        has_crashed: whether client-go has ended by itself during a program.
+        failure: why no more programs can run; empty as long as they can.
+    """
+
+    def __init__(self, executable: Path, prefix: str, lanes: int, *, own_cluster: bool) -> None:
+        self._prefixes = [f"{prefix}{lane:03}/" for lane in range(lanes)]
+        self._command = [str(executable), f"--own-cluster={str(own_cluster).lower()}"]
+        self._processes: dict[str, asyncio.subprocess.Process] = {}
+        self._in_a_row = 0
+        self.borders = [f"{lane}{half}/".encode() for lane in self._prefixes for half in (0, 1)]
+        self.errors: Counter[str] = Counter()
+        self.has_crashed = False
+        self.failure = ""
+
+    def connect(self, addresses: Sequence[str], access: Access, log: Path) -> None:
+        """Say where the cluster is. Each process starts at its first program."""
+        self._arguments = [*access.words(), ",".join(addresses)]
+        self._environment, self._log = go_environment(addresses[0]), log
+
+    async def run(self, programs: Sequence[Program], must_stop: Callable[[], bool]) -> list[Trace | None]:
+        """Return the trace of each program, or None if it did not run to its end."""
+        traces: list[Trace | None] = [None] * len(programs)
+        waiting = iter(enumerate(programs))
+
+        async def work(lane: str) -> None:
+            for i, program in waiting:
+                if must_stop() or self.failure:
+                    return
+                answer = await self._ask(lane, program)
+                self._in_a_row = self._in_a_row + 1 if isinstance(answer, str) else 0
+                if not isinstance(answer, str):
+                    traces[i] = Trace(program, answer)
+                    continue
+                self.errors[without_numbers(answer)] += 1
+                if self._in_a_row >= _FAILURES_IN_A_ROW * len(self._prefixes):
+                    self.failure = f"the cluster does not run programs: {answer}"
+
+        await all_of(map(work, self._prefixes))
+        return traces
+
+    async def _ask(self, lane: str, program: Program) -> tuple[Outcome, ...] | str:
+        if lane not in self._processes:
+            with self._log.open("ab") as log:  # in a session of its own, so that it ends its program after Ctrl-C
+                self._processes[lane] = await asyncio.create_subprocess_exec(
+                    *(*self._command, f"--fuzz={lane}", *self._arguments),
+                    stdin=asyncio.subprocess.PIPE,
+                    stdout=asyncio.subprocess.PIPE,
+                    stderr=log,
+                    env=self._environment,
+                    start_new_session=True,
+                    limit=1 << 24,
+                )
+        process = self._processes[lane]
+        assert process.stdin is not None
+        assert process.stdout is not None
+        process.stdin.write(msgspec.json.encode(program) + b"\n")
+        try:
+            if line := await asyncio.wait_for(process.stdout.readline(), PROGRAM_S):
+                return _decode(line)
+        except TimeoutError:
+            await self._end(lane)
+            return "the program did not end in time"
+        self.has_crashed |= await process.wait() != 0
+        await self._end(lane)
+        with self._log.open("ab") as log:
+            log.write(b"client-go has ended in this program: %s\n" % msgspec.json.encode(program))
+        return f"client-go has ended; see {self._log.name}"
+
+    async def _end(self, lane: str) -> None:
+        process = self._processes.pop(lane)
+        with contextlib.suppress(ProcessLookupError):
+            process.kill()
+        await process.communicate()
+
+    async def close(self) -> None:
+        """End all processes."""
+        await all_of(map(self._end, list(self._processes)))
+
+
+def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bool) -> str:
+    """Return a Go program that repeats a trace, and says whether the steps numbered ``wrong`` do the same."""
+    files = sorted(path for path in (CLIENT.sources / "steps").glob("*.go") if not path.name.endswith("_test.go"))
+    parts = [_IMPORTS.split(path.read_text(), maxsplit=1) for path in files]
+    imports = sorted({line for _, block, _ in parts for line in block.splitlines() if line})
+    said = {n: " ".join([out.status, *map("=".join, out.values)]) for n, _, out in trace.rows() if n in wrong}
+    steps = "".join(
+        f"\t\t{{{step.who}, {', '.join(map(json.dumps, (step.call, step.keys, step.how)))}}}, // step {number}\n"
+        for number, step in enumerate(trace.program.steps, start=1)
+    )
+    changes = " It splits a region, and may move others: use a cluster for tests." if own_cluster else ""
+    comment = textwrap.fill(f"{about} It writes only below qq/finding/.{changes}", 116)
+    return (
+        f"{textwrap.indent(comment, '// ')}\n//\n"
+        f"//\tgo mod init finding && go get github.com/tikv/client-go/v2@v{client_version()} && go mod tidy\n"
+        "//\tgo run . PD_HOST:2379\n"
+        "package main\n\nimport (\n" + "\n".join(imports) + "\n)\n\n"
+        f"func main() {{\n\tsteps := []Step{{\n{steps}\t}}\n"
+        f"\tpessimistic := []int{{{', '.join(map(str, trace.program.pessimistic))}}}\n"
+        f"\twrong := map[int]string{{{', '.join(f'{n}: {json.dumps(text)}' for n, text in said.items())}}}\n"
+        f"\tShow(Program{{steps, pessimistic}}, {str(own_cluster).lower()}, wrong)\n}}\n\n"
+        "// The rest is the same in every finding.\n" + "".join(body for _, _, body in parts)
+    )

@@ -1,0 +1,220 @@
+// Package steps carries out the programs of `quorumquake fuzz`. It imports only client-go and what client-go needs,
+// because each finding comes with a copy of these files (interpreter.py).
+package steps
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/tikv/client-go/v2/config"
+	tikverr "github.com/tikv/client-go/v2/error"
+	"github.com/tikv/client-go/v2/kv"
+	"github.com/tikv/client-go/v2/txnkv"
+	"github.com/tikv/client-go/v2/txnkv/transaction"
+)
+
+const (
+	allKeys     = "abcd" // a and b lie in one region, c and d in the next
+	initialKeys = "ac"   // they begin with the value 0; the others are absent
+	lifetimeMS  = 1000   // of locks, so that nobody waits long for a dead client
+)
+
+// Step is a call of client-go, a fault of a transaction's requests, or an order to the servers.
+type Step struct {
+	Who             int // the number of the transaction; 0: none
+	Call, Keys, How string
+}
+
+// Program has the steps, and the numbers of the transactions that are pessimistic. A write writes the number of its step.
+type Program struct {
+	Steps       []Step
+	Pessimistic []int
+}
+
+// Outcome is what a step has returned.
+type Outcome struct {
+	Status    string      `json:"status"` // ok, fail or info
+	Error     string      `json:"error,omitempty"`
+	Began     int64       `json:"began"` // in nanoseconds since the program began
+	Ended     int64       `json:"ended"`
+	StartTS   uint64      `json:"start_ts,omitempty"`
+	TS        uint64      `json:"ts,omitempty"`     // of the snapshot, the lock or the commit
+	Values    [][2]string `json:"values,omitempty"` // keys and values; "" is absent
+	Locked    string      `json:"locked,omitempty"`
+	Repeated  bool        `json:"repeated,omitempty"`  // client-go sent a request again, because its answer was lost
+	Unasked   string      `json:"unasked,omitempty"`   // the keys of a scan whose regions client-go never asked
+	Committed bool        `json:"committed,omitempty"` // the requests of a failed commit may have committed it
+}
+
+// Interpreter carries out one program after the other, each on fresh keys.
+type Interpreter struct {
+	// Witness, if set, gets each transaction. Its result says whether the requests so far may have committed it.
+	Witness func(*transaction.KVTxn) func() bool
+
+	client     *txnkv.Client
+	wire       *wire
+	prefix     string
+	ownCluster bool
+}
+
+// Connect returns an interpreter that writes only below the prefix. It splits regions only on its own cluster.
+func Connect(pd []string, prefix string, ownCluster bool, options ...txnkv.ClientOpt) (*Interpreter, error) {
+	transaction.ManagedLockTTL = lifetimeMS
+	config.UpdateGlobal(func(all *config.Config) {
+		all.TiKVClient.GrpcConnectionCount = 1
+		all.TiKVClient.AsyncCommit.SafeWindow = lifetimeMS * time.Millisecond / 2
+	})
+	if !ownCluster {
+		kv.TxnCommitBatchSize.Store(1) // a request for each key, since all keys may lie in one region
+	}
+	client, err := txnkv.NewClient(pd, options...)
+	if err != nil {
+		return nil, err
+	}
+	in := &Interpreter{client: client, wire: newWire(client.GetTiKVClient()), prefix: prefix, ownCluster: ownCluster}
+	client.SetTiKVClient(in.wire)
+	return in, nil
+}
+
+// run is a program on its keys.
+type run struct {
+	*Interpreter
+	program  Program
+	began    time.Time
+	outcomes []Outcome
+	txns     map[int]*txn
+	pending  sync.WaitGroup
+	mu       sync.Mutex
+	earlier  uint64 // the timestamp of the last snapshot outside of a transaction
+}
+
+// key returns a key as TiKV has it. The keys of a later program lie closer to the border of the two regions, so a scan
+// meets no others.
+func (r *run) key(name byte) []byte {
+	age := r.began.UnixMicro()
+	if name < 'c' {
+		return fmt.Appendf(nil, "%s0/%016x/%c", r.prefix, age, name)
+	}
+	return fmt.Appendf(nil, "%s1/%016x/%c", r.prefix, ^uint64(age), name)
+}
+
+func (r *run) keys(names string) (keys [][]byte) {
+	for _, name := range []byte(names) {
+		keys = append(keys, r.key(name))
+	}
+	return keys
+}
+
+// Run starts the steps in their order; a step that blocks stays pending. At the end it releases all requests, rolls the
+// open transactions back, and reads all keys. That read is the last outcome.
+func (in *Interpreter) Run(program Program) ([]Outcome, error) {
+	r := &run{Interpreter: in, program: program, began: time.Now(), txns: map[int]*txn{}}
+	r.outcomes = make([]Outcome, len(program.Steps)+1)
+	if err := r.prepare(); err != nil {
+		return nil, err
+	}
+	for i, step := range program.Steps {
+		r.wire.settle(func() <-chan struct{} { return r.start(i, step) })
+	}
+	for _, t := range r.txns {
+		t.faults.release()
+		t.last = r.after(t.last, t.close)
+	}
+	r.pending.Wait()
+	<-r.start(len(program.Steps), Step{Call: "batch-get", Keys: allKeys})
+	return r.outcomes, nil
+}
+
+// prepare writes the initial values.
+func (r *run) prepare() (err error) {
+	if r.ownCluster {
+		if err = r.splitAt([]byte(r.prefix + "1/")); err != nil {
+			return err
+		}
+	}
+	for _, key := range r.keys(initialKeys) {
+		t, err := r.client.Begin()
+		if err != nil {
+			return err
+		}
+		t.SetEnable1PC(true)
+		_ = t.Set(key, []byte("0"))
+		if err = t.Commit(context.Background()); err != nil {
+			return err
+		}
+	}
+	r.earlier, err = r.client.GetTimestamp(context.Background())
+	return err
+}
+
+// start starts a step, and returns a channel that is closed when the next step need not wait for it any more.
+func (r *run) start(i int, step Step) <-chan struct{} {
+	out := &r.outcomes[i]
+	timed := func(call func() error) func() {
+		return func() {
+			out.Began, out.Status = int64(time.Since(r.began)), "ok"
+			if err := call(); err != nil {
+				out.Error = r.describe(err)
+				if out.Status == "ok" {
+					out.Status = "fail"
+				}
+			}
+			out.Ended = int64(time.Since(r.began))
+		}
+	}
+	if slices.Contains([]string{"split", "merge", "change-leader"}, step.Call) {
+		timed(func() error { return r.order(step) })()
+		return r.after(nil, func() {})
+	}
+	if step.Who == 0 {
+		return r.after(nil, timed(func() error { return r.readAlone(step, out) }))
+	}
+	t := r.txn(step.Who)
+	if slices.Contains([]string{"hold", "release", "lose", "abandon", "short-lifetime"}, step.Call) {
+		timed(func() error { t.faults.add(step.Call, step.How, r.keys(step.Keys)); return nil })()
+		return r.after(t.last, func() {})
+	}
+	t.last = r.after(t.last, timed(func() error { return t.call(step, fmt.Append(nil, i+1), out) }))
+	return t.last
+}
+
+// describe returns the text of an error, with the short names of the keys.
+func (r *run) describe(err error) string {
+	text := strings.TrimSpace(err.Error())
+	for i, key := range r.keys(allKeys) {
+		text = strings.ReplaceAll(text, string(key), allKeys[i:i+1])
+	}
+	if tikverr.IsErrKeyExist(err) {
+		return "already exists: " + text
+	}
+	return fmt.Sprintf("%.300s", text)
+}
+
+// after does some work when `before` is closed, and returns a channel that it closes afterwards.
+func (r *run) after(before <-chan struct{}, work func()) <-chan struct{} {
+	done := make(chan struct{})
+	r.pending.Go(func() {
+		defer close(done)
+		if before != nil {
+			<-before
+		}
+		work()
+	})
+	return done
+}
+
+func (r *run) txn(who int) *txn {
+	if r.txns[who] == nil {
+		r.txns[who] = &txn{
+			run:           r,
+			faults:        newFaults(),
+			isPessimistic: slices.Contains(r.program.Pessimistic, who),
+			isPipelined:   slices.Contains(r.program.Steps, Step{Who: who, Call: "commit", How: "pipelined"}),
+		}
+	}
+	return r.txns[who]
+}

@@ -1,0 +1,207 @@
+"""The command: starts the cluster and the interpreters, lets the search use them, and reports what it found."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import statistics
+import tempfile
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from hypothesis.configuration import set_hypothesis_home_dir
+
+from quorumquake.cluster.api import Cluster
+from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.clients.client_go.build import build_program
+from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters, go_source
+from quorumquake.cluster.tikv.clients.client_go.store import GoStores
+from quorumquake.cluster.tikv.clients.library import CLIENT_GO
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.harness.campaigns.fuzz.calls import left_out
+from quorumquake.harness.campaigns.fuzz.search import Search
+from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.config.given_options import fields_of, run_fields
+from quorumquake.harness.config.options import ACCESS, FUZZ, RUN, SERVERS, FuzzOptions, RunSpec
+from quorumquake.harness.config.toml_file import read_text
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
+from quorumquake.harness.core.steps import KINDS, Program, Trace
+from quorumquake.harness.core.text import length
+from quorumquake.harness.history.run_folder import RunFolder, write_whole
+from quorumquake.harness.run.clusters import make_cluster
+from quorumquake.harness.system.signals import StopRequest
+from quorumquake.reports.console import as_json, say, show
+from quorumquake.reports.fuzz import Finding, FuzzResult, draft_entry, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.many_runs import annotate_github, junit
+
+_OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values"}
+
+
+def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
+    """Search for programs that break a promise, or repeat the one in a file.
+
+    Raises:
+        UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
+        EnvironmentFailure: the cluster does not start.
+    """
+    options = FuzzOptions(**fields_of(FUZZ, typed))
+    require_names("kind of step", options.without, _OPTIONAL)
+    given = {"cluster": "docker", "time-limit": 600.0, "concurrency": 6}
+    given |= {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
+    if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
+        raise UsageError("fuzz needs a real TiKV: give --cluster docker or --cluster pd://HOST:PORT")
+    spec = RunSpec(workload="fuzz", **run_fields(given, {}) | {"nemesis": (), "client": CLIENT_GO})
+    program = _read_program(file) if file else None
+    of_cluster = {"cluster": RUN["cluster"], **ACCESS, **SERVERS}
+    words = [word for name, each in of_cluster.items() if name in given for word in each.words(given[name])]
+    session = _Session(spec, options, words)
+    say(f"repeating {file}" if file else f"fuzzing for {length(spec.time_limit_ns)}, seed {spec.seed}")
+    session.cluster.run(session.carry_out(program))
+    result = session.write()
+    outcomes = outcomes_of(result)
+    if junit_file is not None:
+        write_whole(junit_file, junit(outcomes))
+    annotate_github(outcomes)
+    show(as_json(result) if options.format == "json" else fuzz_text(result).rstrip("\n"))
+    return ExitCode(result.exit_code)
+
+
+def _read_program(file: Path) -> Program:
+    try:
+        program = msgspec.json.decode(read_text(file), type=Program)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise UsageError(f"{file} is not the program.json of a finding: {error}") from None
+    for number, step in enumerate(program.steps, start=1):
+        before = Program(program.steps[: number - 1], program.pessimistic).without(()).steps
+        if Program((*before, step), program.pessimistic).without(()).steps != program.steps[:number]:
+            raise UsageError(f"{file}: step {number}, {step.call}, is not possible there; see docs/how-to/fuzz.md")
+    if not program.steps:
+        raise UsageError(f"{file} has no steps")
+    return program
+
+
+class _Session:
+    """The cluster runs in the event loop. The search runs in a thread, because Hypothesis does not await."""
+
+    def __init__(self, spec: RunSpec, options: FuzzOptions, words: list[str]) -> None:
+        self._spec, self._access = spec, Access.of(spec)
+        self._known = read_known(Path(spec.known)) if spec.known else ()
+        self._is_ours = spec.cluster_choice.owned
+        self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
+        self.cluster: Cluster = make_cluster(spec)
+        self._interpreters = Interpreters(build_program(say), self._prefix, spec.concurrency, own_cluster=self._is_ours)
+        self._folder = RunFolder.create(Path(spec.out), "fuzz", f"seed{spec.seed}")
+        self._stop = StopRequest(patient=True)
+        self._search = Search(self._run, self._must_stop, say, self._keep)
+        self._result = FuzzResult(spec.cluster, spec.seed, str(self._folder.path), spec.client_anomalies, words)
+        self._result.left_out = dict.fromkeys(options.without, "--without")
+        self._began_ns = time.time_ns()
+
+    async def carry_out(self, program: Program | None) -> None:
+        """Start the cluster, search or repeat, and leave nothing behind."""
+        self._loop = asyncio.get_running_loop()
+        try:
+            await self.cluster.start(self._interpreters.borders, say)
+            await self._choose_steps(program)
+            with self._stop.on_signals(), tempfile.TemporaryDirectory() as home:
+                set_hypothesis_home_dir(home)  # otherwise it leaves a folder in the current one
+                self._interpreters.connect(self.cluster.pd_addresses, self._access, self._folder.path / "client.log")
+                self._search.began = time.monotonic()
+                try:
+                    await asyncio.to_thread(self._work, program)
+                finally:
+                    await self._interpreters.close()
+                    await self._resolve_locks()
+                    await self.cluster.save_logs(self._folder.path / "logs")
+        finally:
+            with self._stop.on_signals():
+                await self.cluster.stop()
+
+    async def _choose_steps(self, program: Program | None) -> None:
+        api = PdApi(self.cluster.pd_addresses, access=self._access)
+        try:
+            versions = sorted({store.version for store in await api.stores() if store.state != "Tombstone"})
+        except PdError as error:
+            raise EnvironmentFailure(f"cannot ask PD for the versions of the stores: {error}") from None
+        finally:
+            await api.close()
+        self._result.versions = versions
+        self._result.left_out |= left_out(versions, own_cluster=self._is_ours)
+        for kind in sorted(program.kinds.intersection(self._result.left_out)) if program else ():
+            raise UsageError(f"the program needs {kind}, which is left out: {self._result.left_out[kind]}")
+
+    def _work(self, program: Program | None) -> None:
+        if program:
+            self._search.repeat(program)
+        else:
+            self._search.explore(self._spec.seed, self._spec.time_limit_s, self._result.left_out)
+
+    def _must_stop(self) -> bool:
+        return self._stop.requested or bool(self._result.crashes or self._result.failure)
+
+    def _run(self, programs: Sequence[Program]) -> list[Trace | None]:
+        """Carry out programs, and record them."""
+        traces = asyncio.run_coroutine_threadsafe(self._run_and_watch(programs), self._loop).result()
+        try:
+            with (self._folder.path / "programs.jsonl").open("ab") as file:
+                file.write(msgspec.json.Encoder().encode_lines([trace for trace in traces if trace]))
+        except OSError as error:
+            self._result.failure = f"cannot record the programs: {error.strerror}"
+        return traces
+
+    async def _run_and_watch(self, programs: Sequence[Program]) -> list[Trace | None]:
+        traces = await self._interpreters.run(programs, self._must_stop)
+        self._result.failure = self._result.failure or self._interpreters.failure
+        try:
+            for each in await self.cluster.find_exits(self._began_ns) or ():
+                sentence = " ".join((f"{each.describe()}.", *each.evidence))
+                if each.cause == "crash" and sentence not in self._result.crashes:
+                    self._result.crashes.append(sentence)
+                elif each.cause != "crash" and not each.recovered:
+                    self._result.failure = sentence
+        except EnvironmentFailure as error:
+            self._result.failure = str(error)
+        return traces
+
+    async def _resolve_locks(self) -> None:
+        """Resolve the locks of abandoned transactions, if the cluster stays."""
+        if self._spec.docker is None:
+            stores = GoStores(self.cluster.pd_addresses, access=self._access)
+            try:
+                await stores.open().resolve_locks(self._prefix.encode(), self._prefix[:-1].encode() + b"0")
+            except StoreError as error:
+                self._result.warnings.append(f"expired locks may remain below {self._prefix}: {error}")
+            finally:
+                await stores.close()
+
+    def _keep(self, finding: Finding) -> None:
+        """Write the files of a finding at once: the search may go on for hours."""
+        say(f"found: {finding.signature}")
+        folder = self._folder.path / f"finding-{len(self._search.findings)}"
+        finding.folder = str(folder)
+        with contextlib.suppress(OSError):  # writing the files says why
+            folder.mkdir()
+        write_whole(folder / "program.json", msgspec.json.format(msgspec.json.encode(finding.trace.program)) + b"\n")
+        about = f"{finding.signature}. {finding.violation.explanation}"
+        source = go_source(finding.trace, finding.violation.steps, about, own_cluster=self._is_ours)
+        write_whole(folder / "main.go", source.encode())
+        write_whole(folder / "known.toml", draft_entry(finding).encode())
+
+    def write(self) -> FuzzResult:
+        """Return the result, and write it as JSON and as a page."""
+        result, search = self._result, self._search
+        result.findings, result.steps = search.findings, dict(sorted(search.steps.items()))
+        result.drawn, result.judged, result.interrupted = search.drawn, search.judged, self._stop.requested
+        result.took_s = round(time.monotonic() - search.began, 1)
+        result.median_s = round(statistics.median(search.seconds or [0]), 3)
+        result.errors = dict(self._interpreters.errors)
+        result.conclude(self._known, client_ended=self._interpreters.has_crashed)
+        write_whole(self._folder.path / "fuzz.json", msgspec.json.encode(result))
+        write_whole(self._folder.report, render_fuzz(result).encode())
+        return result

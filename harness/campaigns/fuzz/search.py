@@ -1,0 +1,130 @@
+"""The search: run drawn programs, judge them, and turn each new kind of failure into a finding."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from quorumquake.checkers.store.programs import Violation, judge
+from quorumquake.harness.campaigns.fuzz.draw import draw_programs
+from quorumquake.harness.campaigns.fuzz.shrink import shrink
+from quorumquake.harness.core.steps import ORDERS, Program, Trace
+from quorumquake.harness.core.text import count
+from quorumquake.reports.fuzz import Finding
+
+REPETITIONS: Final = 10
+_BATCH: Final = 100  # programs that are drawn at a time
+_TRIALS: Final = 3  # of each program while shrinking, since the timing differs
+
+
+@dataclass
+class Search:
+    """A search and what it has found so far.
+
+    Attributes:
+        run: carries out programs, several at a time; None stands for one that did not run to its end.
+        must_stop: whether the search must end at once, even while it shrinks.
+        say: receives the progress.
+        keep: receives each finding when it is new.
+        steps: how many steps of each kind have succeeded in drawn programs.
+        seconds: how long each of these programs took, if it had no order to the servers.
+    """
+
+    run: Callable[[Sequence[Program]], list[Trace | None]]
+    must_stop: Callable[[], bool]
+    say: Callable[[str], None]
+    keep: Callable[[Finding], None]
+    findings: list[Finding] = field(default_factory=list)
+    drawn: int = 0
+    judged: int = 0
+    steps: Counter[str] = field(default_factory=Counter)
+    seconds: list[float] = field(default_factory=list)
+    _forms: dict[tuple[str, bool, frozenset[str]], Finding] = field(default_factory=dict)
+    began: float = field(default_factory=time.monotonic)
+
+    def explore(self, seed: int, limit_s: float, left_out: Collection[str]) -> None:
+        """Draw and judge programs until the time has passed. What has failed by then is still shrunk."""
+        batches = itertools.count()
+        while not self.must_stop() and (spent := time.monotonic() - self.began) < limit_s:
+            # Near the end, draw only as many as there is time for.
+            size = min(_BATCH, max(10, round((limit_s - spent) * (self.drawn / spent if self.drawn else 1))))
+            programs = draw_programs(seed << 32 | next(batches), size, left_out)
+            for trace in self._count(self.run(programs)):
+                if violation := judge(trace):
+                    self._triage(trace, violation)
+            spent = time.monotonic() - self.began
+            self.say(f"{spent:.0f} s: {count(self.judged, 'program')}, {count(len(self.findings), 'finding')}")
+
+    def repeat(self, program: Program) -> None:
+        """Run a program several times, and make a finding of each rule that it breaks."""
+        failures = [(each, judge(each)) for each in self._count(self.run([program] * REPETITIONS))]
+        for trace, violation in failures:
+            if violation and not any(_alike(violation, each.violation) for each in self.findings):
+                shown = sum(_alike(other, violation) for _, other in failures)
+                self._add(Finding(trace, violation, shown, len(failures)))
+
+    def _count(self, traces: Sequence[Trace | None]) -> list[Trace]:
+        done = [trace for trace in traces if trace]
+        self.drawn += len(done) if self.must_stop() else len(traces)
+        for trace in done:
+            self.judged += trace.outcomes[-1].status == "ok"
+            self.steps.update(kind for _, step, out in trace.rows()[:-1] if out.status == "ok" for kind in step.kinds)
+            if trace.program.kinds.isdisjoint(ORDERS):
+                self.seconds.append(trace.outcomes[-1].ended / 1e9)
+        return done
+
+    def _triage(self, trace: Trace, violation: Violation) -> None:
+        """Count a failure for an earlier finding, or shrink it.
+
+        A program with the steps of an earlier finding may fail for a second reason. So it runs again without each of
+        their kinds, and whatever still fails is examined by itself.
+        """
+        form = (violation.rule, violation.by_library)
+        kinds = next((key[2] for key in self._forms if key[:2] == form and key[2] <= trace.program.kinds), None)
+        if kinds is None:
+            self._shrink(trace, violation)
+            return
+        self._forms[(*form, kinds)].programs += 1
+        for other in filter(None, self.run([trace.program.without([kind]) for kind in sorted(kinds)])):
+            if found := judge(other):
+                self._triage(other, found)
+
+    def _failures(self, program: Program, like: Violation, times: int) -> tuple[list[tuple[Trace, Violation]], int]:
+        """Return the runs of a program that break the same rule, and how many ran."""
+        judged = [(trace, judge(trace)) for trace in self.run([program] * times) if trace]
+        return [(trace, found) for trace, found in judged if found and _alike(found, like)], len(judged)
+
+    def _shrink(self, trace: Trace, violation: Violation) -> None:
+        found_s = round(time.monotonic() - self.began, 1)
+        self.say(f"a program of {len(trace.program.steps)} steps shows {violation.rule}; shrinking it")
+        examples = {trace.program: (trace, violation)}
+        # A smaller program must fail as reliably as this one, or shrinking would end at one that hardly ever does.
+        needed = 2 if len(self._failures(trace.program, violation, _TRIALS)[0]) >= 2 else 1
+
+        def fails(program: Program) -> bool:
+            failures, _ = self._failures(program, violation, _TRIALS)
+            if failures:
+                examples[program] = failures[0]
+            return len(failures) >= needed
+
+        forms = shrink(trace.program, fails)
+        again, times = self._failures(forms[-1], violation, REPETITIONS)
+        finding = Finding(*examples[forms[-1]], len(again), times, found_s=found_s)
+        if same := next((each for each in self.findings if each.signature == finding.signature), None):
+            same.programs += 1
+        else:
+            self._add(finding)
+        for form in reversed(forms):
+            self._forms.setdefault((violation.rule, violation.by_library, form.kinds), same or finding)
+
+    def _add(self, finding: Finding) -> None:
+        self.findings.append(finding)
+        self.keep(finding)
+
+
+def _alike(one: Violation | None, other: Violation) -> bool:
+    return one is not None and (one.rule, one.by_library) == (other.rule, other.by_library)

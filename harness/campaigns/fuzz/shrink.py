@@ -1,0 +1,90 @@
+"""Lets Hypothesis shrink a program that fails.
+
+Each trial costs a run on a real cluster, and Hypothesis needs thousands to shrink the draws behind a program. So it
+gets a shorter way down: one choice for each edit of the program, where the smallest value makes the edit.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import random
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+import hypothesis
+from hypothesis import strategies as st
+from hypothesis.errors import NoSuchExample
+from msgspec.structs import replace
+
+from quorumquake.harness.campaigns.fuzz.draw import SETTINGS
+from quorumquake.harness.core.steps import AIMED_FAULTS, COMMITS, LOCKS, READS, REQUESTS, WRITES, Program, Step
+
+Edit = tuple[int, Step | None]  # a position, and the step that takes its place
+Fails = Callable[[Program], bool]
+
+_OPTIMISTIC: Final = -1  # the position of an edit that makes the transaction of its step optimistic
+_CHOICE: Final = st.sampled_from(range(256))  # so that Hypothesis soon draws a program without any edit
+
+
+def shrink(program: Program, fails: Fails) -> list[Program]:
+    """Return ever simpler programs that fail. Each has no step too many, and the last one has the plainest steps."""
+    fails = functools.cache(fails)
+    found: list[Program] = []
+    while True:
+        program = _edited(program, [(i, None) for i in range(len(program.steps))], fails)
+        found.append(program)
+        edits: list[Edit] = [(i, plain) for i, step in enumerate(program.steps) for plain in _plainer(step)]
+        edits += [(_OPTIMISTIC, Step(who, "")) for who in program.pessimistic]
+        if (program := _edited(program, edits, fails)) == found[-1]:
+            return found
+
+
+def _edited(program: Program, edits: Sequence[Edit], fails: Fails) -> Program:
+    """Return the program with as many of the edits as leave it failing."""
+    has_begun = False
+
+    def apply(choices: Sequence[int]) -> Program:
+        chosen = [edit for edit, choice in zip(edits, choices, strict=True) if choice == 0]
+        instead = dict(reversed(chosen))  # the first edit of a step is its plainest
+        steps = filter(None, (instead.get(i, step) for i, step in enumerate(program.steps)))
+        optimistic = {step.who for at, step in chosen if step and at == _OPTIMISTIC}
+        return Program(tuple(steps), tuple(set(program.pessimistic) - optimistic)).without(())
+
+    def still_fails(choices: Sequence[int]) -> bool:
+        nonlocal has_begun
+        if has_begun:
+            return apply(choices) == program or fails(apply(choices))
+        has_begun = all(choices)
+        return has_begun
+
+    settings = hypothesis.settings(SETTINGS, phases=[hypothesis.Phase.generate, hypothesis.Phase.shrink])
+    with contextlib.suppress(NoSuchExample):
+        choices = st.tuples(*[_CHOICE] * len(edits))
+        program = apply(hypothesis.find(choices, still_fails, settings=settings, random=random.Random(0)))
+    return program
+
+
+def _plainer(step: Step) -> Iterator[Step]:
+    """Yield the steps that could do the same with less, the plainest first. So one bug ends in one signature."""
+    others: list[Step] = []
+    if step.call in (*WRITES, *LOCKS):
+        others = [Step(step.who, call, key) for call in ("put", "lock") for key in step.keys]
+        others += [Step(step.who, "lock", step.keys, step.how)]
+        others += [replace(step, keys=key, how=how) for how in ("", step.how) for key in step.keys]
+    elif step.call in READS:
+        calls = ("get", "scan", step.call.replace("open-", ""), step.call)
+        others = [Step(step.who, call, key, how) for call in calls for how in ("", step.how) for key in step.keys]
+        others += [replace(step, how="")]
+    elif step.call == "commit":
+        others = [replace(step, how=how) for how in COMMITS]
+    elif step.call in AIMED_FAULTS:
+        requests = REQUESTS[:2] if step.how in REQUESTS[:2] else (step.how,)
+        others = [
+            Step(step.who, call, key, how) for call in AIMED_FAULTS for how in requests for key in ("", step.keys)
+        ]
+    for other in dict.fromkeys(others):
+        if other == step:
+            return
+        if other.is_well_formed():
+            yield other

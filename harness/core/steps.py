@@ -1,0 +1,152 @@
+"""The programs of ``quorumquake fuzz``, and what their steps return. The Go package ``steps`` carries them out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, Literal
+
+import msgspec
+
+KEYS: Final = "abcd"  # a and b lie in one region, c and d in the next
+ABSENT: Final = ""
+INITIAL: Final = {"a": "0", "b": ABSENT, "c": "0", "d": ABSENT}
+MOST_TXNS: Final = 4
+
+SCANS: Final = ("scan", "reverse-scan", "open-scan", "open-reverse-scan")
+READS: Final = ("get", "batch-get", *SCANS)
+WRITES: Final = ("put", "insert", "delete")
+LOCKS: Final = ("lock", "shared-lock", "fair-lock", "lock-if-exists")
+ENDS: Final = ("commit", "rollback")
+AIMED_FAULTS: Final = ("abandon", "lose", "hold")
+FAULTS: Final = (*AIMED_FAULTS, "release", "short-lifetime")
+ORDERS: Final = ("split", "merge", "change-leader")
+
+SOURCES: Final = ("", "follower", "earlier", "stale", "highest", "read-committed", "read-committed-follower")
+COMMITS: Final = ("", "async", "one-phase", "pipelined")
+REQUESTS: Final = ("decision", "prewrite", "lock", "read")  # a decision is a commit or a rollback
+
+_WAYS: Final = {
+    **dict.fromkeys(READS, SOURCES),
+    **dict.fromkeys((*WRITES, *ENDS, *FAULTS, *ORDERS), ("",)),
+    **dict.fromkeys(LOCKS, ("", "values")),
+    **dict.fromkeys(AIMED_FAULTS, REQUESTS),
+    "lock-if-exists": ("values",),
+    "commit": COMMITS,
+}
+_ONE_KEY: Final = ("get", *WRITES, "lock-if-exists", "split", "change-leader")
+
+
+class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A call of client-go, a fault of the requests of a transaction, or an order to the servers.
+
+    Attributes:
+        who: the number of the transaction, from 1; 0 for an order, and for a read outside of transactions.
+        call: what it does. A write writes the number of its step, from 1.
+        keys: the names of its keys, in order. A fault with a key waits for a request that has it.
+        how: one of ``SOURCES`` for a read, ``COMMITS`` for a commit, ``REQUESTS`` for a fault; ``values`` for a lock.
+    """
+
+    who: int
+    call: str
+    keys: str = ""
+    how: str = ""
+
+    @property
+    def kinds(self) -> set[str]:
+        """The words for it in a signature, and in ``--without``."""
+        return {self.call, *([self.how] if self.how and self.call not in FAULTS else [])}
+
+    def is_well_formed(self) -> bool:
+        """Whether its call takes such keys and such a way."""
+        if self.call in _ONE_KEY:
+            has_keys = len(self.keys) == 1
+        elif self.call in SCANS:
+            has_keys = bool(self.keys) and (KEYS.endswith(self.keys) if "open" in self.call else self.keys in KEYS)
+        elif self.call in AIMED_FAULTS:
+            has_keys = len(self.keys) <= 1
+        else:
+            has_keys = bool(self.keys) == (self.call in (*READS, *LOCKS))
+        in_txn = self.call not in ORDERS and (self.call not in READS or self.how in ("", "follower"))
+        return (
+            has_keys
+            and self.keys == "".join(key for key in KEYS if key in self.keys)
+            and self.how in _WAYS.get(self.call, ())
+            and (0 < self.who <= MOST_TXNS and in_txn if self.who else self.call in (*READS, *ORDERS))
+        )
+
+
+CLOSING: Final = Step(0, "batch-get", KEYS)  # follows each program, when its transactions have ended
+KINDS: Final = frozenset({*_WAYS, *SOURCES, *COMMITS, "values"} - {""})
+
+
+class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Steps in the order in which they start, and the numbers of the pessimistic transactions."""
+
+    steps: tuple[Step, ...]
+    pessimistic: tuple[int, ...] = ()
+
+    @property
+    def kinds(self) -> frozenset[str]:
+        """The kinds of all its steps."""
+        return frozenset(kind for step in self.steps for kind in step.kinds)
+
+    def without(self, kinds: Iterable[str]) -> Program:
+        """Return it without the steps of these kinds, and without those that client-go does not allow there."""
+        unwanted = set(kinds)
+        steps = [step for step in self.steps if step.is_well_formed() and not step.kinds & unwanted]
+        pipelined = {step.who for step in steps if step.how == "pipelined"}
+        kept: list[Step] = []
+        ended: set[int] = set()
+        for step in steps:
+            if step.who in self.pessimistic:
+                is_allowed = step.how != "pipelined"
+            elif step.who in pipelined:
+                is_allowed = step.call not in (*LOCKS, *SCANS)
+            else:
+                is_allowed = step.call not in LOCKS or step.kinds == {"lock"}
+            if is_allowed and (step.who not in ended or step.call in FAULTS):
+                kept.append(step)
+                ended |= {step.who} if step.call in ENDS else set()
+        return Program(tuple(kept), tuple(sorted({step.who for step in kept}.intersection(self.pessimistic))))
+
+
+class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What a step has returned.
+
+    Attributes:
+        status: ``fail`` is a definite error; after ``info`` a commit may have happened, or may happen later.
+        began: when the call began, in nanoseconds since the program did.
+        ended: when it returned.
+        error: the text of its error.
+        start_ts: of its transaction.
+        ts: the timestamp of its snapshot, its lock or its commit; 0 if it has none.
+        values: the keys and values that it returned. A scan leaves out absent keys.
+        locked: the keys that it has locked.
+        repeated: whether client-go sent a request again because its answer was lost.
+        unasked: the keys of a scan whose regions client-go never asked.
+        committed: whether the requests of a failed commit may have committed it, as the witness saw them.
+    """
+
+    status: Literal["ok", "fail", "info"]
+    began: int
+    ended: int
+    error: str = ""
+    start_ts: int = 0
+    ts: int = 0
+    values: tuple[tuple[str, str], ...] = ()
+    locked: str = ""
+    repeated: bool = False
+    unasked: str = ""
+    committed: bool = False
+
+
+class Trace(msgspec.Struct, frozen=True):
+    """A program that has run, with an outcome for each step and one for ``CLOSING``."""
+
+    program: Program
+    outcomes: tuple[Outcome, ...]
+
+    def rows(self) -> list[tuple[int, Step, Outcome]]:
+        """Return each step with its number and its outcome."""
+        steps = (*self.program.steps, CLOSING)
+        return [(number, *pair) for number, pair in enumerate(zip(steps, self.outcomes, strict=True), start=1)]
