@@ -35,6 +35,11 @@ def code(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names)
 
 
+def wrapped(text: str, indent: str = "") -> str:
+    """Break a paragraph into lines; ``indent`` precedes all but the first."""
+    return textwrap.fill(text, 120, subsequent_indent=indent, break_on_hyphens=False, break_long_words=False) + "\n"
+
+
 def options_of(command: click.Command) -> list[click.Option]:
     return [each for each in command.params if isinstance(each, click.Option)]
 
@@ -93,7 +98,7 @@ def other_commands() -> str:
         purpose = re.sub(r"--[a-z-]+", r"`\g<0>`", purpose)
         lines.append(f"- `{' '.join([words, *arguments])}`: {purpose}" + (f" Takes {shared}." if shared else ""))
         lines += [f"  - `{each.opts[0]}`: {meaning(each)}" for each in own]
-    return "".join(f"{line}\n" for line in lines)
+    return "".join(wrapped(line, " " * (line.index("-") + 2)) for line in lines)
 
 
 def faults() -> str:
@@ -102,7 +107,7 @@ def faults() -> str:
         for name, each in NEMESES.items()
     ]
     in_all = code(name for name, each in NEMESES.items() if each.in_all)
-    return table(("name", "kinds", "what happens"), rows) + f"\n{textwrap.fill(f'`all` stands for {in_all}.', 120)}\n"
+    return table(("name", "kinds", "what happens"), rows) + "\n" + wrapped(f"`all` stands for {in_all}.")
 
 
 def workloads() -> str:
@@ -143,8 +148,8 @@ def anomalies() -> str:
         width = 3 if any(entry.breaks for entry in group.values()) else 2
         rows = [(code([name]), entry.sentence, entry.breaks or "")[:width] for name, entry in group.items()]
         checkers = dict.fromkeys(name for entry in group.values() for name in entry.checkers.split(", "))
-        listed = textwrap.fill(f"Checkers: {code(checkers)}.", 120, break_on_hyphens=False)
-        sections.append(f"## {title}\n\n{table(('name', 'meaning', 'rules out')[:width], rows)}\n{listed}\n")
+        listed = wrapped(f"Checkers: {code(checkers)}.")
+        sections.append(f"## {title}\n\n{table(('name', 'meaning', 'rules out')[:width], rows)}\n{listed}")
     return "\n".join(sections)
 
 
