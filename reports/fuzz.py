@@ -40,7 +40,7 @@ class Finding(msgspec.Struct):
     """A shrunk program that breaks a rule.
 
     Attributes:
-        shown: in how many of the ``repeated`` runs it broke the rule again.
+        shown: how many of the ``repeated`` runs broke the rule again. There are none if the search had to stop.
         found_s: when the search first met it.
         programs: how many failures of the search belong to it.
         anomaly: the name of the rule; ``wrong-retry`` if the call that broke it had lost an answer.
@@ -63,9 +63,11 @@ class Finding(msgspec.Struct):
 
     def __post_init__(self) -> None:
         _, step, outcome = self.trace.rows()[self.violation.steps[0] - 1]
-        self.anomaly = "wrong-retry" if outcome.repeated and outcome.status == "ok" else self.violation.rule
+        is_retry = outcome.repeated and outcome.status == "ok" and not self.violation.by_library
+        self.anomaly = "wrong-retry" if is_retry else self.violation.rule
         blamed = "client-go" if self.violation.by_library else "TiKV"
-        self.signature = f"{self.anomaly} in {step.call} by {blamed} [{' '.join(sorted(self.trace.program.kinds))}]"
+        kinds = " ".join(sorted(self.trace.program.kinds)) if self.repeated else "not shrunk"
+        self.signature = f"{self.anomaly} in {step.call} by {blamed} [{kinds}]"
 
     @property
     def heading(self) -> str:

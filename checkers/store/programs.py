@@ -1,7 +1,7 @@
 """What TiKV promises for the calls of a small program, as one model. It knows versions and timestamps, but no locks.
 
 A key is a list of versions. A commit adds its writes at its timestamp; one whose outcome is unknown does so at any
-timestamp, or never. A program is valid if one such choice keeps all rules. An error breaks none.
+later timestamp, or never. A program is valid if one such choice keeps all rules. An error breaks none.
 
 =====================  ==================================================  ============================================
 call                   promise                                             where it is written
@@ -160,9 +160,8 @@ def _least_violations(
     """Return what is broken under the best choice for the unknown commits. ``doubted`` are unknown, too."""
     known = {txn.who: (txn.commit.ts, 0) for txn in txns if txn.commit and txn.commit.status == "ok"}
     unknown = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "info"] + list(doubted)
-    stamps = sorted({ts for outcome in trace.outcomes for ts in (outcome.ts, outcome.start_ts) if ts})
     least: list[Violation] | None = None
-    for choice in _choices(unknown, stamps):
+    for choice in _choices(unknown, trace.outcomes):
         found = list(itertools.islice(_violations(txns, reads, known | choice), len(least) if least else None))
         if least is None or len(found) < len(least):
             least = found
@@ -171,13 +170,16 @@ def _least_violations(
     return least or []
 
 
-def _choices(unknown: Sequence[_Txn], stamps: Sequence[int]) -> Iterator[dict[int, Time]]:
-    """Yield each way in which some of these transactions can commit between the timestamps."""
+def _choices(unknown: Sequence[_Txn], outcomes: Sequence[Outcome]) -> Iterator[dict[int, Time]]:
+    """Yield each way in which some of these transactions can commit: after all timestamps from before the call."""
+    taken = [(ts, outcome.ended) for outcome in outcomes for ts in (outcome.ts, outcome.start_ts)]
+    least = {txn.who: max(ts for ts, at in taken if txn.commit and at <= txn.commit.began) for txn in unknown}
+    stamps = sorted({ts for ts, _ in taken if any(ts >= each for each in least.values())})
     for size in range(len(unknown) + 1):
         for order in itertools.permutations(unknown, size):
             for after in itertools.combinations_with_replacement(stamps, size):
                 pairs = list(zip(order, after, strict=True))
-                if all(ts >= max(txn.since.values()) for txn, ts in pairs):
+                if all(ts >= least[txn.who] for txn, ts in pairs):
                     yield {txn.who: (ts, rank) for rank, (txn, ts) in enumerate(pairs, start=1)}
 
 

@@ -65,7 +65,7 @@ class Search:
         for trace, violation in failures:
             if violation and not any(_alike(violation, each.violation) for each in self.findings):
                 shown = sum(_alike(other, violation) for _, other in failures)
-                self._add(Finding(trace, violation, shown, len(failures)))
+                self._count_for(None, Finding(trace, violation, shown, len(failures)))
 
     def _count(self, traces: Sequence[Trace | None]) -> list[Trace]:
         done = [trace for trace in traces if trace]
@@ -85,6 +85,10 @@ class Search:
         """
         form = (violation.rule, violation.by_library)
         kinds = next((key[2] for key in self._forms if key[:2] == form and key[2] <= trace.program.kinds), None)
+        if kinds is None and self.must_stop():  # no time to tell them apart, and the search will not pass anyway
+            same = next((each for each in self.findings if _alike(each.violation, violation)), None)
+            self._count_for(same, Finding(trace, violation, 0, 0))
+            return
         if kinds is None:
             self._shrink(trace, violation)
             return
@@ -114,16 +118,17 @@ class Search:
         forms = shrink(trace.program, fails)
         again, times = self._failures(forms[-1], violation, REPETITIONS)
         finding = Finding(*examples[forms[-1]], len(again), times, found_s=found_s)
-        if same := next((each for each in self.findings if each.signature == finding.signature), None):
-            same.programs += 1
-        else:
-            self._add(finding)
+        same = next((each for each in self.findings if each.signature == finding.signature), None)
+        self._count_for(same, finding)
         for form in reversed(forms):
             self._forms.setdefault((violation.rule, violation.by_library, form.kinds), same or finding)
 
-    def _add(self, finding: Finding) -> None:
-        self.findings.append(finding)
-        self.keep(finding)
+    def _count_for(self, earlier: Finding | None, new: Finding) -> None:
+        if earlier:
+            earlier.programs += 1
+        else:
+            self.findings.append(new)
+            self.keep(new)
 
 
 def _alike(one: Violation | None, other: Violation) -> bool:

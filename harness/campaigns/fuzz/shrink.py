@@ -24,6 +24,7 @@ Edit = tuple[int, Step | None]  # a position, and the step that takes its place
 Fails = Callable[[Program], bool]
 
 _OPTIMISTIC: Final = -1  # the position of an edit that makes the transaction of its step optimistic
+_WHOLE: Final = -2  # of one that drops all steps of that transaction
 _CHOICE: Final = st.sampled_from(range(256))  # so that Hypothesis soon draws a program without any edit
 
 
@@ -31,6 +32,8 @@ def shrink(program: Program, fails: Fails) -> list[Program]:
     """Return ever simpler programs that fail. Each has no step too many, and the last one has the plainest steps."""
     fails = functools.cache(fails)
     found: list[Program] = []
+    txns = sorted({step.who for step in program.steps})
+    program = _edited(program, [(_WHOLE, Step(who, "")) for who in txns], fails)
     while True:
         program = _edited(program, [(i, None) for i in range(len(program.steps))], fails)
         found.append(program)
@@ -45,22 +48,23 @@ def _edited(program: Program, edits: Sequence[Edit], fails: Fails) -> Program:
     has_begun = False
 
     def apply(choices: Sequence[int]) -> Program:
-        chosen = [edit for edit, choice in zip(edits, choices, strict=True) if choice == 0]
+        chosen = [edit for edit, choice in zip(edits, choices[1:], strict=True) if choice == 0]
         instead = dict(reversed(chosen))  # the first edit of a step is its plainest
-        steps = filter(None, (instead.get(i, step) for i, step in enumerate(program.steps)))
+        gone = {step.who for at, step in chosen if step and at == _WHOLE}
+        steps = filter(None, (instead.get(i, step) for i, step in enumerate(program.steps) if step.who not in gone))
         optimistic = {step.who for at, step in chosen if step and at == _OPTIMISTIC}
         return Program(tuple(steps), tuple(set(program.pessimistic) - optimistic)).without(())
 
     def still_fails(choices: Sequence[int]) -> bool:
         nonlocal has_begun
-        if has_begun:
-            return apply(choices) == program or fails(apply(choices))
+        if has_begun:  # the first choice tells these trials from the earlier ones, which Hypothesis remembers as passed
+            return choices[0] > 0 and (apply(choices) == program or fails(apply(choices)))
         has_begun = all(choices)
         return has_begun
 
     settings = hypothesis.settings(SETTINGS, phases=[hypothesis.Phase.generate, hypothesis.Phase.shrink])
     with contextlib.suppress(NoSuchExample):
-        choices = st.tuples(*[_CHOICE] * len(edits))
+        choices = st.tuples(*[_CHOICE] * (1 + len(edits)))
         program = apply(hypothesis.find(choices, still_fails, settings=settings, random=random.Random(0)))
     return program
 

@@ -1,0 +1,180 @@
+"""The search of fuzz on a store in memory, its verdict, and what the command refuses."""
+
+import json
+import xml.etree.ElementTree as ET
+
+import pytest
+
+from quorumquake.checkers.store.programs import Violation
+from quorumquake.harness.campaigns.fuzz.calls import left_out
+from quorumquake.harness.campaigns.fuzz.draw import draw_programs
+from quorumquake.harness.campaigns.fuzz.search import Search
+from quorumquake.harness.campaigns.fuzz.shrink import shrink
+from quorumquake.harness.check.known_file import read_known
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.steps import KINDS, READS
+from quorumquake.reports.fuzz import Finding, FuzzResult, draft_entry, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.many_runs import junit
+from tests.support.forked import quorumquake
+from tests.support.programs import carry_out, program_of
+
+
+@pytest.mark.parametrize(
+    ("versions", "has_shared_locks"),
+    [
+        (["8.5.6"], True),
+        (["v9.0.0", "8.5.7"], True),
+        (["8.5.6", "8.5.5"], False),
+        (["8.10.0"], True),
+        (["8.5.6-rc.1"], False),
+        (["9.0.0-beta.1"], False),
+        (["8.5.6", "nightly"], False),
+        ([""], False),
+        ([], False),
+    ],
+)
+def test_only_stores_that_all_have_shared_locks_get_them(versions, has_shared_locks):
+    assert ("shared-lock" not in left_out(versions, own_cluster=True)) == has_shared_locks
+
+
+def test_a_cluster_of_others_is_not_changed_or_read_beyond_our_prefix():
+    risky = {"split", "merge", "change-leader", "open-scan", "open-reverse-scan", "read-committed-follower"}
+    assert left_out(["9.0.0"], own_cluster=False).keys() == risky
+    assert left_out(["9.0.0"], own_cluster=True) == {}
+
+
+def test_a_seed_draws_the_same_programs_without_what_is_left_out():
+    lacking = left_out([""], own_cluster=False)
+    programs = draw_programs(1, 15, lacking)
+    assert programs == draw_programs(1, 15, lacking) != draw_programs(2, 15, lacking)
+    assert all(program.kinds.isdisjoint(lacking) for program in programs)
+
+
+@pytest.mark.long
+def test_every_kind_of_step_is_drawn():
+    assert {kind for program in draw_programs(1, 500, ()) for kind in program.kinds} == KINDS
+
+
+def test_shrinking_drops_steps_and_makes_the_rest_plain():
+    def fails(program):
+        calls = [step.call for step in program.steps if step.who == 2]
+        return "commit" in calls and bool({"put", "delete"} & set(calls))
+
+    program = program_of("1 put a; 2 get c; 2 delete c; 2 hold decision; 2 commit one-phase; 0 scan ab stale", [2])
+    assert shrink(program, fails)[-1] == program_of("2 put c; 2 commit")
+
+
+def search_with(wrong_value, batches):
+    def run(programs):
+        return [carry_out(program, wrong_value) for program in programs]
+
+    said = []
+    search = Search(run, lambda: sum(" s: " in line for line in said) == batches, said.append, lambda _: None)
+    search.explore(1, 3600, ["lock", "shared-lock", "fair-lock", "lock-if-exists"])
+    return search
+
+
+@pytest.mark.long
+def test_a_sound_store_has_no_finding():
+    search = search_with(lambda *_: False, batches=3)
+    assert search.judged >= 200
+    assert search.findings == []
+
+
+@pytest.mark.long
+def test_two_bugs_that_break_the_same_rule_are_two_findings_although_the_frequent_one_comes_first():
+    def wrong_value(step, before):
+        return step.how == "follower" or (step.how == "stale" and any(each.call == "delete" for each in before))
+
+    findings = search_with(wrong_value, batches=1).findings
+    assert {(each.signature, len(each.trace.program.steps), each.shown) for each in findings} == {
+        ("uncommitted-read in get by TiKV [follower get]", 1, 10),
+        ("uncommitted-read in get by TiKV [delete get stale]", 2, 10),
+    }
+
+
+def test_a_search_that_must_stop_keeps_one_failure_as_it_is():
+    ran = []
+
+    def run(programs):
+        ran.append(programs)
+        return [None if ran[1:] else carry_out(each, lambda step, _: step.call == "get") for each in programs]
+
+    search = Search(run, lambda: bool(ran), print, lambda _: None)
+    search.explore(1, 10, ())
+    assert [each.signature for each in search.findings] == ["uncommitted-read in get by TiKV [not shrunk]"]
+    assert search.findings[0].programs > 1
+
+
+def finding(text, *, by_library=False):
+    trace = carry_out(program_of(text), lambda step, _: step.call in READS)
+    return Finding(trace, Violation("uncommitted-read", (1,), "Step 1 <b>is wrong</b>.", by_library), 9, 10)
+
+
+def concluded(findings, entries=(), policy="unknown", **fields):
+    fields = {"drawn": 10, "judged": 10, "steps": {"get": 1}} | fields
+    result = FuzzResult("docker", 1, "runs/fuzz/1", policy, ["--cluster", "docker"], findings=findings, **fields)
+    result.conclude(entries, client_ended=False)
+    return result
+
+
+@pytest.mark.parametrize(
+    ("by_library", "fields", "code"),
+    [
+        ([], {}, ExitCode.VALID),
+        ([], {"judged": 5}, ExitCode.UNKNOWN),
+        ([], {"drawn": 0, "judged": 0}, ExitCode.UNKNOWN),
+        ([], {"interrupted": True}, ExitCode.INTERRUPTED),
+        ([], {"failure": "the cluster is gone"}, ExitCode.ENVIRONMENT),
+        ([], {"crashes": ["kv1 crashed"]}, ExitCode.ANOMALY),
+        ([False], {"interrupted": True, "policy": "ignore"}, ExitCode.ANOMALY),
+        ([True], {}, ExitCode.UNKNOWN),
+        ([True], {"policy": "fail"}, ExitCode.ANOMALY),
+        ([True], {"policy": "ignore"}, ExitCode.VALID),
+    ],
+)
+def test_exit_codes_and_junit_agree(by_library, fields, code):
+    result = concluded([finding("0 get a", by_library=each) for each in by_library], **fields)
+    suite = ET.fromstring(junit(outcomes_of(result)))
+    assert result.exit_code == code
+    assert (int(suite.get("failures")), int(suite.get("errors"))) == (code == 1, code > 1)
+
+
+@pytest.mark.parametrize(("until", "codes"), [("2999-01-01", [0, 1]), ("2020-01-01", [1, 1])])
+def test_the_drafted_entry_covers_its_finding_and_no_other(tmp_path, until, codes):
+    findings = [finding("0 get a"), finding("0 get a; 1 put a")]
+    entry = draft_entry(findings[0]).replace('link = ""', 'link = "tikv#1"').replace('until = ""', f"until = {until}")
+    (tmp_path / "known.toml").write_text(entry)
+    result = concluded(findings, read_known(tmp_path / "known.toml"))
+    assert [each.exit_code for each in result.findings] == codes
+
+
+def test_terminal_and_page_have_the_steps():
+    result = concluded([finding("0 get a follower; 1 put c; 1 commit async")])
+    rows = [" ".join(line.split()) for line in fuzz_text(result).splitlines()]
+    assert {"!1 reader get a from a follower a = 99", "2 T1 put c = 2 ok"} <= set(rows)
+    page = render_fuzz(result)
+    assert "get a from a follower" in page
+    assert "<b>is wrong" not in page
+
+
+@pytest.mark.parametrize(
+    ("content", "words", "message"),
+    [
+        (None, ["--cluster", "sim"], "fuzz needs a real TiKV"),
+        (None, ["--without", "shared-locks"], "did you mean 'shared-lock'?"),
+        (None, ["missing.json"], "missing.json"),
+        ("[", [], "is not the program.json of a finding"),
+        ({"steps": []}, [], "has no steps"),
+        ({"steps": [{"who": 1, "call": "put"}]}, [], "step 1, put, is not possible"),
+        ({"steps": [{"who": 1, "call": "get", "keys": "z"}]}, [], "step 1, get, is not possible"),
+        ({"steps": [{"who": 1, "call": "commit"}] * 2}, [], "step 2, commit, is not possible"),
+        ({"steps": [{"who": 1, "call": "shared-lock", "keys": "a"}]}, [], "step 1, shared-lock, is not possible"),
+    ],
+)
+def test_bad_input_is_refused_before_anything_starts(tmp_path, content, words, message):
+    if content is not None:
+        (tmp_path / "program.json").write_text(content if isinstance(content, str) else json.dumps(content))
+    done = quorumquake("fuzz", *(words or ["program.json"]), cwd=tmp_path)
+    assert (done.returncode, message in done.stderr) == (ExitCode.USAGE, True), done.stderr
+    assert not (tmp_path / "runs").exists()

@@ -1,0 +1,83 @@
+"""``quorumquake fuzz`` at ``pd://``, on the stand-in. No test asks for a verdict on the store: it is not TiKV."""
+
+import json
+import shutil
+import signal
+import subprocess
+import sys
+import time
+
+import msgspec
+import pytest
+
+from quorumquake.cluster.tikv.clients.client_go.build import compile_program, find_go
+from quorumquake.cluster.tikv.clients.client_go.interpreter import go_source
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.steps import Trace
+from quorumquake.harness.system.go_program import CLIENT, GoProgram
+from tests.support.forked import quorumquake
+from tests.support.programs import program_of
+
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("client-go")]
+
+
+def traces_in(folder):
+    (file,) = folder.glob("runs/fuzz/2*/programs.jsonl")
+    return msgspec.json.Decoder(Trace).decode_lines(file.read_bytes())
+
+
+def repeat(standin, folder, text, pessimistic=()):
+    (folder / "program.json").write_bytes(msgspec.json.encode(program_of(text, pessimistic)))
+    return quorumquake("fuzz", "program.json", "--cluster", standin.url, "--concurrency", "3", cwd=folder)
+
+
+def test_the_search_runs_the_calls_that_the_stand_in_has_until_ctrl_c(standin, tmp_path):
+    words = ["fuzz", "--cluster", standin.url, "--seed", "1", "--format", "json", "--junit", "junit.xml"]
+    command = ["env", "--default-signal=INT", sys.executable, "-m", "quorumquake", *words]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as run:
+        while run.poll() is None and not any(tmp_path.glob("runs/fuzz/2*/programs.jsonl")):
+            time.sleep(0.1)
+        run.send_signal(signal.SIGINT)
+        result = json.loads(run.stdout.read())
+    assert run.returncode == result["exit_code"] in (ExitCode.INTERRUPTED, ExitCode.ANOMALY)
+    assert {"shared-lock", "async", "split", "open-scan"} <= result["left_out"].keys()
+    assert result["steps"].keys().isdisjoint(result["left_out"])
+    assert {"get", "put", "lock", "commit", "hold"} <= result["steps"].keys()
+    assert (tmp_path / "junit.xml").exists()
+    assert not (tmp_path / ".hypothesis").exists()
+
+
+def test_faults_reach_the_requests_that_they_name(standin, tmp_path):
+    held = "1 put a; 1 hold prewrite; 1 commit; 0 get a; 1 release"
+    repeat(standin, tmp_path, f"{held}; 2 lose read; 2 get c; 3 put d; 3 abandon decision; 3 commit")
+    traces = traces_in(tmp_path)
+    assert traces
+    for trace in traces:
+        outcome = dict(enumerate(trace.outcomes, start=1))
+        assert outcome[3].ended > outcome[5].began
+        assert outcome[7].repeated
+        assert outcome[10].status != "ok"
+        assert ("d", "8") not in outcome[11].values
+
+
+def test_a_file_with_a_call_that_the_stores_lack_is_not_run(standin, tmp_path):
+    done = repeat(standin, tmp_path, "1 put a; 1 shared-lock c", [1])
+    assert (done.returncode, "needs shared-lock" in done.stderr) == (ExitCode.USAGE, True), done.stderr
+
+
+def test_the_go_program_of_a_finding_says_whether_its_steps_return_the_same(standin, tmp_path):
+    repeat(standin, tmp_path, "1 put b; 1 get b")
+    module = tmp_path / "module"
+    shutil.copytree(CLIENT.sources, module, ignore=lambda at, names: [] if "gosigar" in at else _code(names))
+    (module / "main.go").write_text(go_source(traces_in(tmp_path)[0], [2], "It reads.", own_cluster=False))
+    compile_program(find_go(), GoProgram("finding", module), module / "finding")
+    command = [module / "finding", standin.url.removeprefix("pd://")]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert [line.split()[1:] for line in done.stdout.splitlines() if line[0] == "!"] == [
+        ["2", "T1", "get", "b", "ok", "b=1"]
+    ]
+
+
+def _code(names):
+    return [name for name in names if name.endswith(".go") or name == "steps"]
