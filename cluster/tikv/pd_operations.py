@@ -200,8 +200,11 @@ class PdFaults:
     async def shuffle(self, what: str, on: bool) -> Evidence:
         """Start or stop a shuffling scheduler."""
         name = SCHEDULERS[what]
-        await (self._api.add_scheduler(name) if on else self._api.remove_scheduler(name))
-        running = await self._api.schedulers()
+        running: list[str] = []
+        for _ in range(2):  # a leader of PD that is just being deposed accepts the order, and its successor forgets it
+            await (self._api.add_scheduler(name) if on else self._api.remove_scheduler(name))
+            if (name in (running := await self._api.schedulers())) == on:
+                break
         return Evidence((name in running) == on, {"schedulers": running})
 
     async def _region(self, key: bytes) -> Region:
