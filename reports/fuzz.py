@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from quorumquake.checkers.store.programs import Violation
+from quorumquake.checkers.store.programs import CHECKER, Violation
 from quorumquake.harness.config.toml_file import toml_string
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
@@ -62,9 +62,8 @@ class Finding(msgspec.Struct):
     exit_code: int = ExitCode.ANOMALY
 
     def __post_init__(self) -> None:
-        _, step, outcome = self.trace.rows()[self.violation.steps[0] - 1]
-        is_retry = outcome.repeated and outcome.status == "ok" and not self.violation.by_library
-        self.anomaly = "wrong-retry" if is_retry else self.violation.rule
+        _, step, _ = self.trace.rows()[self.violation.steps[0] - 1]
+        self.anomaly = self.violation.anomaly_in(self.trace)
         blamed = "client-go" if self.violation.by_library else "TiKV"
         kinds = " ".join(sorted(self.trace.program.kinds)) if self.repeated else "not shrunk"
         self.signature = f"{self.anomaly} in {step.call} by {blamed} [{kinds}]"
@@ -252,4 +251,4 @@ def outcomes_of(result: FuzzResult) -> dict[str, RunOutcome]:
     code = ExitCode.VALID if outcomes and is_explained else ExitCode(result.exit_code)
     summary = "; ".join(f"{name}: {text}" for name, text in result.facts().items())
     search = RunOutcome(code, result.folder, result.headline, summary, took_s=result.took_s, known=result.known)
-    return {**outcomes, "fuzz": search}
+    return {**outcomes, CHECKER: search}

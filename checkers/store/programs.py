@@ -24,11 +24,13 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
 from quorumquake.harness.core.steps import ABSENT, INITIAL, LOCKS, READS, SCANS, WRITES, Outcome, Step, Trace
+
+CHECKER: Final = "fuzz"
 
 Time = tuple[int, int]  # a timestamp, and the rank among the unknown commits that follow it
 
@@ -37,7 +39,7 @@ class Violation(msgspec.Struct, frozen=True):
     """A broken rule.
 
     Attributes:
-        rule: the name of the anomaly.
+        rule: the name of the rule, which is also that of an anomaly.
         steps: the numbers of the steps that show it; the first is the call that broke the rule.
         explanation: in a sentence or two.
         by_library: whether the requests show that client-go gave the wrong answer, and not TiKV.
@@ -47,6 +49,11 @@ class Violation(msgspec.Struct, frozen=True):
     steps: tuple[int, ...]
     explanation: str
     by_library: bool = False
+
+    def anomaly_in(self, trace: Trace) -> str:
+        """Return the name of the anomaly. In a shrunk program, a lost answer is the cause of the wrong one."""
+        outcome = trace.outcomes[self.steps[0] - 1]
+        return "wrong-retry" if outcome.repeated and outcome.status == "ok" and not self.by_library else self.rule
 
 
 @dataclass

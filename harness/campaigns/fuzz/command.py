@@ -32,7 +32,7 @@ from quorumquake.harness.config.options import ACCESS, FUZZ, RUN, SERVERS, FuzzO
 from quorumquake.harness.config.toml_file import read_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
 from quorumquake.harness.core.steps import KINDS, Program, Trace
-from quorumquake.harness.core.text import length
+from quorumquake.harness.core.text import count, length
 from quorumquake.harness.history.run_folder import RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
@@ -40,6 +40,7 @@ from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.fuzz import Finding, FuzzResult, draft_entry, fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.many_runs import annotate_github, junit
 
+_MOST_STEPS: Final = 200  # more than are ever drawn
 _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values"}
 
 
@@ -77,12 +78,12 @@ def _read_program(file: Path) -> Program:
         program = msgspec.json.decode(read_text(file), type=Program)
     except (msgspec.DecodeError, RecursionError) as error:
         raise UsageError(f"{file} is not the program.json of a finding: {error}") from None
+    if not 0 < len(program.steps) <= _MOST_STEPS:
+        raise UsageError(f"{file} has {count(len(program.steps), 'step')}; a program has 1 to {_MOST_STEPS}")
     for number, step in enumerate(program.steps, start=1):
         before = Program(program.steps[: number - 1], program.pessimistic).without(()).steps
         if Program((*before, step), program.pessimistic).without(()).steps != program.steps[:number]:
             raise UsageError(f"{file}: step {number}, {step.call}, is not possible there; see docs/how-to/fuzz.md")
-    if not program.steps:
-        raise UsageError(f"{file} has no steps")
     return program
 
 
@@ -119,6 +120,10 @@ class _Session:
                     await self._interpreters.close()
                     await self._resolve_locks()
                     await self.cluster.save_logs(self._folder.path / "logs")
+        except BaseException:
+            with contextlib.suppress(OSError):
+                self._folder.path.rmdir()  # if no program has run
+            raise
         finally:
             with self._stop.on_signals():
                 await self.cluster.stop()

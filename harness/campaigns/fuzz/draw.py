@@ -82,14 +82,14 @@ class _Draw:
         self._draw, self._left_out = draw, left_out
 
     def _one(self, choices: Sequence[T]) -> T:
-        choices = [each for each in choices if each not in self._left_out]
+        choices = [each for each in choices if each not in self._left_out] or choices  # see ``program``
         return choices[self._draw(_position(len(choices)))]
 
     def _chance(self, percent: int) -> bool:
         return self._draw(_position(100)) >= 100 - percent
 
     def program(self) -> Program:
-        """Draw the steps of each transaction, and interleave them."""
+        """Draw the steps of each transaction, interleave them, and drop those that are left out."""
         numbers = range(1, self._one(range(2, MOST_TXNS + 1)) + 1)
         pessimistic = tuple(who for who in numbers if self._chance(45))
         scripts = [self._transaction(who, is_pessimistic=who in pessimistic) for who in numbers]

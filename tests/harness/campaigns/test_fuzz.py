@@ -12,7 +12,7 @@ from quorumquake.harness.campaigns.fuzz.search import Search
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.steps import KINDS, READS
+from quorumquake.harness.core.steps import FAULTS, KINDS, READS
 from quorumquake.reports.fuzz import Finding, FuzzResult, draft_entry, fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.many_runs import junit
 from tests.support.forked import quorumquake
@@ -44,7 +44,7 @@ def test_a_cluster_of_others_is_not_changed_or_read_beyond_our_prefix():
 
 
 def test_a_seed_draws_the_same_programs_without_what_is_left_out():
-    lacking = left_out([""], own_cluster=False)
+    lacking = [*left_out([""], own_cluster=False), *FAULTS]
     programs = draw_programs(1, 15, lacking)
     assert programs == draw_programs(1, 15, lacking) != draw_programs(2, 15, lacking)
     assert all(program.kinds.isdisjoint(lacking) for program in programs)
@@ -165,7 +165,7 @@ def test_terminal_and_page_have_the_steps():
         (None, ["--without", "shared-locks"], "did you mean 'shared-lock'?"),
         (None, ["missing.json"], "missing.json"),
         ("[", [], "is not the program.json of a finding"),
-        ({"steps": []}, [], "has no steps"),
+        ({"steps": []}, [], "has 0 steps"),
         ({"steps": [{"who": 1, "call": "put"}]}, [], "step 1, put, is not possible"),
         ({"steps": [{"who": 1, "call": "get", "keys": "z"}]}, [], "step 1, get, is not possible"),
         ({"steps": [{"who": 1, "call": "commit"}] * 2}, [], "step 2, commit, is not possible"),

@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.tikv.clients.client_go.build import compile_program, find_go
-from quorumquake.cluster.tikv.clients.client_go.interpreter import go_source
+from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import ExitCode
-from quorumquake.harness.core.steps import Trace
+from quorumquake.harness.core.steps import INITIAL, Trace
 from quorumquake.harness.system.go_program import CLIENT, GoProgram
 from tests.support.forked import quorumquake
 from tests.support.programs import program_of
@@ -65,17 +65,27 @@ def test_a_file_with_a_call_that_the_stores_lack_is_not_run(standin, tmp_path):
     assert (done.returncode, "needs shared-lock" in done.stderr) == (ExitCode.USAGE, True), done.stderr
 
 
-def test_the_go_program_of_a_finding_says_whether_its_steps_return_the_same(standin, tmp_path):
-    repeat(standin, tmp_path, "1 put b; 1 get b")
+def test_a_finding_comes_with_a_known_entry_and_a_go_program(standin, tmp_path, monkeypatch, capsys):
+    monkeypatch.setitem(INITIAL, "c", "")  # so the model takes the store's right answer for a wrong one
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "program.json").write_bytes(msgspec.json.encode(program_of("1 put b; 1 get c")))
+    assert invoke(["fuzz", "program.json", "--cluster", standin.url, "--concurrency", "1"]) == ExitCode.ANOMALY
+    assert "uncommitted-read in get by TiKV [get put]" in capsys.readouterr().out
+    (found,) = tmp_path.glob("runs/fuzz/2*/finding-1")
+    entry = (found / "known.toml").read_text().replace('link = ""', 'link = "x"').replace('""', "2999-01-01")
+    (tmp_path / "known.toml").write_text(entry)
+    again = ["fuzz", str(found / "program.json"), "--cluster", standin.url, "--concurrency", "1"]
+    assert invoke([*again, "--known", "known.toml"]) == ExitCode.VALID
+
     module = tmp_path / "module"
     shutil.copytree(CLIENT.sources, module, ignore=lambda at, names: [] if "gosigar" in at else _code(names))
-    (module / "main.go").write_text(go_source(traces_in(tmp_path)[0], [2], "It reads.", own_cluster=False))
+    shutil.copy(found / "main.go", module)
     compile_program(find_go(), GoProgram("finding", module), module / "finding")
     command = [module / "finding", standin.url.removeprefix("pd://")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 1, done.stdout + done.stderr
     assert [line.split()[1:] for line in done.stdout.splitlines() if line[0] == "!"] == [
-        ["2", "T1", "get", "b", "ok", "b=1"]
+        ["2", "T1", "get", "c", "ok", "c=0"]
     ]
 
 
