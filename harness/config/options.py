@@ -111,7 +111,7 @@ class Option:
             return [word for key, each in short.items() for word in (f"--{self.name}", f"{key}={each}")]
         if isinstance(value, tuple):
             value = ",".join(value) or NONE
-        return [f"--{self.name}", str(value).removesuffix(".0")]
+        return [f"--{self.name}", str(value).removesuffix(".0" if isinstance(value, float) else "")]
 
 
 def option(

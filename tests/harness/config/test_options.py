@@ -14,7 +14,7 @@ from quorumquake.harness.cli import invoke
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.given_options import read_file
-from quorumquake.harness.config.options import IN_FILE, RUN, RunSpec
+from quorumquake.harness.config.options import IN_FILE, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import make_spec, spec_of
 from tests.support.properties import examples
@@ -131,3 +131,8 @@ def test_a_cluster_has_the_properties_of_its_kind(text, place, properties):
     choice = parse_cluster(text)
     assert choice.place == place
     assert {name for name, value in vars(choice).items() if value is True} == properties
+
+
+def test_a_command_line_shortens_numbers_but_not_versions():
+    assert SERVERS["version"].words("v9.0.0") == ["--version", "v9.0.0"]
+    assert RUN["time-limit"].words(60.0) == ["--time-limit", "60"]
