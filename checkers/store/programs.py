@@ -104,13 +104,20 @@ def judge(trace: Trace) -> Violation | None:
         return found
     found = _least_violations(trace, txns, reads)
     failed = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "fail"]
-    for size in range(1, len(failed) + 1) if found else ():
-        for doubted in itertools.combinations(failed, size):
-            if not _least_violations(trace, txns, reads, doubted):
+    for size in range(1, len(failed) + 1):
+        for doubted in itertools.combinations(failed, size) if found else ():
+            by_library = all(txn.commit and txn.commit.committed for txn in doubted)
+            # If client-go rolls back what its requests have committed, each write may show and vanish again.
+            shown = {pair for txn in doubted for pair in txn.writes.items() if by_library}
+            left = _least_violations(
+                trace, txns, [each for each in reads if (each.key, each.value) not in shown], doubted
+            )
+            if not left:
                 why = f"The commit of step {doubted[0].number} failed with a definite error, but step"
                 why += f" {found[0].steps[0]} shows that it took effect."
-                by_library = all(txn.commit and txn.commit.committed for txn in doubted)
                 return Violation("false-failure", (doubted[0].number, found[0].steps[0]), why, by_library)
+            if {each.steps[0] for each in left} < {each.steps[0] for each in found}:
+                found = left  # a second bug: what a false failure explains must not get another name
     return found[0] if found else None
 
 

@@ -88,6 +88,7 @@ OPTIMISTIC = [
     ("1 put a; 1 commit: fail; 0 get a: a=1", "false-failure"),
     ("1 delete a; 1 commit: fail; 0 get a: a=", "false-failure"),
     ("1 put a; 1 put c; 1 commit: fail; 0 batch-get abcd: a=1 b= c=0 d=", "uncommitted-read"),
+    ("1 put a; 1 commit: fail; 0 get a: a=1; 0 get c highest: c=", "outdated-answer"),  # two bugs
     ("1 put a; 1 commit: info; 0 get a: a=0; 0 get a: a=1", None),
     ("1 put a; 1 commit: info; 0 get a: a=1; 0 get a: a=0", "uncommitted-read"),
     ("1 put a; 1 put c; 1 commit: info; 0 batch-get abcd: a=1 b= c=0 d=", "uncommitted-read"),
@@ -119,6 +120,8 @@ def test_verdicts(text, rule, pessimistic):
     [
         ("1 put a; 1 commit: fail committed; 0 get a: a=1", True),
         ("1 put a; 1 commit: fail; 0 get a: a=1", False),
+        ("1 put a; 1 commit: fail committed; 0 get a: a=1; 0 get a: a=0", True),  # its rollback came after the read
+        ("1 put a; 1 commit: fail; 0 get a: a=1; 0 get a: a=0", False),
         ("0 open-reverse-scan cd: unasked", True),
         ("0 open-reverse-scan cd", False),
     ],
