@@ -278,7 +278,7 @@ _OF_DATA: Final = {
 }  # fmt: skip
 _OF_PROGRAMS: Final = {
     "uncommitted-read": Description("fuzz", "Read of an uncommitted value",
-        "A call returned a value that nobody had committed."),
+        "A call returned a value that no transaction had committed."),
     "wrong-snapshot": Description("fuzz", "Wrong snapshot",
         "A read did not return the newest version at its timestamp."),
     "stale-snapshot": Description("fuzz", "Stale snapshot",

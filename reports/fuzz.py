@@ -10,7 +10,6 @@ from typing import Final
 import msgspec
 
 from quorumquake.checkers.store.programs import CHECKER, Violation
-from quorumquake.harness.config.toml_file import toml_string
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.steps import AIMED_FAULTS, FAULTS, ORDERS, SCANS, Outcome, Step, Trace
@@ -197,14 +196,6 @@ class FuzzResult(msgspec.Struct):
             "warning": "; ".join(self.warnings),
         }
         return {name: text for name, text in facts.items() if text}
-
-
-def draft_entry(finding: Finding) -> str:
-    """Return the entry for ``--known`` that covers this finding and no other."""
-    return (
-        f"[[known]]\nanomaly = {toml_string(finding.anomaly)}\ntext = {toml_string(finding.signature)}\n"
-        'link = ""   # the bug report\nuntil = ""  # the last day on which you accept it, such as 2027-03-31\n'
-    )
 
 
 def repeat_command(result: FuzzResult, finding: Finding) -> str:

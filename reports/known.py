@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from quorumquake.harness.config.toml_file import toml_string
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count, listed, printable, upper_first
 from quorumquake.harness.core.verdict import AcceptedAnomaly
@@ -68,3 +69,17 @@ def entries_of(runs: Iterable[Sequence[AcceptedAnomaly]]) -> list[KnownEntry]:
 def known_labels(known: Sequence[AcceptedAnomaly]) -> str:
     """List the bug reports that explain anomalies of a run; empty if there are none."""
     return listed(list(dict.fromkeys(printable(each.label, 100) for each in known if each.covers)))
+
+
+def draft_entry(name: str, text: str, *, finds_all: bool = True) -> str:
+    """Return an entry for ``--known``, in which the user must fill in the link and the date."""
+    lines = [
+        "[[known]]",
+        f"anomaly = {toml_string(name)}",
+        f"text = {toml_string(text)}" + ("" if text else "   # the log does not say why the server crashed"),
+        'link = ""   # the bug report',
+        'until = ""  # the last day on which you accept it, such as 2027-03-31',
+    ]
+    if not finds_all:
+        lines.insert(0, "# This anomaly may hide others, so a run with it becomes unknown, not valid.")
+    return "\n".join(lines) + "\n"

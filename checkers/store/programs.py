@@ -214,7 +214,7 @@ def _judge_read(read: _Read, versions: Sequence[_Version]) -> Violation | None:
         return None if read.value == read.own else read.wrong("internal", "although its transaction wrote otherwise")
     possible = [each for each in versions if not each.txn or (each.txn.commit or outcome).began < outcome.ended]
     if read.value != ABSENT and all(each.value != read.value for each in possible):
-        return read.wrong("uncommitted-read", "which nobody had committed")
+        return read.wrong("uncommitted-read", "which no transaction had committed")
     if step.how.startswith("read-committed") or (step.how == "highest" and step.call != "get"):
         return None
     if step.how == "highest":

@@ -19,7 +19,7 @@ RunOnce = Callable[[str, Sequence[str]], Awaitable[str]]  # runs a command of an
 
 _RELEASE: Final = re.compile(r"^Release Version:\s*(\S+)", re.MULTILINE)
 _COMMIT: Final = re.compile(r"^Git Commit Hash:\s*(\S+)", re.MULTILINE)
-_NUMBERS: Final = re.compile(r"v?(\d+)\.(\d+)\.(\d+)(?:-(.+))?")
+NUMBERS: Final = re.compile(r"v?(\d+)\.(\d+)\.(\d+)(?:-(.+))?")
 _STAGES: Final = re.compile(r"(alpha|beta|rc)\.?(\d*)")  # their order is that of the alphabet
 
 
@@ -44,7 +44,7 @@ def compare(old: ProgramVersion, new: ProgramVersion) -> Order:
     """Return whether ``new`` is newer than ``old``."""
     if str(old) == str(new):
         return "same" if old.commit == new.commit and old.release else "unknown"
-    before, after = _NUMBERS.fullmatch(old.release), _NUMBERS.fullmatch(new.release)
+    before, after = NUMBERS.fullmatch(old.release), NUMBERS.fullmatch(new.release)
     if before is None or after is None:
         return "unknown"
     numbers = [[int(each) for each in match.group(1, 2, 3)] for match in (before, after)]

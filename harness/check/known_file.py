@@ -12,10 +12,11 @@ from msgspec.structs import replace
 
 from quorumquake.checkers.anomalies import anomaly_names
 from quorumquake.checkers.run.server_exits import CRASH, UNREADABLE
-from quorumquake.harness.config.toml_file import read_toml, toml_string
+from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import UsageError, require_names, similar_name, unknown_name
 from quorumquake.harness.core.known import KnownAnomaly, contains, without_numbers
 from quorumquake.harness.core.verdict import Anomaly, Results
+from quorumquake.reports.known import draft_entry
 from quorumquake.reports.wording import describe_anomaly, split_explanation
 
 _KEYS: Final = {
@@ -94,20 +95,7 @@ def draft_entries(results: Results) -> str:
     for verdict in results.verdicts:
         for anomaly in verdict.anomalies if verdict.valid is not True else ():
             entries[anomaly.name, general_text(anomaly)] = verdict.rest is True
-    return "\n".join(_draft(name, text, finds_all=finds_all) for (name, text), finds_all in entries.items())
-
-
-def _draft(name: str, text: str, *, finds_all: bool) -> str:
-    lines = [
-        "[[known]]",
-        f"anomaly = {toml_string(name)}",
-        f"text = {toml_string(text)}" + ("" if text else "   # the log does not say why the server crashed"),
-        'link = ""   # the bug report',
-        'until = ""  # the last day on which you accept it, such as 2027-03-31',
-    ]
-    if not finds_all:
-        lines.insert(0, "# This anomaly may hide others, so a run with it becomes unknown, not valid.")
-    return "\n".join(lines) + "\n"
+    return "\n".join(draft_entry(name, text, finds_all=finds_all) for (name, text), finds_all in entries.items())
 
 
 # What follows the sentence about a crash: the line of the log, here without its time, level and file.

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Final
 
+from quorumquake.cluster.tikv.versions import NUMBERS
 from quorumquake.harness.core.steps import ORDERS
 
 # A release of TiKV that has the call, as have all later ones.
@@ -20,7 +20,6 @@ _SINCE: Final = {
     "pipelined": (8, 1, 0),
     "shared-lock": (8, 5, 6),
 }
-_VERSION: Final = re.compile(r"v?(\d+)\.(\d+)\.(\d+)([-+].*)?")
 _ONLY_OURS: Final = (*ORDERS, "open-scan", "open-reverse-scan")
 
 
@@ -37,7 +36,7 @@ def left_out(versions: Sequence[str], *, own_cluster: bool) -> dict[str, str]:
 
 
 def _has(version: str, since: tuple[int, int, int]) -> bool:
-    match = _VERSION.fullmatch(version)
+    match = NUMBERS.fullmatch(version)
     if match is None:
         return False
     numbers = tuple(map(int, match.group(1, 2, 3)))

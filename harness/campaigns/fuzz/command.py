@@ -37,7 +37,8 @@ from quorumquake.harness.history.run_folder import RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.fuzz import Finding, FuzzResult, draft_entry, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.fuzz import Finding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.known import draft_entry
 from quorumquake.reports.many_runs import annotate_github, junit
 
 _MOST_STEPS: Final = 200  # more than are ever drawn
@@ -81,8 +82,7 @@ def _read_program(file: Path) -> Program:
     if not 0 < len(program.steps) <= _MOST_STEPS:
         raise UsageError(f"{file} has {count(len(program.steps), 'step')}; a program has 1 to {_MOST_STEPS}")
     for number, step in enumerate(program.steps, start=1):
-        before = Program(program.steps[: number - 1], program.pessimistic).without(()).steps
-        if Program((*before, step), program.pessimistic).without(()).steps != program.steps[:number]:
+        if Program(program.steps[:number], program.pessimistic).without(()).steps != program.steps[:number]:
             raise UsageError(f"{file}: step {number}, {step.call}, is not possible there; see docs/how-to/fuzz.md")
     return program
 
@@ -196,7 +196,7 @@ class _Session:
         about = f"{finding.signature}. {finding.violation.explanation}"
         source = go_source(finding.trace, finding.violation.steps, about, own_cluster=self._is_ours)
         write_whole(folder / "main.go", source.encode())
-        write_whole(folder / "known.toml", draft_entry(finding).encode())
+        write_whole(folder / "known.toml", draft_entry(finding.anomaly, finding.signature).encode())
 
     def write(self) -> FuzzResult:
         """Return the result, and write it as JSON and as a page."""

@@ -19,6 +19,7 @@ from quorumquake.reports.fuzz import Finding
 REPETITIONS: Final = 10
 _BATCH: Final = 100  # programs that are drawn at a time
 _TRIALS: Final = 3  # of each program while shrinking, since the timing differs
+SHRINK_S: Final = 300.0  # for one program; then the simplest one that has failed so far is the finding
 
 
 @dataclass
@@ -110,6 +111,8 @@ class Search:
         needed = 2 if len(self._failures(trace.program, violation, _TRIALS)[0]) >= 2 else 1
 
         def fails(program: Program) -> bool:
+            if time.monotonic() - self.began > found_s + SHRINK_S:
+                return False
             failures, _ = self._failures(program, violation, _TRIALS)
             if failures:
                 examples[program] = failures[0]

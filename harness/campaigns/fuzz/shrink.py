@@ -9,8 +9,9 @@ from __future__ import annotations
 import contextlib
 import functools
 import random
+from collections import ChainMap
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 import hypothesis
 from hypothesis import strategies as st
@@ -20,40 +21,44 @@ from msgspec.structs import replace
 from quorumquake.harness.campaigns.fuzz.draw import SETTINGS
 from quorumquake.harness.core.steps import AIMED_FAULTS, COMMITS, LOCKS, READS, REQUESTS, WRITES, Program, Step
 
-Edit = tuple[int, Step | None]  # a position, and the step that takes its place
 Fails = Callable[[Program], bool]
 
-_OPTIMISTIC: Final = -1  # the position of an edit that makes the transaction of its step optimistic
-_WHOLE: Final = -2  # of one that drops all steps of that transaction
 _CHOICE: Final = st.sampled_from(range(256))  # so that Hypothesis soon draws a program without any edit
+
+
+class _Edit(NamedTuple):
+    """Replaces the steps at some positions, or drops them; or makes a transaction optimistic."""
+
+    instead: dict[int, Step | None]
+    optimistic: int = 0
 
 
 def shrink(program: Program, fails: Fails) -> list[Program]:
     """Return ever simpler programs that fail. Each has no step too many, and the last one has the plainest steps."""
     fails = functools.cache(fails)
     found: list[Program] = []
-    txns = sorted({step.who for step in program.steps})
-    program = _edited(program, [(_WHOLE, Step(who, "")) for who in txns], fails)
+    whos = sorted({step.who for step in program.steps})
+    txns = [[i for i, step in enumerate(program.steps) if step.who == who] for who in whos]
+    program = _edited(program, [_Edit(dict.fromkeys(txn)) for txn in txns], fails)
     while True:
-        program = _edited(program, [(i, None) for i in range(len(program.steps))], fails)
+        program = _edited(program, [_Edit({i: None}) for i in range(len(program.steps))], fails)
         found.append(program)
-        edits: list[Edit] = [(i, plain) for i, step in enumerate(program.steps) for plain in _plainer(step)]
-        edits += [(_OPTIMISTIC, Step(who, "")) for who in program.pessimistic]
+        edits = [_Edit({i: plain}) for i, step in enumerate(program.steps) for plain in _plainer(step)]
+        edits += [_Edit({}, who) for who in program.pessimistic]
         if (program := _edited(program, edits, fails)) == found[-1]:
             return found
 
 
-def _edited(program: Program, edits: Sequence[Edit], fails: Fails) -> Program:
+def _edited(program: Program, edits: Sequence[_Edit], fails: Fails) -> Program:
     """Return the program with as many of the edits as leave it failing."""
     has_begun = False
 
     def apply(choices: Sequence[int]) -> Program:
         chosen = [edit for edit, choice in zip(edits, choices[1:], strict=True) if choice == 0]
-        instead = dict(reversed(chosen))  # the first edit of a step is its plainest
-        gone = {step.who for at, step in chosen if step and at == _WHOLE}
-        steps = filter(None, (instead.get(i, step) for i, step in enumerate(program.steps) if step.who not in gone))
-        optimistic = {step.who for at, step in chosen if step and at == _OPTIMISTIC}
-        return Program(tuple(steps), tuple(set(program.pessimistic) - optimistic)).without(())
+        instead = ChainMap(*(edit.instead for edit in chosen))  # the first edit of a step is its plainest
+        steps = filter(None, (instead.get(i, step) for i, step in enumerate(program.steps)))
+        pessimistic = set(program.pessimistic) - {edit.optimistic for edit in chosen}
+        return Program(tuple(steps), tuple(pessimistic)).without(())
 
     def still_fails(choices: Sequence[int]) -> bool:
         nonlocal has_begun

@@ -2,18 +2,20 @@
 
 import json
 import xml.etree.ElementTree as ET
+from pathlib import Path
 
 import pytest
 
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
-from quorumquake.harness.campaigns.fuzz.search import Search
+from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, Search
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.steps import FAULTS, KINDS, READS
-from quorumquake.reports.fuzz import Finding, FuzzResult, draft_entry, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.fuzz import Finding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.known import draft_entry
 from quorumquake.reports.many_runs import junit
 from tests.support.forked import quorumquake
 from tests.support.programs import carry_out, program_of
@@ -106,6 +108,20 @@ def test_a_search_that_must_stop_keeps_one_failure_as_it_is():
     assert search.findings[0].programs > 1
 
 
+def test_shrinking_ends_at_its_time_limit_with_a_program_that_has_failed():
+    def run(programs):
+        if search.drawn:  # each trial takes long
+            trials.append(programs)
+            search.began -= SHRINK_S / 2.5
+        return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
+
+    trials, kept = [], []
+    search = Search(run, lambda: bool(kept), print, kept.append)
+    search.explore(1, 10, ())
+    assert [len(each) for each in trials[:4]] == [3, 3, 3, REPETITIONS]
+    assert (kept[0].shown, len(kept[0].trace.program.steps) > 1) == (REPETITIONS, True)
+
+
 def finding(text, *, by_library=False):
     trace = carry_out(program_of(text), lambda step, _: step.call in READS)
     return Finding(trace, Violation("uncommitted-read", (1,), "Step 1 <b>is wrong</b>.", by_library), 9, 10)
@@ -143,10 +159,27 @@ def test_exit_codes_and_junit_agree(by_library, fields, code):
 @pytest.mark.parametrize(("until", "codes"), [("2999-01-01", [0, 1]), ("2020-01-01", [1, 1])])
 def test_the_drafted_entry_covers_its_finding_and_no_other(tmp_path, until, codes):
     findings = [finding("0 get a"), finding("0 get a; 1 put a")]
-    entry = draft_entry(findings[0]).replace('link = ""', 'link = "tikv#1"').replace('until = ""', f"until = {until}")
+    entry = draft_entry(findings[0].anomaly, findings[0].signature)
+    entry = entry.replace('link = ""', 'link = "tikv#1"').replace('until = ""', f"until = {until}")
     (tmp_path / "known.toml").write_text(entry)
     result = concluded(findings, read_known(tmp_path / "known.toml"))
     assert [each.exit_code for each in result.findings] == codes
+
+
+@pytest.mark.parametrize(
+    ("signature", "is_known"),
+    [
+        ("client-go [abandon async commit delete insert put]", True),
+        ("client-go [async batch-get commit delete hold insert put]", True),
+        ("client-go [abandon async commit insert put]", False),
+        ("TiKV [abandon async commit delete insert put]", False),
+    ],
+)
+def test_our_known_file_covers_only_the_false_failure_that_was_reported(signature, is_known):
+    entries = read_known(Path(__file__).parents[3] / "examples/fuzz-known.toml")
+    assert (
+        any(each.describes("false-failure", f"false-failure in commit by {signature}") for each in entries) == is_known
+    )
 
 
 def test_terminal_and_page_have_the_steps():

@@ -25,6 +25,7 @@ from quorumquake.harness.system.go_program import CLIENT
 PROGRAM_S: Final = 60.0  # client-go retries for 20 to 40 s
 _FAILURES_IN_A_ROW: Final = 2  # of each lane; then the cluster counts as gone
 _IMPORTS: Final = re.compile(r"^import \(\n(.*?)^\)\n", re.MULTILINE | re.DOTALL)
+_BRACES: Final = str.maketrans("[]", "{}")
 _decode: Final = msgspec.json.Decoder(tuple[Outcome, ...] | str).decode
 
 
@@ -114,11 +115,15 @@ class Interpreters:
 
 
 def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bool) -> str:
-    """Return a Go program that repeats a trace, and says whether the steps numbered ``wrong`` do the same."""
+    """Return a Go program that repeats a trace, and says whether it ends alike. ``wrong`` are numbers of steps."""
     files = sorted(path for path in (CLIENT.sources / "steps").glob("*.go") if not path.name.endswith("_test.go"))
     parts = [_IMPORTS.split(path.read_text(), maxsplit=1) for path in files]
     imports = sorted({line for _, block, _ in parts for line in block.splitlines() if line})
-    said = {n: " ".join([out.status, *map("=".join, out.values)]) for n, _, out in trace.rows() if n in wrong}
+    outcomes = "".join(
+        f'\t\t{{Status: "{out.status}", Began: {out.began}, Ended: {out.ended}, StartTS: {out.start_ts}, TS: {out.ts}, '
+        f"Values: [][2]string{json.dumps(out.values).translate(_BRACES)}}},\n"
+        for out in trace.outcomes
+    )
     steps = "".join(
         f"\t\t{{{step.who}, {', '.join(map(json.dumps, (step.call, step.keys, step.how)))}}}, // step {number}\n"
         for number, step in enumerate(trace.program.steps, start=1)
@@ -132,7 +137,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
         "package main\n\nimport (\n" + "\n".join(imports) + "\n)\n\n"
         f"func main() {{\n\tsteps := []Step{{\n{steps}\t}}\n"
         f"\tpessimistic := []int{{{', '.join(map(str, trace.program.pessimistic))}}}\n"
-        f"\twrong := map[int]string{{{', '.join(f'{n}: {json.dumps(text)}' for n, text in said.items())}}}\n"
-        f"\tShow(Program{{steps, pessimistic}}, {str(own_cluster).lower()}, wrong)\n}}\n\n"
+        f"\tfound := []Outcome{{\n{outcomes}\t}}\n\twrong := []int{{{', '.join(map(str, wrong))}}}\n"
+        f"\tShow(Program{{steps, pessimistic}}, {str(own_cluster).lower()}, found, wrong)\n}}\n\n"
         "// The rest is the same in every finding.\n" + "".join(body for _, _, body in parts)
     )

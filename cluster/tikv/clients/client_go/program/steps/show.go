@@ -12,9 +12,9 @@ import (
 
 const attempts = 10
 
-// Show is the main function of a finding's program. It runs the program until the steps in `wrong`, by their numbers,
-// return the same as in the finding. Then it exits with 1.
-func Show(program Program, ownCluster bool, wrong map[int]string) {
+// Show is the main function of a finding's program. It runs the program until its outcomes are like those that were
+// found, and then exits with 1. The steps with the numbers in `wrong` show the anomaly.
+func Show(program Program, ownCluster bool, found []Outcome, wrong []int) {
 	check := func(err error) {
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -32,21 +32,39 @@ func Show(program Program, ownCluster bool, wrong map[int]string) {
 		outcomes, err := in.Run(program)
 		check(err)
 		fmt.Printf("attempt %d\n", attempt)
-		same := 0
+		shows := alike(steps, found, outcomes, wrong)
 		for i, out := range outcomes {
-			said, mark, step := out.Status, " ", steps[i]
-			for _, pair := range out.Values {
-				said += " " + pair[0] + "=" + pair[1]
+			mark, step := " ", steps[i]
+			if shows && slices.Contains(wrong, i+1) {
+				mark = "!"
 			}
-			if wrong[i+1] == said {
-				same, mark = same+1, "!"
-			}
-			fmt.Printf("%s %2d  T%d  %-34s %s %s\n", mark, i+1, step.Who, step.Call+" "+step.Keys+" "+step.How, said, out.Error)
+			call := step.Call + " " + step.Keys + " " + step.How
+			fmt.Printf("%s %2d  T%d  %-30s %-4s %q ts=%d %s\n", mark, i+1, step.Who, call, out.Status, out.Values, out.TS, out.Error)
 		}
-		if same == len(wrong) {
-			fmt.Println("The steps with ! have returned the same as in the finding.")
+		if shows {
+			fmt.Println("The finding has shown, in the steps with !.")
 			os.Exit(1)
 		}
 	}
 	fmt.Println("The finding did not show.")
+}
+
+// alike says whether two runs have the same answers, and each step on the same side of each commit. The answers alone
+// are not enough: an old value is right if the commit has a higher timestamp.
+func alike(steps []Step, one, other []Outcome, wrong []int) bool {
+	for i := range steps {
+		side := func(commit, out Outcome) [3]bool {
+			hadReturned := slices.Contains(wrong, i+1) && commit.Ended < out.Began
+			return [3]bool{commit.TS <= out.StartTS, commit.TS <= out.TS, hadReturned}
+		}
+		for j, step := range steps {
+			if step.Call == "commit" && side(one[j], one[i]) != side(other[j], other[i]) {
+				return false
+			}
+		}
+		if one[i].Status != other[i].Status || !slices.Equal(one[i].Values, other[i].Values) {
+			return false
+		}
+	}
+	return true
 }
