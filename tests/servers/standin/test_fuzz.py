@@ -84,8 +84,8 @@ def test_a_finding_comes_with_a_known_entry_and_a_go_program(standin, tmp_path, 
     command = [module / "finding", standin.url.removeprefix("pd://")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 1, done.stdout + done.stderr
-    assert [line.split()[1:7] for line in done.stdout.splitlines() if line[0] == "!"] == [
-        ["2", "T1", "get", "c", "ok", '[["c"']
+    assert [line.split()[1:8] for line in done.stdout.splitlines() if line[0] == "!"] == [
+        ["2", "T1", "get", "c", "ok", '[["c"', '"0"]]']
     ]
 
 
