@@ -103,7 +103,10 @@ def judge(trace: Trace) -> Violation | None:
     if found := next(itertools.chain(_disorder(trace), _future_commits(trace)), None):
         return found
     found = _least_violations(trace, txns, reads)
+    seen = {(each.key, each.value) for each in reads if each.own is None and each.value != ABSENT}
     failed = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "fail"]
+    # Only its requests or its values point at a failed commit: an absent key does not say who has deleted it.
+    failed = [txn for txn in failed if (txn.commit and txn.commit.committed) or seen & txn.writes.items()]
     for size in range(1, len(failed) + 1):
         for doubted in itertools.combinations(failed, size) if found else ():
             by_library = all(txn.commit and txn.commit.committed for txn in doubted)

@@ -86,7 +86,9 @@ OPTIMISTIC = [
     # Errors.
     ("1 put a; 1 commit: fail; 0 get a: a=0", None),
     ("1 put a; 1 commit: fail; 0 get a: a=1", "false-failure"),
-    ("1 delete a; 1 commit: fail; 0 get a: a=", "false-failure"),
+    ("1 delete a; 1 commit: fail committed; 0 get a: a=", "false-failure"),
+    ("1 delete a; 1 put b; 1 commit: fail; 0 batch-get ab: a= b=2", "false-failure"),
+    ("1 delete a; 1 commit: fail; 0 get a: a=", "wrong-snapshot"),  # nothing points at that commit
     ("1 put a; 1 put c; 1 commit: fail; 0 batch-get abcd: a=1 b= c=0 d=", "uncommitted-read"),
     ("1 put a; 1 commit: fail; 0 get a: a=1; 0 get c highest: c=", "outdated-answer"),  # two bugs
     ("1 put a; 1 commit: info; 0 get a: a=0; 0 get a: a=1", None),
@@ -99,6 +101,7 @@ PESSIMISTIC = [
     ("1 get c: c=0; 2 put a; 2 commit; 1 lock a values: a=2; 1 put a; 1 commit", None),
     ("1 get c: c=0; 2 put a; 2 commit; 1 lock a values: a=0", "outdated-answer"),
     ("1 put d; 1 shared-lock a values: a=", "outdated-answer"),
+    ("3 delete a; 3 commit: fail; 1 put d; 1 shared-lock a values: a=", "outdated-answer"),
     ("1 lock a; 2 put a; 2 commit; 1 commit", "missed-conflict"),
     ("1 lock a; 2 put a; 2 commit; 1 commit: fail", None),  # the lock was lost
     ("1 put b; 2 put d; 1 shared-lock a; 2 shared-lock a; 1 commit; 2 commit", None),
@@ -123,6 +126,7 @@ def test_verdicts(text, rule, pessimistic):
         ("1 put a; 1 commit: fail committed; 0 get a: a=1; 0 get a: a=0", True),  # its rollback came after the read
         ("1 put a; 1 commit: fail; 0 get a: a=1; 0 get a: a=0", False),
         ("0 open-reverse-scan cd: unasked", True),
+        ("1 delete c; 1 commit: fail; 0 open-reverse-scan cd: unasked", True),
         ("0 open-reverse-scan cd", False),
     ],
 )
