@@ -41,6 +41,7 @@ class Finding(msgspec.Struct):
     Attributes:
         shown: how many of the ``repeated`` runs broke the rule again. There are none if the search had to stop.
         found_s: when the search first met it.
+        partly_shrunk: whether shrinking ran out of time. The signature says so, since it may have needless kinds.
         programs: how many failures of the search belong to it.
         anomaly: the name of the rule; ``wrong-retry`` if the call that broke it had lost an answer.
         signature: that call, the anomaly, and the kinds of all steps. ``--known`` compares its texts with it.
@@ -53,6 +54,7 @@ class Finding(msgspec.Struct):
     shown: int
     repeated: int
     found_s: float = 0.0
+    partly_shrunk: bool = False
     programs: int = 1
     anomaly: str = ""
     signature: str = ""
@@ -63,7 +65,7 @@ class Finding(msgspec.Struct):
     def __post_init__(self) -> None:
         _, step, _ = self.trace.rows()[self.violation.steps[0] - 1]
         self.anomaly = self.violation.anomaly_in(self.trace)
-        blamed = "client-go" if self.violation.by_library else "TiKV"
+        blamed = ("client-go" if self.violation.by_library else "TiKV") + ", partly shrunk" * self.partly_shrunk
         kinds = " ".join(sorted(self.trace.program.kinds)) if self.repeated else "not shrunk"
         self.signature = f"{self.anomaly} in {step.call} by {blamed} [{kinds}]"
 

@@ -103,25 +103,29 @@ def judge(trace: Trace) -> Violation | None:
     if found := next(itertools.chain(_disorder(trace), _future_commits(trace)), None):
         return found
     found = _least_violations(trace, txns, reads)
+    return _cause(trace, txns, reads, found) if found else None
+
+
+def _cause(trace: Trace, txns: Sequence[_Txn], reads: Sequence[_Read], found: list[Violation]) -> Violation:
+    """Return the false failure that explains what was found, or else the first violation that none explains."""
     seen = {(each.key, each.value) for each in reads if each.own is None and each.value != ABSENT}
     failed = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "fail"]
     # Only its requests or its values point at a failed commit: an absent key does not say who has deleted it.
     failed = [txn for txn in failed if (txn.commit and txn.commit.committed) or seen & txn.writes.items()]
     for size in range(1, len(failed) + 1):
-        for doubted in itertools.combinations(failed, size) if found else ():
+        for doubted in itertools.combinations(failed, size):
             by_library = all(txn.commit and txn.commit.committed for txn in doubted)
             # If client-go rolls back what its requests have committed, each write may show and vanish again.
             shown = {pair for txn in doubted for pair in txn.writes.items() if by_library}
-            left = _least_violations(
-                trace, txns, [each for each in reads if (each.key, each.value) not in shown], doubted
-            )
+            others = [each for each in reads if (each.key, each.value) not in shown]
+            left = _least_violations(trace, txns, others, doubted)
             if not left:
                 why = f"The commit of step {doubted[0].number} failed with a definite error, but step"
                 why += f" {found[0].steps[0]} shows that it took effect."
                 return Violation("false-failure", (doubted[0].number, found[0].steps[0]), why, by_library)
             if {each.steps[0] for each in left} < {each.steps[0] for each in found}:
                 found = left  # a second bug: what a false failure explains must not get another name
-    return found[0] if found else None
+    return found[0]
 
 
 def _replay(trace: Trace) -> tuple[list[_Txn], list[_Read]]:

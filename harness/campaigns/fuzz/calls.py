@@ -36,7 +36,7 @@ def left_out(versions: Sequence[str], *, own_cluster: bool) -> dict[str, str]:
 
 
 def _has(version: str, since: tuple[int, int, int]) -> bool:
-    match = NUMBERS.fullmatch(version)
+    match = NUMBERS.fullmatch(version.partition("+")[0])
     if match is None:
         return False
     numbers = tuple(map(int, match.group(1, 2, 3)))

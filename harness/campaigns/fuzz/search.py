@@ -119,8 +119,9 @@ class Search:
             return len(failures) >= needed
 
         forms = shrink(trace.program, fails)
+        is_cut = time.monotonic() - self.began > found_s + SHRINK_S
         again, times = self._failures(forms[-1], violation, REPETITIONS)
-        finding = Finding(*examples[forms[-1]], len(again), times, found_s=found_s)
+        finding = Finding(*examples[forms[-1]], len(again), times, found_s=found_s, partly_shrunk=is_cut)
         same = next((each for each in self.findings if each.signature == finding.signature), None)
         self._count_for(same, finding)
         for form in reversed(forms):

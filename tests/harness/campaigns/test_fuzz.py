@@ -28,6 +28,7 @@ from tests.support.programs import carry_out, program_of
         (["v9.0.0", "8.5.7"], True),
         (["8.5.6", "8.5.5"], False),
         (["8.10.0"], True),
+        (["9.0.0+build.7"], True),
         (["8.5.6-rc.1"], False),
         (["9.0.0-beta.1"], False),
         (["8.5.6", "nightly"], False),
@@ -108,18 +109,17 @@ def test_a_search_that_must_stop_keeps_one_failure_as_it_is():
     assert search.findings[0].programs > 1
 
 
-def test_shrinking_ends_at_its_time_limit_with_a_program_that_has_failed():
+def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
     def run(programs):
         if search.drawn:  # each trial takes long
-            trials.append(programs)
             search.began -= SHRINK_S / 2.5
         return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
 
-    trials, kept = [], []
+    kept = []
     search = Search(run, lambda: bool(kept), print, kept.append)
     search.explore(1, 10, ())
-    assert [len(each) for each in trials[:4]] == [3, 3, 3, REPETITIONS]
     assert (kept[0].shown, len(kept[0].trace.program.steps) > 1) == (REPETITIONS, True)
+    assert kept[0].signature.startswith("uncommitted-read in get by TiKV, partly shrunk [")
 
 
 def finding(text, *, by_library=False):
@@ -172,10 +172,11 @@ def test_the_drafted_entry_covers_its_finding_and_no_other(tmp_path, until, code
         ("client-go [abandon async commit delete insert put]", True),
         ("client-go [async batch-get commit delete hold insert put]", True),
         ("client-go [abandon async commit insert put]", False),
+        ("client-go, partly shrunk [abandon async commit delete insert put]", False),
         ("TiKV [abandon async commit delete insert put]", False),
     ],
 )
-def test_our_known_file_covers_only_the_false_failure_that_was_reported(signature, is_known):
+def test_our_known_file_covers_false_failures_of_client_go_that_need_the_reported_calls(signature, is_known):
     entries = read_known(Path(__file__).parents[3] / "examples/fuzz-known.toml")
     assert (
         any(each.describes("false-failure", f"false-failure in commit by {signature}") for each in entries) == is_known

@@ -25,7 +25,6 @@ from quorumquake.harness.system.go_program import CLIENT
 PROGRAM_S: Final = 60.0  # client-go retries for 20 to 40 s
 _FAILURES_IN_A_ROW: Final = 2  # of each lane; then the cluster counts as gone
 _IMPORTS: Final = re.compile(r"^import \(\n(.*?)^\)\n", re.MULTILINE | re.DOTALL)
-_BRACES: Final = str.maketrans("[]", "{}")
 _decode: Final = msgspec.json.Decoder(tuple[Outcome, ...] | str).decode
 
 
@@ -121,7 +120,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
     imports = sorted({line for _, block, _ in parts for line in block.splitlines() if line})
     outcomes = "".join(
         f'\t\t{{Status: "{out.status}", Began: {out.began}, Ended: {out.ended}, StartTS: {out.start_ts}, TS: {out.ts}, '
-        f"Values: [][2]string{json.dumps(out.values).translate(_BRACES)}}},\n"
+        f"Values: [][2]string{_literal(out.values)}}},\n"
         for out in trace.outcomes
     )
     steps = "".join(
@@ -141,3 +140,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
         f"\tShow(Program{{steps, pessimistic}}, {str(own_cluster).lower()}, found, wrong)\n}}\n\n"
         "// The rest is the same in every finding.\n" + "".join(body for _, _, body in parts)
     )
+
+
+def _literal(value: str | Sequence[Sequence[str]]) -> str:
+    return json.dumps(value) if isinstance(value, str) else "{" + ", ".join(map(_literal, value)) + "}"
