@@ -45,6 +45,9 @@ def shrink(program: Program, fails: Fails) -> list[Program]:
         found.append(program)
         edits = [_Edit({i: plain}) for i, step in enumerate(program.steps) for plain in _plainer(step)]
         edits += [_Edit({}, who) for who in program.pessimistic]
+        for absent, present in ("ba", "dc"):  # then no transaction has to create the key
+            steps = enumerate(replace(step, keys=present) if step.keys == absent else None for step in program.steps)
+            edits.append(_Edit({i: step for i, step in steps if step}))
         if (program := _edited(program, edits, fails)) == found[-1]:
             return found
 

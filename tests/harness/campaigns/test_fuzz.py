@@ -67,6 +67,14 @@ def test_shrinking_drops_steps_and_makes_the_rest_plain():
     assert shrink(program, fails)[-1] == program_of("2 put c; 2 commit")
 
 
+def test_shrinking_takes_a_key_that_exists_instead_of_one_that_a_transaction_creates():
+    def fails(program):
+        created = [step.keys for step in program.steps if step.call == "put"]
+        return any(step.call == "get" and step.keys in ("a", "c", *created) for step in program.steps)
+
+    assert shrink(program_of("1 put d; 1 commit; 0 get d"), fails)[-1] == program_of("0 get c")
+
+
 def search_with(wrong_value, batches):
     def run(programs):
         return [carry_out(program, wrong_value) for program in programs]
