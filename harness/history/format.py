@@ -209,7 +209,7 @@ _JSON_TYPES: Final = {
 }
 
 
-def describe_error(error: msgspec.ValidationError) -> str:
+def _describe_error(error: msgspec.ValidationError) -> str:
     """Return the problem in words: ``not an operation: its time is a string, not an integer``."""
     text = str(error)
     if text.startswith("Integer value out of range"):
@@ -309,7 +309,7 @@ class _Parser:
             # A killed harness leaves the beginning of an operation without a line break.
             if not line.endswith(b"\n") and line.startswith(b"{"):
                 raise IncompleteLine from None
-            raise ValueError(_in_words(error)) from None
+            raise ValueError(in_words(error)) from None
         self._follow(op)
         return op
 
@@ -330,9 +330,10 @@ class _Parser:
         self._time = op.time
 
 
-def _in_words(error: Exception) -> str:
+def in_words(error: Exception) -> str:
+    """Return why msgspec could not read a text."""
     if isinstance(error, msgspec.ValidationError):
-        return describe_error(error)
+        return _describe_error(error)
     if isinstance(error, RecursionError):
         return TOO_DEEP
-    return f"not JSON: {error}"
+    return "not JSON: " + ("it is not UTF-8; save the file as UTF-8" if "UTF-8" in str(error) else str(error))

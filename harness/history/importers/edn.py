@@ -15,11 +15,8 @@ import re
 from typing import Any, Final, NamedTuple
 
 import msgspec
-import numpy as np
 
 from quorumquake.harness.core.input_limits import DIGITS, KEY_NESTING, NAME, NESTING
-
-DEPTH_LIMIT: Final = NESTING.most  # of collections and tags
 
 _DELIMITED: Final = rb'[^\s,;"()\[\]{}\\@^`~]'
 _SKIP: Final = re.compile(rb"(?:[\s,]++|;[^\n]*+)*+")
@@ -39,24 +36,15 @@ _KEYWORD, _INTEGER, _CLOSE, _OPEN, _STRING, _TAG, _CHARACTER, _OTHER = range(1, 
 _CLOSING: Final = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|[0-7]{1,3}|.)", re.DOTALL)
 _ESCAPES: Final = {"t": "\t", "r": "\r", "n": "\n", "b": "\b", "f": "\f", "\\": "\\", '"': '"'}
-_CHARACTERS: Final = {
-    "newline": "\n",
-    "return": "\r",
-    "space": " ",
-    "tab": "\t",
-    "backspace": "\b",
-    "formfeed": "\f",
-}
+_CHARACTERS: Final = dict(
+    zip(("newline", "return", "space", "tab", "backspace", "formfeed"), "\n\r \t\b\f", strict=True)
+)
 _HALF: Final = re.compile("[\ud800-\udfff]")
 _NUMBER: Final = re.compile(
     rb"([-+]?(?:0|[1-9]\d*))N?|([-+]?(?:0|[1-9]\d*)(?:\.\d*)?(?:[eE][-+]?\d+)?)M?|([-+]?\d+)/(\d+)|([-+]?)0[xX]([0-9a-fA-F]+)N?"
 )
 _TOO_LARGE: Final = 10**DIGITS.most
-_DELIMITERS: Final = b'[](){}";'
-_PLAIN: Final = bytes(set(range(256)) - set(_DELIMITERS + b"\n"))
-_STEPS: Final = bytes.maketrans(b"[({])}", b"\x01\x01\x01\xff\xff\xff")  # 1 and -1 as int8
-_BRACKETS: Final = re.compile(rb'"[^"]*"?|;[^\n]*|([^";]+)')  # in a text that has only delimiters
-_DISCARD: Final = b"#_"
+_UNFINISHED: Final = "not EDN: a value does not end"
 _CONSTANTS: Final[dict[bytes, Any]] = {b"nil": None, b"null": None, b"true": True, b"false": False}
 
 
@@ -72,7 +60,7 @@ class EdnLimitError(EdnError):
     """The text may be EDN, but it is beyond a limit on input."""
 
 
-class Unfinished(Exception):
+class Unfinished(EdnError):
     """The text ends inside a value."""
 
 
@@ -85,15 +73,6 @@ class Closed(NamedTuple):
 END: Final = Closed(b"")  # returned instead of a value: the text ends
 
 
-class _Frame(NamedTuple):
-    """An open collection, or a tag or ``#_``, which take one value."""
-
-    opened: bytes  # the bracket; ``#tag`` or ``#_``
-    items: list[Any]
-    at: int
-    inside: int  # where its first value may begin
-
-
 def skip(text: bytes, at: int = 0) -> int:
     """Return the position of the next value, after blanks, commas and comments."""
     match = _SKIP.match(text, at)
@@ -101,83 +80,47 @@ def skip(text: bytes, at: int = 0) -> int:
     return match.end()
 
 
-def closes_collection(text: bytes) -> bool:
-    """Whether the first collection ends within the text. This is much faster than ``read_value``."""
-    for letter in b"\\" + _DELIMITERS:
-        text = text.replace(b"\\%c" % letter, b"")
-    steps = bytearray()
-    for match in _BRACKETS.finditer(text.translate(_STEPS, _PLAIN).replace(b'""', b"")):
-        if match[1]:
-            steps += match[1]
-    return bool((np.cumsum(np.frombuffer(steps.replace(b"\n", b""), np.int8), dtype=np.int32) <= 0).any())
-
-
-def read_value(text: bytes, at: int = 0) -> tuple[Any, int]:
+def read_value(text: bytes, at: int = 0, depth: int = 0, keys: int = 0) -> tuple[Any, int]:
     """Parse one value. Return it, or ``END`` or a ``Closed``, and the position behind it.
+
+    It is inside ``depth`` collections and tags, and in the keys of ``keys`` maps. Each level takes one Python frame.
 
     Raises:
         EdnError: the text is not EDN.
         Unfinished: the text ends inside a value. A word at the end of the text counts as complete outside collections.
     """
-    frames: list[_Frame] = []
-    items: list[Any] | None = None  # of the innermost collection, where values go
-    match_token = _TOKEN.match
-    while (match := match_token(text, at)) is not None:
-        token_type = match.lastindex
-        at = match.end()
-        if items is not None and token_type == _INTEGER:
-            items.append(int(match[_INTEGER]))
-            continue
-        opened = _opened(match, text)
-        if opened is not None:
-            at = opened.inside
-            frames.append(opened)
-            if len(frames) > DEPTH_LIMIT:
-                raise EdnLimitError(opened.at, f"it is nested more deeply than {NESTING}")
-        else:
-            if token_type != _CLOSE:
-                value = _atom(match, text, inside=bool(frames))
-            elif frames:
-                value = _collection(frames, match[_CLOSE], at - 1)
-            else:
-                return Closed(match[_CLOSE]), at
-            value = _through_tags(frames, value)
-            if value is not END:
-                if not frames:
-                    return value, at
-                frames[-1].items.append(value)
-        items = _items(frames)
-    return _at_end(text, skip(text, at), inside=bool(frames))
+    while (match := _TOKEN.match(text, at)) is not None:
+        token_type, at = match.lastindex or 0, match.end()
+        token, begin = match[token_type], match.start(token_type) - (token_type == _TAG)
+        if token_type in (_INTEGER, _CLOSE):
+            return int(token) if token_type == _INTEGER else Closed(token), at
+        if token_type not in (_OPEN, _TAG) or (token_type == _TAG and text.endswith(b"#", 0, begin)):
+            return _atom(match, token_type, text, inside=depth > 0), at
+        if depth >= NESTING.most:
+            raise EdnLimitError(begin, f"it is nested more deeply than {NESTING}")
+        items: list[Any] = []
+        while token_type == _OPEN:
+            value, at = read_value(text, at, depth + 1, keys + (token == b"{" and len(items) % 2 == 0))
+            if isinstance(value, Closed):
+                return _collection(token, items, value.bracket, (begin, at - 1), keys), at
+            items.append(value)
+        is_discarded = token.startswith(b"_")
+        if len(token) > NAME.default and not is_discarded:  # the namespace of a map is repeated in each key
+            raise EdnLimitError(begin, f"a tag is longer than {NAME}")
+        value, at = read_value(text, begin + 2 if is_discarded else at, depth + 1, keys)
+        if isinstance(value, Closed):
+            raise EdnError(begin, "not EDN: a tag without a value")
+        if not is_discarded:
+            return _tagged(token, value), at
+    return _at_end(text, skip(text, at), inside=depth > 0)
 
 
-def _items(frames: list[_Frame]) -> list[Any] | None:
-    """Return the items of the innermost collection if the next value belongs there directly."""
-    return frames[-1].items if frames and frames[-1].opened in _CLOSING else None
-
-
-def _through_tags(frames: list[_Frame], value: Any) -> Any:
-    """Apply the tags in front of a value. Return ``END`` if ``#_`` discards it."""
-    while frames and frames[-1].opened not in _CLOSING:
-        frame = frames.pop()
-        if frame.opened == _DISCARD:
-            return END
-        value = _tagged(frame.opened, value)
+def only_value(text: bytes) -> Any:
+    """Parse a text that is one value. Raise an ``EdnError`` if it is not."""
+    value, end = read_value(text + b" ")
+    if isinstance(value, Closed) or read_value(text + b" ", end)[0] is not END:
+        raise EdnError(end, "a column must have one value")
     return value
-
-
-def _opened(match: re.Match[bytes], text: bytes) -> _Frame | None:
-    """Return the frame that the token opens, or None."""
-    if match.lastindex == _OPEN:
-        return _Frame(match[_OPEN], [], match.start(_OPEN), match.end())
-    if match.lastindex != _TAG:
-        return None
-    begin = match.start(_TAG) - 1
-    tag = match[_TAG]
-    if tag.startswith(b"_"):
-        return _Frame(_DISCARD, [], begin, begin + 2)
-    if len(tag) > NAME.default:  # the namespace of a map is repeated in each key
-        raise EdnLimitError(begin, f"a tag is longer than {NAME}")
-    return None if text.endswith(b"#", 0, begin) else _Frame(b"#" + tag, [], begin, match.end())
 
 
 def _at_end(text: bytes, at: int, *, inside: bool) -> tuple[Any, int]:
@@ -186,16 +129,14 @@ def _at_end(text: bytes, at: int, *, inside: bool) -> tuple[Any, int]:
         return END, at
     rest = text[at : at + 3]
     if rest in (b"", b"#", b"##", b"\\", b":", b"#'") or rest.startswith((b'"', b'#"')):
-        raise Unfinished
+        raise Unfinished(at, _UNFINISHED)
     raise EdnError(at, f"not EDN: {rest[:1].decode('latin-1')!a} cannot stand there")
 
 
-def _atom(match: re.Match[bytes], text: bytes, *, inside: bool) -> Any:
-    token_type = match.lastindex
-    assert token_type is not None
+def _atom(match: re.Match[bytes], token_type: int, text: bytes, *, inside: bool) -> Any:
     token = match[token_type]
     if token_type != _STRING and inside and match.end() == len(text):
-        raise Unfinished
+        raise Unfinished(len(text), _UNFINISHED)
     try:
         if token_type == _KEYWORD:
             return token.decode()
@@ -269,32 +210,18 @@ def _character(name: str) -> str:
     raise ValueError(f"there is no character {name[:20]!a}")
 
 
-def _collection(frames: list[_Frame], closing: bytes, at: int) -> Any:
-    """Close the innermost frame, and return its value."""
-    frame = frames.pop()
-    wanted = _CLOSING.get(frame.opened)
-    if wanted is None:
-        raise EdnError(frame.at, "not EDN: a tag without a value")
-    if closing != wanted:
-        raise EdnError(at, f"not EDN: {closing.decode()} where {wanted.decode()} should be")
-    if frame.opened == b"{":
-        keys, values = frame.items[::2], frame.items[1::2]
-        if len(keys) != len(values):
-            raise EdnError(frame.at, "not EDN: a map with a key that has no value")
-        if len(frames) > KEY_NESTING.default and _keys_around(frames) > KEY_NESTING.default:
-            raise EdnLimitError(frame.at, f"maps are the keys of maps in more than {KEY_NESTING}")
-        return dict(zip([key if type(key) is str else key_text(key) for key in keys], values, strict=True))
-    return sorted(frame.items, key=_rank) if frame.opened == b"#{" else frame.items
-
-
-def _keys_around(frames: list[_Frame]) -> int:
-    """Count the open maps whose key is being read."""
-    return sum(frame.opened == b"{" and len(frame.items) % 2 == 0 for frame in frames)
-
-
-def key_text(key: Any) -> str:
-    """Return the key of a map as JSON text."""
-    return key if isinstance(key, str) else msgspec.json.encode(key).decode()
+def _collection(opening: bytes, items: list[Any], closing: bytes, places: tuple[int, int], keys: int) -> Any:
+    """Return the value of a collection whose brackets are at these places."""
+    if closing != _CLOSING[opening]:
+        raise EdnError(places[1], f"not EDN: {closing.decode()} where {_CLOSING[opening].decode()} should be")
+    if opening != b"{":
+        return sorted(items, key=_rank) if opening == b"#{" else items
+    if len(items) % 2:
+        raise EdnError(places[0], "not EDN: a map with a key that has no value")
+    if keys > KEY_NESTING.default:
+        raise EdnLimitError(places[0], f"maps are the keys of maps in more than {KEY_NESTING}")
+    names = [key if type(key) is str else msgspec.json.encode(key).decode() for key in items[::2]]
+    return dict(zip(names, items[1::2], strict=True))
 
 
 def _rank(value: Any) -> tuple[int, Any, str]:
@@ -304,9 +231,9 @@ def _rank(value: Any) -> tuple[int, Any, str]:
 
 
 def _tagged(tag: bytes, value: Any) -> Any:
-    if tag.startswith(b"#jepsen.independent") and isinstance(value, dict):
+    if tag.startswith(b"jepsen.independent") and isinstance(value, dict):
         return list(value.values())  # a key and its value
-    if tag.startswith(b"#:") and isinstance(value, dict):
-        space = tag[2:].decode("utf-8", "replace")
+    if tag.startswith(b":") and isinstance(value, dict):
+        space = tag[1:].decode("utf-8", "replace")
         return {key if "/" in key else f"{space}/{key}": each for key, each in value.items()}
     return value

@@ -7,14 +7,20 @@ the result is either JSON with the value that ``edn.read_value`` returns, or no 
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import re
 import string
+from collections.abc import Sequence
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from quorumquake.harness.core.arrays import Integers, Mask
+from quorumquake.harness.core.input_limits import NESTING
+from quorumquake.harness.history.format import UNREADABLE
 
 _SPOILT: Final = 1
 _UL, _LAST = b"\2", b"\3"  # stand for two bytes: the middle of null, and the last brace of a piece with a line break
@@ -33,6 +39,15 @@ _INTEGER: Final = re.compile(rb"0|-?[1-9]\d{0,17}")
 _OPAQUE: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|;[^\n]*|\\.', re.DOTALL)  # a string, a comment or a character
 _TAG: Final = b"#jepsen.history.Op"
 _TAGGED: Final = re.compile(rb"%b(?<![^\s,]%b)(?=\{)" % (re.escape(_TAG), re.escape(_TAG)))
+_WORDS: Final = {b"nil": b"null", b":r,": b'"r",', b":w,": b'"w",', b":append,": b'"append",'}
+_LETTERS: Final = b"[]-0123456789\r\n" + b"".join(_WORDS)  # of registers and transactions with integers
+_VECTORS: Final = bytes(_COMMA if byte == _SPACE else byte if byte in _LETTERS else _SPOILT for byte in range(256))
+_KEY: Final = b"=v="
+_ANY: Final = msgspec.json.Decoder()
+
+
+class _Wrapped(msgspec.Struct, forbid_unknown_fields=True):
+    value: Any = msgspec.field(name=_KEY.decode())
 
 
 def respell(text: bytes) -> tuple[list[bytes], list[int]]:
@@ -126,3 +141,23 @@ def _select_integers(text: bytes, starts: Integers, ends: Integers) -> Integers:
     integers = set(filter(_INTEGER.fullmatch, set(words)))
     is_integer = np.array([word in integers for word in words], bool)
     return np.append(starts[is_integer], ends[is_integer])
+
+
+def read_columns(texts: Sequence[bytes]) -> dict[bytes, Any]:
+    """Return what ``edn.only_value`` does for most of many short texts. No text may have a line break."""
+    texts = [text for text in texts if len(text) <= NESTING.default or text.count(b"[") <= NESTING.default]
+    lines, values, others = b"\n".join(texts).translate(_VECTORS), dict[bytes, Any](), list[bytes]()
+    for word, spelled in _WORDS.items():
+        lines = lines.replace(word, spelled)
+    for text, json in zip(texts, lines.split(b"\n"), strict=False):
+        try:
+            values[text] = _ANY.decode(json)
+        except UNREADABLE:
+            others.append(text)
+    maps = [b"{:%b %b}" % (_KEY, text) for text in others if _KEY not in text]  # ``respell`` reads only maps
+    pieces, ends = respell(b"".join(maps))
+    found = dict(zip(itertools.pairwise([0, *ends]), pieces, strict=True))
+    for text, span in zip(maps, itertools.pairwise(itertools.accumulate(map(len, maps), initial=0)), strict=True):
+        with contextlib.suppress(*UNREADABLE):
+            values[text[len(_KEY) + 3 : -1]] = msgspec.json.decode(found.get(span, b""), type=_Wrapped).value
+    return values

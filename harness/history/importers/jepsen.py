@@ -10,8 +10,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.harness.history.format import UNREADABLE, Malformed
-from quorumquake.harness.history.importers import edn
-from quorumquake.harness.history.importers.edn import Closed, EdnError, Unfinished, read_value, skip
+from quorumquake.harness.history.importers.edn import Closed, EdnError, Unfinished, only_value, read_value, skip
 from quorumquake.harness.history.importers.edn_spelling import respell
 from quorumquake.harness.history.importers.records import ENTRY, HALVES, Records
 from quorumquake.harness.history.recorder import LINE_LIMIT
@@ -27,6 +26,7 @@ class Edn:
     """The ``Syntax`` of EDN: maps on separate lines, or in one list."""
 
     title = "Jepsen's EDN"
+    record, lead = staticmethod(only_value), staticmethod(skip)
 
     def records(self, source: Source, start: int = 0) -> Iterator[Records]:
         """See ``Syntax``. An incomplete last record becomes a warning."""
@@ -34,8 +34,7 @@ class Edn:
         at, size = start or first, _BLOCK
         while True:
             text = source.read(at, at + size)
-            is_cut = len(text) > LINE_LIMIT and not edn.closes_collection(text)
-            values, ends, bracket = ([], [], b"") if is_cut else _parse(text, at)
+            values, ends, bracket = _parse(text, at)
             if values:
                 if (rb"\ud" in text or rb"\uD" in text) and _HALF.search(text):
                     source.assume(HALVES)
@@ -49,14 +48,6 @@ class Edn:
                 raise Malformed(at + skip(text), f"an operation is longer than {LINE_LIMIT >> 20} MiB")
             else:
                 size = LINE_LIMIT + 1
-
-    def record(self, text: bytes) -> Any:
-        """See ``Syntax``."""
-        return read_value(text)[0]
-
-    def lead(self, text: bytes) -> int:
-        """See ``Syntax``."""
-        return skip(text)
 
 
 def first_span(source: Source) -> tuple[int, bytes]:
@@ -74,7 +65,9 @@ def _parse(text: bytes, at: int) -> tuple[list[Any], list[int], bytes]:
     """
     values, ends, end = list[Any](), list[int](), 0
     pieces, borders = respell(text)
-    for start, border, json in zip([0, *borders], borders or [0], pieces or [b""], strict=False):
+    if not borders and len(text) <= LINE_LIMIT:  # a longer text would take long, only to be too long
+        pieces, borders = [b""], [0]
+    for start, border, json in zip([0, *borders], borders, pieces, strict=False):
         if start != end:
             continue  # ``#_`` has joined two pieces
         try:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from quorumquake.harness.history.format import UNREADABLE, Malformed, decode_lines, describe_error
+from quorumquake.harness.history.format import UNREADABLE, Malformed, decode_lines, in_words
 from quorumquake.harness.history.importers.edn import without_halves
 from quorumquake.harness.history.importers.records import ENTRY, HALVES, Entry, Records
 from quorumquake.harness.history.nesting import TOO_DEEP, find_values, is_too_deep
@@ -24,10 +24,14 @@ _ANY: Final = msgspec.json.Decoder()
 _ENTRIES: Final = msgspec.json.Decoder(list[Entry])
 
 
+def _lead(text: bytes) -> int:
+    return len(text) - len(text.lstrip(_BETWEEN))
+
+
 class JsonFile:
     """The ``Syntax`` of JSON."""
 
-    title = "JSON"
+    title, lead = "JSON", staticmethod(_lead)
 
     def records(self, source: Source, start: int = 0) -> Iterator[Records]:
         """See ``Syntax``. An incomplete last record becomes a warning."""
@@ -54,10 +58,6 @@ class JsonFile:
             return ENTRY.decode(text)
         except UNREADABLE:
             return _parse(text, None)
-
-    def lead(self, text: bytes) -> int:
-        """See ``Syntax``."""
-        return _lead(text)
 
 
 def _parse_objects(source: Source, text: bytes, at: int) -> tuple[list[Any], list[int]]:
@@ -98,14 +98,10 @@ def _finish(source: Source, text: bytes, at: int, *, in_array: bool) -> None:
         try:
             msgspec.json.decode(rest.partition(b"\n")[0])
         except UNREADABLE as error:
-            raise Malformed(at + _lead(text), _in_words(error)) from None
+            raise Malformed(at + _lead(text), in_words(error)) from None
         raise Malformed(at + _lead(text), _NO_OBJECT)
     elif in_array:
         source.warnings.append(f"{source.name} ends before the closing bracket of its array")
-
-
-def _lead(text: bytes) -> int:
-    return len(text) - len(text.lstrip(_BETWEEN))
 
 
 def _parse(text: bytes, source: Source | None) -> Any:
@@ -122,17 +118,7 @@ def _parse(text: bytes, source: Source | None) -> Any:
                 if source is not None:
                     source.assume(HALVES)
                 return value
-        raise ValueError(_in_words(error)) from None
-
-
-def _in_words(error: Exception) -> str:
-    if isinstance(error, RecursionError):
-        return TOO_DEEP
-    if isinstance(error, msgspec.ValidationError) and str(error).startswith("Integer"):
-        return describe_error(error)
-    if "UTF-8" in str(error):
-        return "not JSON: it is not UTF-8; save the file as UTF-8"
-    return f"not JSON: {error}"
+        raise ValueError(in_words(error)) from None
 
 
 def _mended(value: Any) -> Any:

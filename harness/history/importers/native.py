@@ -1,7 +1,7 @@
 """Lets a Go program read long histories, which takes a fraction of Python's CPU time.
 
-The program (``go_reader/``) writes the same columns as ``reader`` and the encoders. It reads JSON lines that it fully
-understands, and EDN with the help of ``native_edn``. It leaves every other file to Python.
+The program (``go_reader/``) writes the same columns as ``reader`` and the encoders. It reads JSON lines and EDN that
+it fully understands. It leaves every other file to Python.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import codecs
 import io
 import os
 import re
-import subprocess
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
+from subprocess import DEVNULL, PIPE, Popen
 from typing import Final, cast
 
 import numpy as np
@@ -20,12 +20,11 @@ from quorumquake.harness.core.arrays import Mask
 from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import READ
 from quorumquake.harness.history.columns import INVOKE_CODE, OK_CODE, Chunk, receive_chunk
-from quorumquake.harness.history.format import Format
+from quorumquake.harness.history.format import Format, Malformed
 from quorumquake.harness.history.importers.jepsen import Edn, first_span
 from quorumquake.harness.history.importers.json_file import JsonFile
 from quorumquake.harness.history.importers.native_build import reader_program
-from quorumquake.harness.history.importers.native_edn import QUESTION, EdnAnswers
-from quorumquake.harness.history.importers.records import Plain, Unusual, is_plain_name
+from quorumquake.harness.history.importers.records import UNSET, Plain, Unusual, is_plain_name
 from quorumquake.harness.history.importers.words import ABSENT
 from quorumquake.harness.history.interning import FIRST_INTEGER, NIL
 from quorumquake.harness.history.source import Source
@@ -43,58 +42,36 @@ def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chu
         return None
     has_mark = os.pread(source.fileno(), len(codecs.BOM_UTF8), 0) == codecs.BOM_UTF8
     command = [str(program), encoder.name, str(_BLOCK), str(len(codecs.BOM_UTF8) * has_mark)]
+    edn = form if isinstance(form, Plain) and isinstance(form.syntax, Edn) else None
     try:
-        if isinstance(form, Plain) and isinstance(form.syntax, Edn):
-            return _read_edn(command, source, form, encoder)
-        chunks = _run(command, source, encoder)
-    except (OSError, ValueError):  # the program cannot run on this machine, or the file is unusual
+        chunks, (gaps, *noted) = _run([*command, str(first_span(source)[0])] if edn else command, source, encoder)
+    except (OSError, ValueError):  # the program cannot run on this machine, or has not read anything
         return None
-    return chunks if chunks[-1].header.end >= source.size and _are_plain(chunks, source, form) else None
+    if edn is None:
+        return chunks if chunks[-1].header.end >= source.size and _are_plain(chunks, source, form) else None
+    for start, end in zip(noted[::2], noted[1::2], strict=True):
+        edn.op(source.read(start, end), 0)  # it notes the other fields, or finds them unusual
+    try:
+        if not _are_plain(chunks, source, edn) or any(edn.syntax.records(source, chunks[-1].header.end)):
+            return None
+    except Malformed:
+        return None
+    is_untimed = any(chunk.columns["time"].min() == UNSET for chunk in chunks)
+    edn.add_assumptions(source, has_gaps=bool(gaps), is_untimed=is_untimed)
+    return chunks
 
 
-def _read_edn(command: list[str], source: Source, form: Plain, encoder: RowEncoder) -> list[Chunk] | None:
-    answers = EdnAnswers(source, form)
-    theirs, ours = os.pipe()
-    with os.fdopen(theirs, "rb") as their_end, os.fdopen(ours, "wb") as our_end:
-
-        def answer(question: bytes) -> None:
-            their_end.close()  # so writing fails if the program has ended
-            our_end.write(answers.answer(question))
-            our_end.flush()
-
-        chunks = _run([*command, str(first_span(source)[0]), str(theirs)], source, encoder, answer, [theirs])
-    return chunks if _are_plain(chunks, source, form) and answers.finish(chunks) else None
-
-
-def _run(
-    command: list[str],
-    source: Source,
-    encoder: RowEncoder,
-    answer: Callable[[bytes], None] | None = None,
-    files: Sequence[int] = (),
-) -> list[Chunk]:
-    """Return the chunks of the program, at least one. It inherits these files.
-
-    Raises:
-        ValueError: it has not read everything.
-    """
+def _run(command: list[str], source: Source, encoder: RowEncoder) -> tuple[list[Chunk], list[int]]:
+    """Return the chunks of the program and the numbers in its last line. Raise a ValueError if there is no chunk."""
     chunks: list[Chunk] = []
-    with subprocess.Popen(  # noqa: S603
-        command, stdin=source.fileno(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, pass_fds=files
-    ) as process:
+    with Popen(command, stdin=source.fileno(), stdout=PIPE, stderr=DEVNULL) as process:  # noqa: S603
         output = cast("io.BufferedReader", process.stdout)
-        try:
-            while ahead := output.peek(1):
-                if answer is not None and ahead.startswith(b"?"):
-                    answer(output.read(QUESTION.size))
-                else:
-                    chunks.append(receive_chunk(output, encoder))
-        except BaseException:
-            process.kill()  # it may wait for an answer
-            raise
+        while output.peek(1).startswith(b"Q"):
+            chunks.append(receive_chunk(output, encoder))
+        numbers = list(map(int, re.findall(rb"\d+", output.read())))
     if process.returncode or not chunks:
         raise ValueError("the program has given up")
-    return chunks
+    return chunks, numbers
 
 
 def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:

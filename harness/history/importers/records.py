@@ -127,7 +127,7 @@ class Plain:
     """
 
     def __init__(self, syntax: Syntax, source: Source, *, foreign: bool = True) -> None:
-        self.syntax, self.title, self.foreign = syntax, syntax.title, foreign
+        self.syntax, self.title, self.lead, self.foreign = syntax, syntax.title, syntax.lead, foreign
         self._is_ours = is_ours(source)
         self.is_literal = self._is_ours or source.is_literal
         self.unread: dict[str, None] = {}
@@ -252,10 +252,6 @@ class Plain:
         self.complete(op)
         ext = op.ext if op.index in (UNSET, index) else {**(op.ext or {}), "index": op.index}
         return Op(index, max(op.time, 0), op.process, op.type, op.f, op.value, op.error, op.node, ext)
-
-    def lead(self, text: bytes) -> int:
-        """See ``Format``."""
-        return self.syntax.lead(text)
 
 
 def _has_odd_text(value: Any) -> bool:

@@ -19,8 +19,8 @@ import numpy as np
 
 from quorumquake.harness.core.op import FAIL, INFO, Op, OpType
 from quorumquake.harness.history.format import Malformed
-from quorumquake.harness.history.importers.edn import END, Closed, EdnError, Unfinished, read_value
-from quorumquake.harness.history.importers.edn_columns import read_columns
+from quorumquake.harness.history.importers.edn import END, only_value, read_value
+from quorumquake.harness.history.importers.edn_spelling import read_columns
 from quorumquake.harness.history.importers.records import NO_TIMES, UNSET, Records, as_map, error_of
 from quorumquake.harness.history.source import Source
 
@@ -35,7 +35,6 @@ _STAMP: Final = re.compile(rb"(?:[A-Z]+ +\[)?(\d{4})-(\d\d)-(\d\d)[ T](\d\d):(\d
 _MISSHAPEN: Final = "not a line of Jepsen's log: PROCESS, :type, :f and a value, separated by tabs"
 _NUMBER: Final = re.compile(rb"0|[1-9]\d{0,17}")
 _FIRST_BLOCK: Final = 1 << 16  # bytes; it is read twice, because it shows the kind of the history
-_WORD: Final = re.compile(rb"\t:([\w-]+)\s*")
 
 
 class TextLog:
@@ -112,14 +111,14 @@ class TextLog:
         match = _ENTRY.match(text, self.lead(text))
         if match is None:
             raise ValueError(_MISSHAPEN)
-        process, entry_type, f = (_only_value(column) for column in match.groups()[:3])
+        process, entry_type, f = (only_value(column) for column in match.groups()[:3])
         fields = {"process": process, "type": entry_type, "f": f}
         may_fail = entry_type in (FAIL, INFO)
         value, error = _split(match[5].rstrip(), tabs=match[4] == b"\t", may_fail=may_fail)
         if error:
-            fields |= {"value": _only_value(value), "error": _error(error)}
+            fields |= {"value": only_value(value), "error": _error(error)}
         else:
-            fields["error" if entry_type == INFO and value.startswith(b":") else "value"] = _only_value(value)
+            fields["error" if entry_type == INFO and value.startswith(b":") else "value"] = only_value(value)
         return fields
 
     def lead(self, text: bytes) -> int:
@@ -156,7 +155,7 @@ class _Lines:
         errors: list[Any] = [None] * len(found)
         for at in itertools.compress(itertools.count(), self.rests):
             if parts[at][3] and at not in unusual:
-                errors[at] = _usual_error(self.rests[at])
+                errors[at] = _error(self.rests[at].strip())
             else:
                 unusual.add(at)
         unset = itertools.repeat(UNSET)
@@ -173,15 +172,8 @@ def _head(text: bytes) -> tuple[int, OpType, str, bool]:
     """Return the process, the type, f, and whether a tab follows. The process is -1 if the head is unusual."""
     with contextlib.suppress(ValueError):
         if (match := _ENTRY.match(text)) and _NUMBER.fullmatch(match[1]):
-            return int(match[1]), _only_value(match[2]), _only_value(match[3]), match[4] == b"\t"
+            return int(match[1]), only_value(match[2]), only_value(match[3]), match[4] == b"\t"
     return -1, INFO, "", False
-
-
-def _usual_error(text: bytes) -> str | list[Any] | None:
-    """Return the error behind a value as ``Op`` has it."""
-    if word := _WORD.fullmatch(text):
-        return word[1].decode()
-    return error_of(_error(text.strip())) if text.strip() else None
 
 
 def _with_stamps(lines: _Lines, kept: Sequence[int]) -> list[Any]:
@@ -198,30 +190,14 @@ def _split(text: bytes, *, tabs: bool, may_fail: bool) -> tuple[bytes, bytes]:
     if tabs or not may_fail:
         value, _, error = text.partition(b"\t")
         return value, error.strip()
-    _, end = _next_value(text, 0)
+    _, end = read_value(text + b" ")
     return text[:end], text[end:].strip()
 
 
-def _error(text: bytes) -> Any:
-    """Return an error: one value, or any text, such as the message of an exception."""
+@functools.lru_cache
+def _error(text: bytes) -> str | list[Any] | None:
+    """Return an error as ``Op`` has it: one value, or any text, such as the message of an exception."""
     try:
-        return _only_value(text)
+        return error_of(only_value(text))
     except ValueError:
-        return text.decode("utf-8", "replace")
-
-
-def _only_value(text: bytes) -> Any:
-    value, end = _next_value(text, 0)
-    if value is END or _next_value(text, end)[0] is not END:
-        raise ValueError("a column must have one value")
-    return value
-
-
-def _next_value(text: bytes, at: int) -> tuple[Any, int]:
-    try:
-        value, end = read_value(text + b" ", at)
-    except (EdnError, Unfinished) as error:
-        raise ValueError(str(error) or "not EDN: a value does not end") from None
-    if value is not END and isinstance(value, Closed):
-        raise ValueError("not EDN: a bracket closes nothing")
-    return value, end
+        return text.decode("utf-8", "replace") or None

@@ -24,7 +24,7 @@ from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.history import nesting
 from quorumquake.harness.history.convert import convert
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.importers import edn
+from quorumquake.harness.history.importers.edn_spelling import respell
 from quorumquake.harness.history.recorder import MemoryRecorder
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.history.server_exits import read_exits
@@ -199,8 +199,8 @@ def test_keys_and_tags_of_edn():
 
 @pytest.mark.parametrize("inside", ['"}"', r'"\"}"', r'"\\" ["}"]', r"\} \" \;", '; } "\n', '"" ";"', "#{(1)}"])
 def test_the_end_of_a_collection_is_found_without_parsing(inside):
-    assert edn.closes_collection(f"; (\n[{inside}] [".encode())
-    assert not edn.closes_collection(f"; )\n[{inside} ".encode())
+    assert respell(f"; (\n[{inside}] [".encode())[1]
+    assert not respell(f"; )\n[{inside} ".encode())[1]
 
 
 TEXTS = st.text('[]{}"\\', max_size=4)

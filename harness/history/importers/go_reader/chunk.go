@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/binary"
+	"fmt"
 	"io"
 	"math/bits"
 	"slices"
@@ -20,29 +21,29 @@ type chunk struct {
 	fNames             []string
 	start, end         int64   // the bytes of the history
 	core, fields, rows []int64 // the numbers of one entry or row after the other
-	keptFields         int     // these two are the lengths without the entry that is being read
+	keptFields         int     // the lengths of these two without an entry that was refused
 	keptRows           int
 	payload            []byte // memory to use again
 }
-
-func newChunk(encoder about) *chunk { return &chunk{about: encoder} }
 
 func (c *chunk) addRow(what, key, value int64) { c.rows = append(c.rows, what, key, value) }
 
 // addEntry completes an entry, whose fields and rows were added before.
 func (c *chunk) addEntry(e *entry, length int) {
+	if e.f.code < 0 {
+		e.f.code, c.fNames = int64(len(c.fNames)), append(c.fNames, e.f.name)
+	}
 	c.core = append(c.core, e.time, e.process, e.kind, e.f.code, int64(length), int64(len(c.rows)-c.keptRows)/rowColumns)
 	c.keptFields, c.keptRows = len(c.fields), len(c.rows)
 	c.end += int64(length)
 }
-
-func (c *chunk) undo() { c.fields, c.rows = c.fields[:c.keptFields], c.rows[:c.keptRows] }
 
 // write writes the chunk in the format of columns.bin, and begins the next one. It has no checksums, for no file keeps it.
 func (c *chunk) write(out io.Writer) error {
 	if len(c.core) == 0 {
 		return nil
 	}
+	c.fields, c.rows = c.fields[:c.keptFields], c.rows[:c.keptRows]
 	var names, widths []string
 	payload := c.payload[:0]
 	add := func(prefix string, columns []string, table []int64) {
@@ -56,7 +57,11 @@ func (c *chunk) write(out io.Writer) error {
 	add("", coreColumns[:], c.core)
 	add("field.", c.ofEntries, c.fields)
 	add("row.", c.ofRows, c.rows)
-	header := c.header(names, widths)
+	// ChunkHeader of harness/history/columns.py. Python refuses it if a name has a letter that JSON must escape.
+	header := fmt.Sprintf(`{"encoder":"%s","version":%d,"columns":["%s"],"widths":[%s],"f_names":["%s"],"ops":%d,`+
+		`"rows":%d,"start":%d,"end":%d,"history_crc":0,"payload_crc":0}`,
+		c.name, c.version, strings.Join(names, `","`), strings.Join(widths, ","), strings.Join(c.fNames, `","`),
+		len(c.core)/len(coreColumns), len(c.rows)/rowColumns, c.start, c.end)
 	prefix := binary.LittleEndian.AppendUint64([]byte("QQCOLS1\n"), uint64(len(header)))
 	c.payload, c.start = payload, c.end
 	c.core, c.fields, c.rows, c.keptFields, c.keptRows = c.core[:0], c.fields[:0], c.rows[:0], 0, 0
@@ -65,16 +70,6 @@ func (c *chunk) write(out io.Writer) error {
 	}
 	_, err := out.Write(payload)
 	return err
-}
-
-// header returns ChunkHeader of harness/history/columns.py. No name has a letter that JSON must escape.
-func (c *chunk) header(columns, widths []string) string {
-	number := func(value int64) string { return strconv.FormatInt(value, 10) }
-	return `{"encoder":"` + c.name + `","version":` + strconv.Itoa(c.version) +
-		`,"columns":["` + strings.Join(columns, `","`) + `"],"widths":[` + strings.Join(widths, ",") +
-		`],"f_names":["` + strings.Join(c.fNames, `","`) + `"],"ops":` + strconv.Itoa(len(c.core)/len(coreColumns)) +
-		`,"rows":` + strconv.Itoa(len(c.rows)/rowColumns) + `,"start":` + number(c.start) + `,"end":` + number(c.end) +
-		`,"history_crc":0,"payload_crc":0}`
 }
 
 // widthOf returns the smallest type that holds every step-th number: 1 << width bytes.

@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // The codes of types in harness/history/columns.py.
 const (
 	invoke = iota
@@ -18,10 +20,8 @@ type entry struct {
 	index, time, process int64
 	kind                 int64 // the code of the type
 	f                    *function
-	keys                 int // those that it has
-
-	hasOtherField bool // with a value
-	hasNewField   bool // one of them is not known to be harmless
+	keys                 int      // those that it has
+	others               []string // the names of those with a value that Op does not have
 }
 
 // function is a value of f.
@@ -51,33 +51,43 @@ const (
 	beforeValue = processKey | typeKey | fKey // what encoders need to know
 )
 
+var keyNames = []string{"index", "time", "process", "type", "f", "value", "error", "node", "ext"} // in that order
+
 // member is a key of an entry.
 type member struct {
-	text  phrase // from the end of the value before it to its own value
-	key   int
-	field *otherField
+	text phrase // from the end of the value before it to its own value
+	key  int
+	name string
 }
 
-// entries reads the entries of a history, and collects their columns. After read, call keep or undo.
+// otherField is a key that Op does not have, in entries with or without a time.
+type otherField struct {
+	name      string
+	isUntimed bool
+}
+
+// entries reads the entries of a history, and collects their columns.
 type entries struct {
-	encoder encoder
-	chunk   *chunk
-	entry   entry // the last one
-	count   int64 // of those that were kept
+	encoder          encoder
+	chunk            *chunk
+	entry            entry // the last one
+	count, lastIndex int64
+	gaps             int     // see readAll
+	noted            []int64 // the same
 
 	members   [16]member // of the entries before, whose keys are most likely those of the next one
 	kinds     [4]phrase  // by their codes
 	functions map[string]*function
-	frequent  []*function // the first ones
-	txn       *function   // of an entry without f
-	fields    map[string]*otherField
-	nothing   *scanner // has the value of an entry without one
+	frequent  []*function         // the first ones
+	txn       *function           // of an entry without f
+	fields    map[otherField]bool // those in the noted entries
+	nothing   *scanner            // has the value of an entry without one
 }
 
 func newEntries(kind encoder, form syntax) *entries {
 	all := &entries{
-		encoder: kind, chunk: newChunk(kind.about()), nothing: newScanner(form, form.nothing),
-		functions: map[string]*function{}, fields: map[string]*otherField{},
+		encoder: kind, chunk: &chunk{about: kind.about()}, nothing: newScanner(form, form.nothing),
+		functions: map[string]*function{}, fields: map[otherField]bool{}, lastIndex: unset,
 	}
 	for code, name := range [...]string{invoke: "invoke", ok: "ok", fail: "fail", info: "info"} {
 		all.kinds[code] = phraseOf(form.before + name + form.after)
@@ -89,7 +99,7 @@ func newEntries(kind encoder, form syntax) *entries {
 // read reads an entry, whose keys may have any order.
 func (all *entries) read(s *scanner) {
 	e := &all.entry
-	e.index, e.time, e.process, e.f, e.hasOtherField, e.hasNewField = unset, unset, nemesis, all.txn, false, false
+	e.index, e.time, e.process, e.f, e.others = unset, unset, nemesis, all.txn, e.others[:0]
 	keys, value, valueEnd := 0, -1, 0 // value is where a value begins that came too early to encode it
 	for place := 0; place == 0 || !s.accept('}'); place++ {
 		m := &all.members[min(place, len(all.members)-1)]
@@ -117,15 +127,11 @@ func (all *entries) read(s *scanner) {
 				all.encoder.add(e, s, all.chunk)
 			} else {
 				value = s.at
-				s.skip()
+				s.skip(0)
 				valueEnd = s.at
 			}
 		default:
-			if s.isEDN {
-				s.skipEDNField(e, m)
-			} else {
-				s.skipJSONField(m.key)
-			}
+			s.skipField(e, m)
 		}
 	}
 	e.keys = keys
@@ -141,24 +147,6 @@ func (all *entries) read(s *scanner) {
 	}
 }
 
-// keep adds the entry to the chunk. Its span has this many bytes.
-func (all *entries) keep(length int) {
-	e := &all.entry
-	if e.f.code < 0 {
-		e.f.code = int64(len(all.chunk.fNames))
-		all.chunk.fNames = append(all.chunk.fNames, e.f.name)
-	}
-	all.chunk.addEntry(e, length)
-	all.encoder.keep()
-	all.count++
-}
-
-// undo forgets what was read of an entry.
-func (all *entries) undo() {
-	all.chunk.undo()
-	all.encoder.undo()
-}
-
 // readKey reads the next key and what stands around it. It returns false at the end of the entry.
 func (all *entries) readKey(s *scanner, m *member, isFirst bool) bool {
 	start := s.at
@@ -168,42 +156,15 @@ func (all *entries) readKey(s *scanner, m *member, isFirst bool) bool {
 	} else if !s.more('}') {
 		return false
 	}
-	name := s.name()
+	m.name, m.key = string(s.name()), otherKey
 	s.separate(':')
-	key := keyOf(name)
-	if key == otherKey {
-		if !s.isEDN || string(name) == "key" { // Python makes a key part of the value
-			refuse()
-		}
-		m.field = all.field(name)
+	if place := slices.Index(keyNames, m.name); place >= 0 {
+		m.key = 1 << place
+	} else if !s.isEDN || m.name == "key" { // Python makes a key part of the value
+		refuse()
 	}
-	m.key = key
 	s.remember(&m.text, start)
 	return true
-}
-
-func keyOf(name []byte) int {
-	switch string(name) {
-	case "index":
-		return indexKey
-	case "time":
-		return timeKey
-	case "process":
-		return processKey
-	case "type":
-		return typeKey
-	case "f":
-		return fKey
-	case "value":
-		return valueKey
-	case "error":
-		return errorKey
-	case "node":
-		return nodeKey
-	case "ext":
-		return extKey
-	}
-	return otherKey
 }
 
 func readProcess(s *scanner) int64 {

@@ -16,12 +16,6 @@ type element struct {
 	end   int // in the text
 }
 
-// change is a list as it was before the entry that is being read.
-type change struct {
-	of     *list
-	before list
-}
-
 // addRead reads a list, and adds those elements that the longest list of its key does not have. Nearly all lists are a
 // prefix of the longest one, or begin with it: then their text is compared instead of their elements.
 func (t *txns) addRead(key token, number int64, value *scanner, to *chunk) {
@@ -37,7 +31,6 @@ func (t *txns) addRead(key token, number int64, value *scanner, to *chunk) {
 		to.addRow(readRow, number, int64(length))
 		return
 	}
-	t.changes = append(t.changes, change{longest, *longest})
 	if base := value.at; known > 0 && bytes.HasPrefix(value.text[base:], longest.text) &&
 		value.text[base+len(longest.text)] == value.comma {
 		value.at = base + len(longest.text) + 1

@@ -6,7 +6,6 @@
 package main
 
 import (
-	"errors"
 	"io"
 	"math"
 	"os"
@@ -14,9 +13,6 @@ import (
 	"runtime/debug"
 	"strconv"
 )
-
-// errUnusual means that Python must read the history.
-var errUnusual = errors.New("this history is unusual")
 
 var blockSize = 1 << 20 // a chunk has the entries of one block
 
@@ -32,43 +28,54 @@ type encoder interface {
 	about() about
 	// add reads the value of an entry and adds its numbers to the chunk.
 	add(e *entry, value *scanner, to *chunk)
-	// keep confirms the last entry.
-	keep()
-	// undo forgets the entry after that, also if add has refused it.
-	undo()
+}
+
+// call is the transaction or the change of a register that a process has invoked last.
+type call struct {
+	isOpen  bool
+	asked   []microOp
+	written register
+}
+
+type calls map[int64]*call
+
+// of returns the call that an entry opens or closes.
+func (c calls) of(e *entry) *call {
+	found := c[e.process]
+	if found == nil {
+		found = &call{}
+		c[e.process] = found
+	}
+	if found.isOpen = !found.isOpen; found.isOpen != (e.kind == invoke) {
+		refuse()
+	} else if !found.isOpen && len(c) > 1<<12 { // some histories have a process for each operation
+		delete(c, e.process)
+	}
+	return found
 }
 
 var encoders = map[string]func(syntax) encoder{
 	"list-append": func(form syntax) encoder { return newTxns("list-append", "append", form) },
 	"rw-register": func(form syntax) encoder { return newTxns("rw-register", "w", form) },
-	"register":    func(syntax) encoder { return newRegisters() },
+	"register":    func(syntax) encoder { return &registers{names: names{numbers: map[string]token{}}, calls: calls{}} },
 }
 
 // main reads the history that is the standard input, and writes its chunks in the format of columns.bin to the standard
-// output. The exit code is 0 if it has read everything. The arguments are
-//
-//	ENCODER BLOCK SKIPPED                 for JSON lines
-//	ENCODER BLOCK SKIPPED START ANSWERS   for EDN
-//
-// It reads BLOCK bytes at once. The text begins after SKIPPED bytes, and its first entry START bytes later. ANSWERS is
-// the file descriptor on which Python answers.
+// output. The arguments are ENCODER BLOCK SKIPPED for JSON lines, and also START for EDN. It reads BLOCK bytes at once.
+// The text begins after SKIPPED bytes, and its first entry START bytes later.
 func main() {
 	runtime.GOMAXPROCS(1)   // further threads would only look for work
 	debug.SetGCPercent(400) // the heap is small
-	if len(os.Args) != 4 && len(os.Args) != 6 || encoders[os.Args[1]] == nil {
+	if len(os.Args) < 4 || encoders[os.Args[1]] == nil {
 		os.Exit(2)
 	}
-	kind := encoders[os.Args[1]]
+	form, start := json, int64(0)
+	if len(os.Args) > 4 {
+		form, start = edn, argument(4)
+	}
 	blockSize = int(argument(2))
 	history := io.NewSectionReader(os.Stdin, argument(3), math.MaxInt64/2)
-	var err error
-	if len(os.Args) == 4 {
-		err = readJSON(history, os.Stdout, newEntries(kind(json), json))
-	} else {
-		answers := os.NewFile(uintptr(argument(5)), "answers")
-		err = readEDN(history, argument(4), os.Stdout, answers, newEntries(kind(edn), edn))
-	}
-	if err != nil {
+	if newEntries(encoders[os.Args[1]](form), form).readAll(history, start, os.Stdout) != nil {
 		os.Exit(1)
 	}
 }

@@ -11,14 +11,15 @@ const valid = `{"index":0,"time":10,"process":3,"type":"invoke","f":"txn","value
 {"index":2,"time":20,"process":"nemesis","type":"info","f":"kill","value":{"b":0.5}}
 `
 
-func read(text string) error {
-	return readJSON(strings.NewReader(text), io.Discard, newEntries(encoders["list-append"](json), json))
+func isRead(text string) bool {
+	all := newEntries(encoders["list-append"](json), json)
+	return all.readAll(strings.NewReader(text), 0, io.Discard) == nil && all.chunk.end == int64(len(text))
 }
 
 func TestAValidHistoryIsRead(t *testing.T) {
 	for _, text := range []string{valid, strings.TrimSuffix(valid, "\n"), strings.ReplaceAll(valid, ",", " , ")} {
-		if err := read(text); err != nil {
-			t.Error(err, text)
+		if !isRead(text) {
+			t.Error(text)
 		}
 	}
 }
@@ -55,7 +56,7 @@ func TestOneWrongTokenIsRefused(t *testing.T) {
 			if text == valid {
 				t.Errorf("%q is not in the history", old)
 			}
-			if read(text) == nil {
+			if isRead(text) {
 				t.Errorf("%q instead of %q was accepted", each, rest)
 			}
 		}

@@ -25,19 +25,7 @@ const (
 type names struct {
 	numbers map[string]token
 	codes   []int64 // by number; 0: not asked for yet
-	coded   []token // in the order of their codes
-	kept    int     // the length of coded without the entry that is being read
-}
-
-func newNames() *names { return &names{numbers: map[string]token{}} }
-
-func (n *names) keep() { n.kept = len(n.coded) }
-
-func (n *names) undo() {
-	for _, t := range n.coded[n.kept:] {
-		n.codes[t-firstName] = 0
-	}
-	n.coded = n.coded[:n.kept]
+	coded   int64   // how many have a code
 }
 
 // next reads a key or a value: an integer, a string, a keyword or null.
@@ -72,20 +60,15 @@ func (n *names) next(s *scanner) token {
 
 // code returns what represents the token in a column.
 func (n *names) code(t token) int64 {
-	if t >= firstName {
-		return n.codeOfName(t)
-	}
 	if t == null {
 		return nilCode
+	} else if t < firstName {
+		return int64(t)
 	}
-	return int64(t)
-}
-
-func (n *names) codeOfName(t token) int64 {
 	code := &n.codes[t-firstName]
 	if *code == 0 {
-		*code = lowestCode + int64(len(n.coded))
-		n.coded = append(n.coded, t)
+		*code = lowestCode + n.coded
+		n.coded++
 	}
 	return *code
 }

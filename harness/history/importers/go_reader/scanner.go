@@ -1,10 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 	"math/bits"
-	"unicode/utf8"
+	"regexp"
 )
 
 // unusual is the panic that ends the reading of an entry with anything that this package does not fully understand.
@@ -33,20 +34,23 @@ type syntax struct {
 	isEDN         bool
 	comma         byte // usually stands between two elements
 	isBlank       [256]bool
-	before, after string // stand around a name
-	nothing       string // null
-	nullBits      uint32 // the same as a number
-	nullMask      uint32
+	before, after string         // stand around a name
+	nothing       string         // null
+	number        *regexp.Regexp // is finite if it is short
+	escape        *regexp.Regexp // behind a backslash; not half a character
 }
+
+const unicode = `|u[0-9a-cefA-CEF][[:xdigit:]]{3})`
 
 var (
 	json = syntax{
-		comma: ',', isBlank: setOf(" "), before: `"`, after: `"`,
-		nothing: "null", nullBits: 'n' | 'u'<<8 | 'l'<<16 | 'l'<<24, nullMask: 1<<32 - 1,
+		comma: ',', isBlank: setOf(" "), before: `"`, after: `"`, nothing: "null",
+		number: regexp.MustCompile(`^-?(0|[1-9]\d*)(\.\d+)?$`), escape: regexp.MustCompile(`^([trnbf\\"/]` + unicode),
 	}
 	edn = syntax{
-		isEDN: true, comma: ' ', isBlank: setOf(" ,\n\r\t"), before: ":",
-		nothing: "nil", nullBits: 'n' | 'i'<<8 | 'l'<<16, nullMask: 1<<24 - 1,
+		isEDN: true, comma: ' ', isBlank: setOf(" ,\n\r\t"), before: ":", nothing: "nil",
+		number: regexp.MustCompile(`^-?((0|[1-9]\d*)(N|/[1-9]\d*|(\.\d*)?([eE]-?\d\d?)?M?)|0x[[:xdigit:]]+)$`),
+		escape: regexp.MustCompile(`^([trnbf\\"]` + unicode),
 	}
 )
 
@@ -79,10 +83,9 @@ func (s *scanner) space() {
 }
 
 func (s *scanner) expect(letter byte) {
-	if s.text[s.at] != letter {
+	if !s.accept(letter) {
 		refuse()
 	}
-	s.at++
 }
 
 // accept skips the letter if it is the next one.
@@ -148,27 +151,12 @@ func (s *scanner) more(end byte) bool {
 	return true
 }
 
-// anotherList is a faster more for the usual separator before a list.
-func (s *scanner) anotherList() bool {
-	if next := s.text[s.at : s.at+2]; next[0] != s.comma || next[1] != '[' {
-		return false
-	}
-	s.at++
-	return true
-}
-
 func (s *scanner) close(end byte) {
 	s.space()
 	s.expect(end)
 }
 
-func (s *scanner) null() bool {
-	if binary.LittleEndian.Uint32(s.text[s.at:])&s.nullMask != s.nullBits {
-		return false
-	}
-	s.at += len(s.nothing)
-	return true
-}
+func (s *scanner) null() bool { return s.text[s.at] == 'n' && s.word(s.nothing) }
 
 func (s *scanner) word(word string) bool {
 	if string(s.text[s.at:s.at+len(word)]) != word {
@@ -226,41 +214,9 @@ func (s *scanner) name() []byte {
 	if s.isEDN && s.accept(':') {
 		return s.bare()
 	}
-	s.expect('"')
-	first, isASCII := s.at, true
-	for {
-		letter := s.text[s.at]
-		if letter == '"' {
-			break
-		}
-		if letter < ' ' || letter == '\\' {
-			refuse()
-		}
-		isASCII = isASCII && letter < utf8.RuneSelf
-		s.at++
-	}
-	found := s.text[first:s.at]
-	s.at++
-	if !isASCII && !utf8.Valid(found) {
+	found := s.skipString()
+	if bytes.IndexByte(found, '\\') >= 0 {
 		refuse()
 	}
 	return found
-}
-
-// skip reads a value that has no column.
-func (s *scanner) skip() {
-	if s.isEDN {
-		s.skipEDN(0)
-	} else {
-		s.skipJSON(0)
-	}
-}
-
-// skipDigits returns their number.
-func (s *scanner) skipDigits() int {
-	first := s.at
-	for s.text[s.at]-'0' < 10 {
-		s.at++
-	}
-	return s.at - first
 }

@@ -20,24 +20,20 @@ type microOp struct {
 
 // txns encodes transactions as the encoders in checkers/txn/columns.py do.
 type txns struct {
-	*names
+	names
 	name, write     string
 	ofLists         bool
 	ofRead, ofWrite phrase // how micro-operations usually begin
 	calls           calls
 	longest         map[token]*list
 	read            list // the last list whose elements were compared
-
-	// What the entry that is being read has done.
-	call    *call
-	changes []change
 }
 
 func newTxns(name, write string, form syntax) *txns {
 	begin := func(f string) phrase { return phraseOf("[" + form.before + f + form.after + string(form.comma)) }
 	return &txns{
-		names: newNames(), name: name, write: write, ofLists: write == "append", ofRead: begin("r"), ofWrite: begin(write),
-		calls: calls{others: map[int64]*call{}}, longest: map[token]*list{},
+		name: name, write: write, ofLists: write == "append", ofRead: begin("r"), ofWrite: begin(write),
+		names: names{numbers: map[string]token{}}, calls: calls{}, longest: map[token]*list{},
 	}
 }
 
@@ -45,37 +41,17 @@ func (t *txns) about() about {
 	return about{name: t.name, version: 1, ofRows: []string{"what", "key", "value"}}
 }
 
-func (t *txns) keep() {
-	t.names.keep()
-	if t.call != nil {
-		t.calls.toggle(t.call)
-	}
-	t.call, t.changes = nil, t.changes[:0]
-}
-
-func (t *txns) undo() {
-	t.names.undo()
-	for place := len(t.changes) - 1; place >= 0; place-- {
-		*t.changes[place].of = t.changes[place].before
-	}
-	t.call, t.changes = nil, t.changes[:0]
-}
-
 func (t *txns) add(e *entry, value *scanner, to *chunk) {
 	if !e.isRegular() {
-		value.skip()
+		value.skip(0)
 		return
 	}
-	t.call = t.calls.find(e.process)
-	if (t.call == nil) != (e.kind == invoke) {
-		refuse()
-	}
+	call := t.calls.of(e)
 	if e.kind == invoke {
-		t.call = t.calls.prepare(e.process)
-		t.invoke(t.call, value, to)
+		t.invoke(call, value, to)
 		return
 	}
-	asked := t.call.asked
+	asked := call.asked
 	if e.kind != ok && value.null() {
 		for _, op := range asked {
 			if op.isRead {
@@ -88,7 +64,7 @@ func (t *txns) add(e *entry, value *scanner, to *chunk) {
 	}
 	end := value.list()
 	for place := range asked {
-		if place > 0 && !value.anotherList() && !value.more(end) {
+		if place > 0 && !value.more(end) {
 			refuse()
 		}
 		t.complete(&asked[place], e.kind != ok, value, to)
@@ -117,7 +93,8 @@ func (t *txns) begin(value *scanner, op *microOp) {
 
 func (t *txns) invoke(call *call, value *scanner, to *chunk) {
 	end := value.list()
-	for isMore := !value.accept(end); isMore; isMore = value.anotherList() || value.more(end) {
+	call.asked = call.asked[:0]
+	for isMore := !value.accept(end); isMore; isMore = value.more(end) {
 		call.asked = append(call.asked, microOp{})
 		op, start := &call.asked[len(call.asked)-1], value.at
 		t.begin(value, op)

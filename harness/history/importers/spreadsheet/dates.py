@@ -11,14 +11,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.history.importers.spreadsheet.alike import (
-    first_alike,
-    first_of_shape,
-    firsts,
-    groups,
-    objects,
-    part,
-)
+from quorumquake.harness.history.importers.spreadsheet import alike
 from quorumquake.harness.history.importers.spreadsheet.columns import Cell, CellError, Column
 from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, Moments, with_resolution
 
@@ -54,8 +47,8 @@ class Shaped:
     """
 
     def __init__(self, column: Column) -> None:
-        self.column, self.first = column, first_of_shape(column.cells)
-        places = [at for at in firsts(self.first) if column.cells[at]]
+        self.column, self.first = column, alike.first_of_shape(column.cells)
+        places = [at for at in alike.firsts(self.first) if column.cells[at]]
         self.samples: list[Cell] = [(column, at, column.cells[at]) for at in places]
         self.counts: list[int] = np.bincount(self.first)[places].tolist()
 
@@ -129,7 +122,7 @@ def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[Moments]:
     for column, parsed, places, minute, clock in minutes:
         days = [(_day(t.date, order) * _DAY if t.date else 0) - (_offset(t.zone) or 0) for _, t in parsed]
         step = min((time.step for _, time in parsed), default=SECOND)
-        midnights = Moments.of([(np.arange(len(days)), objects(days), 1)] if days else [], len(days), step)
+        midnights = Moments.of([(np.arange(len(days)), alike.objects(days), 1)] if days else [], len(days), step)
         at, known = np.zeros(len(column.cells), midnights.at.dtype), np.zeros(len(column.cells), bool)
         at[places], known[places] = midnights.at[minute] + clock, True
         found.append(with_resolution(Moments(midnights.origin, at, known, step)))
@@ -143,7 +136,7 @@ def _read_minutes(shaped: Shaped, times: list[tuple[Cell, _Parsed]]) -> _Minutes
     column, begin = shaped.column, len(times)
     first, seconds = _split_seconds(shaped)
     places = np.flatnonzero(first >= 0)
-    own = firsts(first)
+    own = alike.firsts(first)
     for cell in ((column, at, column.cells[at]) for at in own):
         if (time := _parse(cell[2])) is None:
             raise CellError(*cell[:2], f"{cell[2]!r} is not a time")
@@ -162,8 +155,8 @@ def _split_seconds(shaped: Shaped) -> tuple[Longs, Longs]:
     """
     cells = shaped.column.cells
     first, seconds = np.arange(len(cells)), np.zeros(len(cells), np.int64)
-    for places in groups(shaped.first):
-        texts = part(cells, places)
+    for places in alike.groups(shaped.first):
+        texts = alike.part(cells, places)
         if not texts[0]:
             first[places] = -1
         elif texts[1:] and texts[0].isascii() and (sample := _parse(texts[0])):
@@ -173,7 +166,7 @@ def _split_seconds(shaped: Shaped) -> tuple[Longs, Longs]:
             seconds[places] = own = (letters[:, digits] - ord("0")) @ worth
             usual = np.flatnonzero(own < 60 * SECOND)  # a leap second may be in the next hour
             letters[np.ix_(usual, digits)] = ord("s")
-            first[places] = places[first_alike(letters.view(f"S{len(texts[0])}").ravel().tolist())]
+            first[places] = places[alike.first_alike(letters.view(f"S{len(texts[0])}").ravel().tolist())]
     return first, seconds
 
 

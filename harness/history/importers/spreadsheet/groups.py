@@ -9,14 +9,13 @@ from typing import Any, Final
 
 import numpy as np
 
-from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
 from quorumquake.harness.history.importers.spreadsheet.alike import AT_ONCE, Objects, first_alike, firsts, objects
-from quorumquake.harness.history.importers.spreadsheet.columns import CellError
+from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet
 from quorumquake.harness.history.importers.spreadsheet.events import Entries, packed
 from quorumquake.harness.history.importers.spreadsheet.moments import Times
 from quorumquake.harness.history.importers.spreadsheet.order import Spans
-from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
 from quorumquake.harness.history.importers.spreadsheet.values import TRANSACTION, are_transactions
 from quorumquake.harness.history.importers.translation import Doubt
 from quorumquake.harness.history.importers.words import BOUNDS
@@ -99,7 +98,8 @@ def _outcome(bits: int, needs_commit: bool) -> OpType:
 def _join_values(sheet: Sheet, entries: Entries, rows: Longs, starts: Longs, found: Entries) -> None:
     """Put the micro-operations of each transaction into ``found``."""
     borders = np.append(starts, len(rows))
-    counts = (np.repeat(found.type != OK, np.diff(borders)) | (entries.type[rows] == OK)) & ~_is_bound(entries.f[rows])
+    is_step = ~np.isin(entries.f[rows], list(BOUNDS))
+    counts = is_step & (np.repeat(found.type != OK, np.diff(borders)) | (entries.type[rows] == OK))
     rows, borders = rows[counts], np.append(0, np.cumsum(counts))[borders]
     if len(others := np.flatnonzero(~np.isin(entries.f[rows], ("txn", "read", "write")))):
         at = others[others >= borders[np.searchsorted(borders, others[-1], side="right") - 1]][0]  # in the last one
@@ -116,10 +116,6 @@ def _join_values(sheet: Sheet, entries: Entries, rows: Longs, starts: Longs, fou
         asked = [[[f, key, None if f == "r" else value] for f, key, value in each] for each in done]
         found.asked[part] = objects(packed(asked))
         found.answered[part] = np.where(found.type[part] == OK, objects(packed(done)), found.asked[part])
-
-
-def _is_bound(names: Objects) -> Mask:
-    return np.fromiter(map(BOUNDS.__contains__, names), bool, len(names))
 
 
 def _micro_operations(sheet: Sheet, entries: Entries, rows: Longs) -> Iterator[list[Any]]:

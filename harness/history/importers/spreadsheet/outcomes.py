@@ -12,8 +12,7 @@ from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.spreadsheet.alike import Objects, first_alike, firsts
-from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Column
-from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
+from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Column, Sheet
 from quorumquake.harness.history.importers.words import is_missing, outcome_of, plain
 
 _BETWEEN: Final = re.compile(r"""[][(),;|/\s"']+|->|=>|→""")

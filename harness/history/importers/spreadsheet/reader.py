@@ -16,13 +16,12 @@ from quorumquake.harness.core.input_limits import NAME
 from quorumquake.harness.core.op import INFO
 from quorumquake.harness.history.importers.names import SKIP, Given
 from quorumquake.harness.history.importers.spreadsheet.alike import pick
-from quorumquake.harness.history.importers.spreadsheet.columns import CellError, TableError, as_option, assign
+from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet, TableError, as_option, assign
 from quorumquake.harness.history.importers.spreadsheet.events import Entries, write_events
 from quorumquake.harness.history.importers.spreadsheet.groups import doubt_sums, join_transactions
 from quorumquake.harness.history.importers.spreadsheet.moments import SECOND
 from quorumquake.harness.history.importers.spreadsheet.order import Order, Spans, renumber
 from quorumquake.harness.history.importers.spreadsheet.rows import Body
-from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
 from quorumquake.harness.history.importers.spreadsheet.times import read_clock
 from quorumquake.harness.history.importers.spreadsheet.values import Values
 from quorumquake.harness.history.importers.translation import Doubt, Lines, Translation

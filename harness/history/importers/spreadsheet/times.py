@@ -15,15 +15,14 @@ from numpy.typing import NDArray
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.history.importers.names import UNIT_OF
 from quorumquake.harness.history.importers.spreadsheet.alike import groups, objects, part
-from quorumquake.harness.history.importers.spreadsheet.columns import Cell, CellError, Column
+from quorumquake.harness.history.importers.spreadsheet.columns import Cell, CellError, Column, Sheet
 from quorumquake.harness.history.importers.spreadsheet.dates import Shaped, read_dates
 from quorumquake.harness.history.importers.spreadsheet.literals import decimal_sign, read_number
 from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, Moments, with_resolution
-from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
 from quorumquake.harness.history.importers.translation import Doubt
 from quorumquake.harness.history.importers.words import NULLS
 
-SIZES: Final = {"s": SECOND, "ms": 10**9, "us": 10**6, "ns": 10**3}
+_SIZES: Final = {"s": SECOND, "ms": 10**9, "us": 10**6, "ns": 10**3}
 _SINCE_1970: Final = range(1_262_304_000 * SECOND, 2_208_988_800 * SECOND)  # the years 2010 to 2039
 _MOST_DIGITS: Final = 20
 _PLAIN: Final = {sign: re.compile(rf"[0-9]+(?:[{sign}]([0-9]+))?") for sign in ".,"}
@@ -61,15 +60,15 @@ def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[Moments, Moments
     elif numeric and not units[0]:
         # Without a process that calls twice, the whole history must be longer than one call.
         own = _room(known, took, processes)
-        room = (own or _room(known, took, [0] * len(processes), span=True)) / SIZES[unit]
+        room = (own or _room(known, took, [0] * len(processes), span=True)) / _SIZES[unit]
         unit = (lengths.unit or "ms") if whole else "s"
         known = _scaled(shaped, sign, unit)
         sheet.assume(f"the column {column.name!r} in {unit}", needed=True)
         # Many calls that follow each other closely, on a clock that is finer than they are, confirm the unit.
         is_fine = statistics.median(each or 0 for each in took.as_list()) >= 5 * known.step and len(processes) >= 10
-        if not (own and is_fine and 1 <= room * SIZES[unit] <= _CLOSE):
+        if not (own and is_fine and 1 <= room * _SIZES[unit] <= _CLOSE):
             question = f"the unit of {column.name!r} is open: say it as in --columns {role}_ms={column.label}"
-            fit = [each for each, size in SIZES.items() if each != unit and not 0 < room * size < _LEAST_ROOM]
+            fit = [each for each, size in _SIZES.items() if each != unit and not 0 < room * size < _LEAST_ROOM]
             sheet.doubts += [Doubt(question, {f"{role}_{each}": column.label}) for each in fit]
     if role == "start":
         return known, known.plus(took, 1)
@@ -106,8 +105,8 @@ def _doubt_shared_unit(role: str, clock: Column, duration: Column, room: float, 
     question = f"the unit of the column {duration.name!r} is open: say it as in --columns {option}"
     if 0 < room < _LEAST_ROOM:
         sheet.doubts.append(Doubt(question, None, (True,)))
-    for unit, size in SIZES.items():
-        if size > SIZES[clock.unit] and room * SIZES[clock.unit] / size >= _LEAST_ROOM:
+    for unit, size in _SIZES.items():
+        if size > _SIZES[clock.unit] and room * _SIZES[clock.unit] / size >= _LEAST_ROOM:
             units = {f"{role}_{clock.unit}": clock.label, f"duration_{unit}": duration.label}
             sheet.doubts.append(Doubt(question, units))
 
@@ -134,7 +133,7 @@ def _unit_since_1970(shaped: Shaped, sign: str) -> str:
 
 def _epoch_unit(text: str, sign: str) -> str:
     number = int(text[:30] if text.isdecimal() else read_number(text, sign) or 0)
-    return next((unit for unit, size in SIZES.items() if number * size in _SINCE_1970), "")
+    return next((unit for unit, size in _SIZES.items() if number * size in _SINCE_1970), "")
 
 
 def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> Moments:
@@ -145,7 +144,7 @@ def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> Moments
     for places in groups(shaped.first):
         texts = part(cells, places)
         plain = _PLAIN[sign].fullmatch(texts[0])
-        step, rest = divmod(SIZES.get(unit, 0), 10 ** len(plain[1] or "")) if plain else (0, 0)
+        step, rest = divmod(_SIZES.get(unit, 0), 10 ** len(plain[1] or "")) if plain else (0, 0)
         if step and not rest and len(texts[0].replace(sign, "")) < _MOST_DIGITS:
             parts.append((places, np.fromstring(" ".join(texts).replace(sign, ""), np.uint64, sep=" "), step))
         elif texts[0]:
@@ -163,7 +162,7 @@ def _number(column: Column, place: int, sign: str, unit: str, what: str) -> tupl
     """Return the time in a cell and its resolution. A cell such as ``12.5 ms`` has a unit of its own."""
     text = column.cells[place]
     if unit and text.isdecimal() and len(text) <= _MOST_DIGITS:
-        return int(text) * SIZES[unit], SIZES[unit]
+        return int(text) * _SIZES[unit], _SIZES[unit]
     digits = text.rstrip("abcdefghijklmnopqrstuvwxyzµμ")
     own = UNIT_OF.get(text[len(digits) :], "")
     number = read_number(digits.rstrip() if own else text, sign)
@@ -174,5 +173,5 @@ def _number(column: Column, place: int, sign: str, unit: str, what: str) -> tupl
     exponent = int(number.as_tuple().exponent)
     if exponent > 0 and what == "time":
         raise CellError(column, place, f"{text!r} has lost its last digits: save the column with all digits")
-    size = SIZES[own or unit]
+    size = _SIZES[own or unit]
     return int(number * size), size * 10 ** max(exponent, 0) // 10 ** max(-exponent, 0)

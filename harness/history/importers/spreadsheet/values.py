@@ -13,12 +13,10 @@ from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import FAIL, OK, OpType
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.spreadsheet.alike import first_alike, firsts, groups, objects, pick
-from quorumquake.harness.history.importers.spreadsheet.columns import CellError, cells_of, has_results
+from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet, has_results
 from quorumquake.harness.history.importers.spreadsheet.events import Entries, packed
-from quorumquake.harness.history.importers.spreadsheet.literals import decimal_sign, samples
+from quorumquake.harness.history.importers.spreadsheet.literals import OPENING, Spellings, decimal_sign, samples
 from quorumquake.harness.history.importers.spreadsheet.outcomes import Outcomes
-from quorumquake.harness.history.importers.spreadsheet.sheet import Sheet
-from quorumquake.harness.history.importers.spreadsheet.spellings import OPENING, Spellings
 from quorumquake.harness.history.importers.words import NULLS
 
 _BETWEEN: Final = re.compile(r"[,;|\s]+")
@@ -56,7 +54,8 @@ class Values:
     def entries(self) -> Entries:
         """Return all operations."""
         sheet, names = self._sheet, self._names
-        tests = [at for _, at, _ in cells_of(sheet["expected"]) if names[at] == "write"] if "expected" in sheet else []
+        expected = sheet["expected"].cells if "expected" in sheet else ()
+        tests = [at for at, text in enumerate(expected) if text and names[at] == "write"]
         question = f"the write in row {sheet.rows[tests[0]]} has an expected value" if tests else ""
         if tests and sheet.doubts.choose("writes", question) == "cas":
             for at in tests:

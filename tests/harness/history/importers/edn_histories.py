@@ -15,16 +15,27 @@ USUAL = (
     *('"two\nlines \\"and\\" \\\\ ; }"', "12N", "1.5E-3", "2.0M", '#inst "2020-01-01"', "#jepsen.nemesis.Grudge{:a 1}"),
     '#error {:cause "x", :via [{:type java.io.IOException, :at [a.b$c_d <init> "B.java" -2]}], :trace []}',
     '#object[java.lang.Object 0x5f3a "java.lang.Object@5f3a"]',
+    *("##Inf", '"\\u00e9"', "-0x1F"),
 )
-# What it asks Python about.
+# What it leaves to Python.
 RARE = (
-    *("\\a", "\\]", "##Inf", '#"[a]"', '"\\u00e9"', "#_ 1 2", "+7", "1e100", "#:a{:b 1}", "[1 ; ]\n 2]", "#'a/b"),
+    *("\\a", "\\]", '#"[a]"', "#_ 1 2", "+7", "1e100", "#:a{:b 1}", "[1 ; ]\n 2]", "#'a/b"),
     *("{[[[1]]] 2}", "[" * 70 + "]" * 70, '"\x00"', "/", "1" * 50, '"' + "long " * 1000 + '"'),
 )
 WRONG = (
     *("01", "1.2.3", "1/0", "0x", "00x1", "1e999", "12NN", "1a", "-1x", "{1}", "[1}", "#a", "[#a]", '"\\x"', "@a", ":"),
     *("[1 2 03]", "[1 2a]", "[1 " + "1" * 4400 + "]"),
-    *("{{{{{{1 2} 3} 4} 5} 6} 7}", "[" * 600 + "]" * 600, "#" + "a" * 1100 + " 1", '"\\ud83d"', "a\\b", "a^b"),
+    *(
+        "{{{{{{1 2} 3} 4} 5} 6} 7}",
+        "[" * 600 + "]" * 600,
+        "#" + "a" * 1100 + " 1",
+        '"\\ud83d"',
+        "a\\b",
+        "a^b",
+        "##Inf]",
+        '"\\u00e"',
+        '"\\/"',
+    ),
 )
 FIELDS = ("op-index", "exception", "final?", "client", "start", "t", "latency", "result", "status", "tx", "k", "a b")
 INSERTED = (

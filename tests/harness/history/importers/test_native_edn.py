@@ -10,8 +10,9 @@ import pytest
 
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.history import reader
 from quorumquake.harness.history.history import History
-from quorumquake.harness.history.importers import jepsen, native, native_edn
+from quorumquake.harness.history.importers import jepsen, native
 from quorumquake.harness.history.source import Source
 from tests.harness.history.importers import edn_histories, json_histories
 from tests.support import properties
@@ -28,16 +29,15 @@ def program():
 
 @pytest.fixture
 def both(monkeypatch):
-    """Read a history with and without the program. Count its questions, and whether it has read the history."""
+    """Read a history with and without the program. Count whether the program has read it, and whether it is one."""
     seen = Counter()
-    answer, finish = native_edn.EdnAnswers.answer, native_edn.EdnAnswers.finish
 
-    def counted(name, result):
-        seen[name] += bool(result)
-        return result
+    def counted(*given):
+        chunks = native.read_natively(*given)
+        seen["native"] += bool(chunks)
+        return chunks
 
-    monkeypatch.setattr(native_edn.EdnAnswers, "answer", lambda *given: counted("questions", answer(*given)))
-    monkeypatch.setattr(native_edn.EdnAnswers, "finish", lambda *given: counted("native", finish(*given)))
+    monkeypatch.setattr(reader, "read_natively", counted)
 
     def read(content: bytes, kind: str, block: int = 1 << 20, ignored=()):
         seen.clear()
@@ -77,23 +77,22 @@ def drawn(seed, oddity=0.0):
     return rng, kind, edn_histories.lines(rng, kind, rng.randrange(5, 40), oddity)
 
 
-def test_what_jepsen_writes_needs_few_questions(both):
+def test_the_program_reads_what_jepsen_writes(both):
     for seed in range(30 * properties.SEEDS):
         _, kind, text = drawn(seed)
         seen = both("".join(text).encode(), kind)
         assert (seen["native"], seen["accepted"]) == (1, 1), seed
-        assert seen["questions"] <= 3, seed  # for two other fields, and for the end
 
 
-def test_odd_entries_go_to_python_alone(both):
-    questions = 0
-    for seed in range(60 * properties.SEEDS):
-        rng, kind, text = drawn(seed, oddity=0.03)
+def test_odd_entries_and_fields_are_read_as_python_reads_them(both):
+    read = 0
+    for seed in range(120 * properties.SEEDS):
+        rng, kind, text = drawn(seed, oddity=0.03 if seed % 2 else 1e-9)  # the latter has only odd fields
         ignored = rng.sample(edn_histories.FIELDS, 2)
         seen = both("".join(text).encode(), kind, rng.choice((90, 400, 1 << 20)), ignored)
         assert seen["accepted"], seed
-        questions += seen["questions"] * seen["native"]  # a field that may mean something needs a translation
-    assert questions > 100
+        read += seen["native"]
+    assert 20 < read < 90 * properties.SEEDS
 
 
 def test_broken_histories(both):
@@ -120,8 +119,7 @@ def test_assumptions_have_the_order_of_pythons_blocks(both, monkeypatch, untimed
     assert both((WRITE * 15 % tuple(ends)).encode(), "register")["accepted"]
 
 
-def test_python_reads_alone_if_most_entries_are_odd(both, monkeypatch):
-    monkeypatch.setattr(native_edn, "_FREE_QUESTIONS", 5)
-    odd = (WRITE % ("N", "")).encode()
-    assert both(odd * 20, "register") == Counter(accepted=1, questions=5)
-    assert both((odd + (WRITE % ("", "")).encode() * 10) * 20, "register")["native"]
+@pytest.mark.parametrize(("length", "is_native"), [(1 << 17, 1), (1 << 19, 0)])
+def test_python_reads_a_history_with_a_very_long_entry(both, length, is_native):
+    text = WRITE % ("", "") * 5 + WRITE % ("", f', :error "{"x" * length}"') + WRITE % ("", "")
+    assert both(text.encode(), "register", 100) == Counter(accepted=1, native=is_native)

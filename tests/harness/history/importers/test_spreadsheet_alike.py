@@ -9,7 +9,6 @@ import pytest
 
 from quorumquake.harness.history.importers.spreadsheet import (
     alike,
-    dates,
     events,
     groups,
     literals,
@@ -32,7 +31,7 @@ def test_rows_together_give_the_same_as_one_by_one(seeds, monkeypatch):
     assert 0.3 < np.mean([len(found) > 1 for found in together]) < 0.8  # the others are refused
     for module in (alike, events, groups, rows):
         monkeypatch.setattr(module, "AT_ONCE", 2)
-    for module in (dates, literals):
+    for module in (alike, literals):
         monkeypatch.setattr(module, "first_of_shape", each_alone)
     for module in (outcomes, values):
         monkeypatch.setattr(module, "first_alike", each_alone)
