@@ -30,15 +30,7 @@ from quorumquake.harness.history.foreign_faults import is_of_fault
 from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import SKIP, Given
-from quorumquake.harness.history.importers.records import (
-    ENCODER,
-    GAPS,
-    NO_TIMES,
-    UNSET,
-    Syntax,
-    is_ours,
-    is_transaction,
-)
+from quorumquake.harness.history.importers.records import ENCODER, GAPS, NO_TIMES, UNSET, Syntax, is_transaction
 from quorumquake.harness.history.importers.survey import SECONDS, Draft, Survey, is_pair, may_have_key
 from quorumquake.harness.history.importers.translation import Lines, Translation
 from quorumquake.harness.history.source import Dialect, Source
@@ -62,7 +54,7 @@ class Entries(Translation):
 
     def __init__(self, original: Source, syntax: Syntax, given: Given) -> None:
         """Raise ``Malformed`` if the file is not a history."""
-        survey = Survey(given, is_ours=is_ours(original))
+        survey = Survey(given, original)
         with tempfile.TemporaryFile() as drafts, tempfile.TemporaryFile() as file:
             for records in syntax.records(original):
                 starts = records.starts(original, syntax)

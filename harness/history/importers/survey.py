@@ -17,8 +17,9 @@ from quorumquake.harness.history.format import FIELDS
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.fields import Fields, Layout, moment_of
 from quorumquake.harness.history.importers.names import SKIP, Given
-from quorumquake.harness.history.importers.records import UNSET, as_map, error_of, is_transaction
+from quorumquake.harness.history.importers.records import UNSET, as_map, error_of, is_ours, is_transaction
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
+from quorumquake.harness.history.source import Source
 
 SECONDS: Final = 1 << 32  # a fraction above it is in nanoseconds: as seconds since 1970 it would be after 2106
 _DIGITS: Final = re.compile(r"0|[1-9][0-9]{0,17}")
@@ -77,9 +78,9 @@ class Survey:
         blank: the first bytes of the entries of changes that did not succeed, and whose value no entry has.
     """
 
-    def __init__(self, given: Given, *, is_ours: bool) -> None:
-        self.given, self._is_ours, self.is_literal = given, is_ours, is_ours or given.is_literal
-        self.doubts = Doubts(given)
+    def __init__(self, given: Given, source: Source) -> None:
+        self.given, self._is_ours, self.doubts = given, is_ours(source), Doubts(given)
+        self.is_literal = self._is_ours or given.is_literal
         self.fields = Fields(given, self.doubts)
         self.has_invocations = self.has_pairs = self.has_keys = self.has_transactions = self.in_seconds = False
         self.lacks_process = self.has_time = False

@@ -17,7 +17,7 @@ const rowColumns = 3
 
 // chunk collects the columns of the entries in a block.
 type chunk struct {
-	about
+	encoder
 	fNames             []string
 	start, end         int64   // the bytes of the history
 	core, fields, rows []int64 // the numbers of one entry or row after the other
@@ -38,7 +38,7 @@ func (c *chunk) addEntry(e *entry, length int) {
 	c.end += int64(length)
 }
 
-// write writes the chunk in the format of columns.bin, and begins the next one. It has no checksums, for no file keeps it.
+// write writes the chunk in the format of columns.bin, and begins the next one. No file keeps it, so it has no checksum.
 func (c *chunk) write(out io.Writer) error {
 	if len(c.core) == 0 {
 		return nil
@@ -46,7 +46,7 @@ func (c *chunk) write(out io.Writer) error {
 	c.fields, c.rows = c.fields[:c.keptFields], c.rows[:c.keptRows]
 	var names, widths []string
 	payload := c.payload[:0]
-	add := func(prefix string, columns []string, table []int64) {
+	put := func(prefix string, columns []string, table []int64) {
 		for number, name := range columns {
 			column := table[min(number, len(table)):]
 			width := widthOf(column, len(columns))
@@ -54,13 +54,13 @@ func (c *chunk) write(out io.Writer) error {
 			names, widths = append(names, prefix+name), append(widths, strconv.Itoa(width))
 		}
 	}
-	add("", coreColumns[:], c.core)
-	add("field.", c.ofEntries, c.fields)
-	add("row.", c.ofRows, c.rows)
+	put("", coreColumns[:], c.core)
+	put("field.", c.ofEntries, c.fields)
+	put("row.", c.ofRows, c.rows)
 	// ChunkHeader of harness/history/columns.py. Python refuses it if a name has a letter that JSON must escape.
-	header := fmt.Sprintf(`{"encoder":"%s","version":%d,"columns":["%s"],"widths":[%s],"f_names":["%s"],"ops":%d,`+
+	header := fmt.Sprintf(`{"encoder":"%s","version":1,"columns":["%s"],"widths":[%s],"f_names":["%s"],"ops":%d,`+
 		`"rows":%d,"start":%d,"end":%d,"history_crc":0,"payload_crc":0}`,
-		c.name, c.version, strings.Join(names, `","`), strings.Join(widths, ","), strings.Join(c.fNames, `","`),
+		c.name, strings.Join(names, `","`), strings.Join(widths, ","), strings.Join(c.fNames, `","`),
 		len(c.core)/len(coreColumns), len(c.rows)/rowColumns, c.start, c.end)
 	prefix := binary.LittleEndian.AppendUint64([]byte("QQCOLS1\n"), uint64(len(header)))
 	c.payload, c.start = payload, c.end

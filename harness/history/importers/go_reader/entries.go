@@ -68,7 +68,6 @@ type otherField struct {
 
 // entries reads the entries of a history, and collects their columns.
 type entries struct {
-	encoder          encoder
 	chunk            *chunk
 	entry            entry // the last one
 	count, lastIndex int64
@@ -86,7 +85,7 @@ type entries struct {
 
 func newEntries(kind encoder, form syntax) *entries {
 	all := &entries{
-		encoder: kind, chunk: &chunk{about: kind.about()}, nothing: newScanner(form, form.nothing),
+		chunk: &chunk{encoder: kind}, nothing: newScanner(form, form.nothing),
 		functions: map[string]*function{}, fields: map[otherField]bool{}, lastIndex: unset,
 	}
 	for code, name := range [...]string{invoke: "invoke", ok: "ok", fail: "fail", info: "info"} {
@@ -124,7 +123,7 @@ func (all *entries) read(s *scanner) {
 			e.f = all.readFunction(s)
 		case valueKey:
 			if keys&beforeValue == beforeValue {
-				all.encoder.add(e, s, all.chunk)
+				all.chunk.add(e, s, all.chunk)
 			} else {
 				value = s.at
 				s.skip(0)
@@ -137,10 +136,10 @@ func (all *entries) read(s *scanner) {
 	e.keys = keys
 	if keys&valueKey == 0 {
 		all.nothing.at = 0
-		all.encoder.add(e, all.nothing, all.chunk)
+		all.chunk.add(e, all.nothing, all.chunk)
 	} else if end := s.at; value >= 0 {
 		s.at = value
-		if all.encoder.add(e, s, all.chunk); s.at != valueEnd { // of 1.5, it has read the 1
+		if all.chunk.add(e, s, all.chunk); s.at != valueEnd { // of 1.5, it has read the 1
 			refuse()
 		}
 		s.at = end

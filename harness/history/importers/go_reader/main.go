@@ -16,40 +16,39 @@ import (
 
 var blockSize = 1 << 20 // a chunk has the entries of one block
 
-// about describes the columns of an encoder in Python.
-type about struct {
+// encoder makes the columns of one kind of history, as version 1 of the encoder with this name does in Python.
+type encoder struct {
 	name              string
-	version           int
 	ofEntries, ofRows []string
+	add               func(e *entry, value *scanner, to *chunk) // reads the value of an entry, and adds its numbers
 }
 
-// encoder makes the columns of one kind of history.
-type encoder interface {
-	about() about
-	// add reads the value of an entry and adds its numbers to the chunk.
-	add(e *entry, value *scanner, to *chunk)
-}
-
-// call is the transaction or the change of a register that a process has invoked last.
+// call is the transaction or the change of a register that a process has invoked.
 type call struct {
+	process int64
 	isOpen  bool
 	asked   []microOp
 	written register
 }
 
-type calls map[int64]*call
+// calls has the open calls. Nearly all are in a table, which is faster than a map.
+type calls struct {
+	table  [1024]call
+	others map[int64]*call // those whose place in the table was taken
+}
 
 // of returns the call that an entry opens or closes.
-func (c calls) of(e *entry) *call {
-	found := c[e.process]
-	if found == nil {
+func (c *calls) of(e *entry) *call {
+	found := &c.table[e.process&1023]
+	if other := c.others[e.process]; other != nil {
+		found = other
+		delete(c.others, e.process)
+	} else if found.isOpen && found.process != e.process {
 		found = &call{}
-		c[e.process] = found
+		c.others[e.process] = found
 	}
-	if found.isOpen = !found.isOpen; found.isOpen != (e.kind == invoke) {
+	if found.process, found.isOpen = e.process, !found.isOpen; found.isOpen != (e.kind == invoke) {
 		refuse()
-	} else if !found.isOpen && len(c) > 1<<12 { // some histories have a process for each operation
-		delete(c, e.process)
 	}
 	return found
 }
@@ -57,7 +56,7 @@ func (c calls) of(e *entry) *call {
 var encoders = map[string]func(syntax) encoder{
 	"list-append": func(form syntax) encoder { return newTxns("list-append", "append", form) },
 	"rw-register": func(form syntax) encoder { return newTxns("rw-register", "w", form) },
-	"register":    func(syntax) encoder { return &registers{names: names{numbers: map[string]token{}}, calls: calls{}} },
+	"register":    newRegisters,
 }
 
 // main reads the history that is the standard input, and writes its chunks in the format of columns.bin to the standard

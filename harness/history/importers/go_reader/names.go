@@ -28,6 +28,8 @@ type names struct {
 	coded   int64   // how many have a code
 }
 
+func newNames() names { return names{numbers: map[string]token{}} }
+
 // next reads a key or a value: an integer, a string, a keyword or null.
 func (n *names) next(s *scanner) token {
 	eight := binary.LittleEndian.Uint64(s.text[s.at:])

@@ -13,8 +13,9 @@ const keyed, keyless = 1, 2
 // register is the key, the value and the expected value of an operation.
 type register struct{ key, value, old token }
 
-func (r *registers) about() about {
-	return about{name: "register", version: 1, ofEntries: []string{"key", "value", "old"}}
+func newRegisters(syntax) encoder {
+	r := &registers{names: newNames(), calls: calls{others: map[int64]*call{}}}
+	return encoder{name: "register", ofEntries: []string{"key", "value", "old"}, add: r.add}
 }
 
 func (r *registers) add(e *entry, value *scanner, to *chunk) {

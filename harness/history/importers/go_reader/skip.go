@@ -117,9 +117,11 @@ func (s *scanner) skipNumber() {
 func (s *scanner) skipField(e *entry, m *member) {
 	start := s.at
 	s.skip(0)
-	first := s.text[start]
+	first, text := s.text[start], s.text[start:s.at]
 	switch {
-	case string(s.text[start:s.at]) == s.nothing:
+	case string(text) == s.nothing:
+	case string(text) == "null" || first == '#' && isInWord[s.text[s.at-1]]: // it may be another spelling of nil
+		refuse()
 	case m.key == otherKey:
 		e.others = append(e.others, m.name)
 	case m.key == errorKey && (s.isEDN || first == '"' || first == '['):

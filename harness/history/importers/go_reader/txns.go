@@ -21,7 +21,7 @@ type microOp struct {
 // txns encodes transactions as the encoders in checkers/txn/columns.py do.
 type txns struct {
 	names
-	name, write     string
+	write           string
 	ofLists         bool
 	ofRead, ofWrite phrase // how micro-operations usually begin
 	calls           calls
@@ -29,16 +29,13 @@ type txns struct {
 	read            list // the last list whose elements were compared
 }
 
-func newTxns(name, write string, form syntax) *txns {
+func newTxns(name, write string, form syntax) encoder {
 	begin := func(f string) phrase { return phraseOf("[" + form.before + f + form.after + string(form.comma)) }
-	return &txns{
-		name: name, write: write, ofLists: write == "append", ofRead: begin("r"), ofWrite: begin(write),
-		names: names{numbers: map[string]token{}}, calls: calls{}, longest: map[token]*list{},
+	t := &txns{
+		write: write, ofLists: write == "append", ofRead: begin("r"), ofWrite: begin(write),
+		names: newNames(), calls: calls{others: map[int64]*call{}}, longest: map[token]*list{},
 	}
-}
-
-func (t *txns) about() about {
-	return about{name: t.name, version: 1, ofRows: []string{"what", "key", "value"}}
+	return encoder{name: name, ofRows: []string{"what", "key", "value"}, add: t.add}
 }
 
 func (t *txns) add(e *entry, value *scanner, to *chunk) {

@@ -121,23 +121,15 @@ class Values:
         found = Entries.empty(np.array(self._sheet.rows, np.int64))
         first: CellError | None = None
         for places in alike:
-            try:
-                if first is None or places[0] < first.at:
-                    self._read_group(places, found)
-            except CellError as error:
-                error = self._first_error(places[places < error.at], found) or error
-                first = error if first is None or error.at < first.at else first
+            while len(earlier := places[places < first.at] if first else places):
+                try:
+                    self._read_group(earlier, found)
+                    break
+                except CellError as error:
+                    first = error
         if first is not None:
             raise first
         return found
-
-    def _first_error(self, places: Longs, found: Entries) -> CellError | None:
-        try:
-            for place in places.reshape(-1, 1):
-                self._read_group(place, found)
-        except CellError as error:
-            return error
-        return None
 
     def _read_group(self, places: Longs, found: Entries) -> None:
         """Put the operations of rows that are alike into ``found``."""

@@ -15,10 +15,11 @@ USUAL = (
     *('"two\nlines \\"and\\" \\\\ ; }"', "12N", "1.5E-3", "2.0M", '#inst "2020-01-01"', "#jepsen.nemesis.Grudge{:a 1}"),
     '#error {:cause "x", :via [{:type java.io.IOException, :at [a.b$c_d <init> "B.java" -2]}], :trace []}',
     '#object[java.lang.Object 0x5f3a "java.lang.Object@5f3a"]',
-    *("##Inf", '"\\u00e9"', "-0x1F"),
+    *("[##Inf]", '"\\u00e9"', "-0x1F"),
 )
 # What it leaves to Python.
 RARE = (
+    *("##Inf", "null", "#a nil"),
     *("\\a", "\\]", '#"[a]"', "#_ 1 2", "+7", "1e100", "#:a{:b 1}", "[1 ; ]\n 2]", "#'a/b"),
     *("{[[[1]]] 2}", "[" * 70 + "]" * 70, '"\x00"', "/", "1" * 50, '"' + "long " * 1000 + '"'),
 )

@@ -148,7 +148,7 @@ def compare(both, seeds):
         text = json_histories.lines(rng, kind, rng.randrange(1, 60))
         if seed % 4 == 0:
             is_native, results = both("".join(text).encode(), kind)
-            assert is_native, seed
+            assert is_native or (kind == "register" and '"1"' in "".join(text)), seed  # "1" may mean 1
             assert isinstance(results, dict), results
         else:
             is_native, results = both(json_histories.broken(rng, text), kind)

@@ -123,3 +123,8 @@ def test_assumptions_have_the_order_of_pythons_blocks(both, monkeypatch, untimed
 def test_python_reads_a_history_with_a_very_long_entry(both, length, is_native):
     text = WRITE % ("", "") * 5 + WRITE % ("", f', :error "{"x" * length}"') + WRITE % ("", "")
     assert both(text.encode(), "register", 100) == Counter(accepted=1, native=is_native)
+
+
+@pytest.mark.parametrize("nothing", ["nil", "null", "##NaN", "#a nil"])
+def test_a_field_is_noticed_although_its_first_value_was_nil(both, nothing):
+    assert both((WRITE % (f", :table {nothing}", "") + WRITE % (", :table 1", "")).encode(), "register")["accepted"]
