@@ -89,7 +89,7 @@ class RegisterEncoder:
             olds[at], values[at] = values[at]
         columns = (keys, values, olds)
         if set().union(*(map(type, column) for column in columns)) <= {int, type(None)}:
-            numbers = [[one if one is not None and -_SMALL < one < _SMALL else code(one) for one in column]
+            numbers = [[NIL if one is None else one if -_SMALL < one < _SMALL else code(one) for one in column]
                        for column in columns]  # fmt: skip
         else:  # names get their numbers in the order of ``encode``
             rows = [(number(key), code(value), code(old)) for key, value, old in zip(*columns, strict=True)]

@@ -121,7 +121,7 @@ class _TxnEncoder:
                 f = _SHORT.get(f, f)  # noqa: PLW2901 (faster)
             if f == write and given is not None:
                 number = key if type(key) is int and -_SMALL < key < _SMALL else self.names.key(key)
-                rows += (WRITE, number, code(given))
+                rows += (WRITE, number, given if type(given) is int and -_SMALL < given < _SMALL else code(given))
             elif f != "r":
                 raise ValueError("unknown")
 
@@ -143,7 +143,7 @@ class _TxnEncoder:
                     is_small = type(given) is int and -_SMALL < given < _SMALL
                     rows += (READ, number, given if is_small else code(given))
             elif f == write and given is not None:
-                rows += (WRITE, number, code(given))
+                rows += (WRITE, number, given if type(given) is int and -_SMALL < given < _SMALL else code(given))
             else:
                 raise ValueError("unknown")
 

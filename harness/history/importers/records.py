@@ -179,22 +179,23 @@ class Plain:
         return block
 
     def screen(self, ops: Sequence[Op], asked: dict[Any, Any]) -> None:
-        """Raise ``Unusual`` unless these entries of clients are plain. ``asked`` has the last invocations."""
+        """Raise ``Unusual`` unless these entries of clients are plain. ``asked`` has the last changes."""
         if self.is_literal:
             return
-        noted, results = [op for op in ops if op.ext or op.error], list[Any]()
+        noted, names = [op for op in ops if op.ext or op.error], {op.f for op in ops}
         roles = set(map(role_of, {name for op in noted for name in op.ext or ()} - self._ignored - _NOTES))
-        if not all(map(is_plain_name, {op.f for op in ops})) or not roles <= _HARMLESS | _CLOCKS:
+        if not all(map(is_plain_name, names)) or not roles <= _HARMLESS | _CLOCKS:
             raise Unusual
         if any(op.f == READ and op.type != OK and words.says_absent(op.error) for op in noted if op.error):
             raise Unusual
-        for op in ops:
+        for op in ops if names & _ECHOED else ():
+            if op.f not in _ECHOED:
+                continue
             if op.type == INVOKE:
                 asked[op.process] = op.value
-            elif op.f in _ECHOED and op.value != asked.get(op.process, op.value) and op.value is not None:
+            elif op.value != asked.get(op.process, op.value) and op.value is not None:
                 raise Unusual
-            elif op.type == OK:
-                results.append(op.value)
+        results = [op.value for op in ops if op.type == OK]
         json = ENCODER.encode_lines(results)  # it shows much faster than a loop that no value ends with a text
         if (b'"]' in json or b'"\n' in json) and any(map(_has_odd_text, results)):
             raise Unusual
