@@ -73,9 +73,9 @@ class RegisterEncoder:
         simple = (
             self._keyed is not False
             and {op.f for op in ops} <= self._codes.keys()  # which excludes the nemesis
-            and {type(pair) for pair in pairs} == {list}
-            and {len(pair) for pair in pairs} == {2}
-            and all(_is_pair(pairs[at][1]) for at in cas)
+            and set(map(type, pairs)) == {list}
+            and set(map(len, pairs)) == {2}
+            and all(map(_is_pair, [pairs[at][1] for at in cas]))
         )
         if not simple:
             return list(map(list, zip(*[self.encode(op)[0] for op in ops], strict=True))), [0] * len(ops), []

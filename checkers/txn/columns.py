@@ -115,9 +115,10 @@ class _TxnEncoder:
 
     def _add_writes(self, rows: Rows, value: list[Any]) -> None:
         write, code = self._write, self.names.code
-        short = (write, "r")
         for f, key, given in value:
-            if f not in short:
+            if f == "r":
+                continue
+            if f != write:
                 f = _SHORT.get(f, f)  # noqa: PLW2901 (faster)
             if f == write and given is not None:
                 number = key if type(key) is int and -_SMALL < key < _SMALL else self.names.key(key)
@@ -127,9 +128,8 @@ class _TxnEncoder:
 
     def _add_rows(self, rows: Rows, value: list[Any], asked: list[Any], *, recorded: bool) -> None:
         code, write, of_lists = self.names.code, self._write, self._of_lists
-        short = (write, "r")
-        for (f, key, given), (asked_f, asked_key, asked_value) in zip(value, asked, strict=True):
-            if f not in short:
+        for (f, key, given), (asked_f, asked_key, asked_value) in zip(value, asked):  # noqa: B905 (faster)
+            if f != "r" and f != write:  # noqa: PLR1714 (faster)
                 f, asked_f = _SHORT.get(f, f), _SHORT.get(asked_f, asked_f)  # noqa: PLW2901 (faster)
             if f != asked_f or key != asked_key or (f != "r" and given != asked_value):
                 raise ValueError(_MISMATCH)

@@ -38,6 +38,7 @@ PART: Final = "part"  # in ``ext`` of a read that closes an epoch: its number, a
 AGAIN: Final = "again"  # in ``ext`` of a read of an old epoch: the number of the closing read that it repeats
 AT: Final = "at"  # in ``ext``: the index of the entry in the history of all epochs together
 SET_UP: Final = "set-up"  # the operation that writes the initial values of an epoch
+_IRREGULAR: Final = frozenset((READBACK, STALE_READ, SET_UP))
 HEAL_ALL: Final = "heal-all"  # the operation of the nemesis that ends all faults
 UPGRADE: Final = "upgrade"  # the operation of the nemesis that replaces a node
 
@@ -79,7 +80,7 @@ class Op(msgspec.Struct, omit_defaults=True):
     @property
     def is_regular(self) -> bool:
         """Whether a client carried it out under the claim of the workload: no readback, stale read or set-up."""
-        return self.process != NEMESIS and self.f not in (READBACK, STALE_READ, SET_UP)
+        return self.process != NEMESIS and self.f not in _IRREGULAR
 
     @property
     def epoch(self) -> int:

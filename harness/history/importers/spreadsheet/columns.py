@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
@@ -203,10 +204,11 @@ class Sheet(dict[str, Column]):
     def doubt_cells(self) -> None:
         """Doubt numbers that have lost digits, and add the reading in which the values of increments are sums."""
         for column in (self[role] for role in ("key", "value", "output", "expected") if role in self):
-            long = [text for text in column.cells if 4 <= len(text) <= 25 and not text.isdecimal()]
-            whole = [text for text in column.cells if len(text) > _DIGITS + 1 and text.isdecimal()]
+            others = itertools.filterfalse(str.isdecimal, filter(None, column.cells))
+            has_whole = max(map(len, column.cells)) > _DIGITS + 1
+            whole = [text for text in column.cells if text[_DIGITS + 1 :] and text.isdecimal()] if has_whole else []
             is_cut = max((len(text.rstrip("0")) for text in whole), default=0) in (_DIGITS - 1, _DIGITS)
-            text = whole[0] if is_cut else next(filter(_ROUNDED.fullmatch, long), "")
+            text = whole[0] if is_cut else next(filter(_ROUNDED.fullmatch, others), "")
             if text and "values" not in self.given:
                 question = f"{text!r} in the column {column.name!r} may have lost its last digits: save the column"
                 self.doubts.append(Doubt(f"{question} as text, or say --columns values=numbers if it has not", None))
