@@ -28,6 +28,7 @@ KV_F: Final = {"get": READ, "put": WRITE, "append": CAS}  # an append depends on
 _NOTHING: Final = (NIL, NIL, NIL)
 _IGNORED: Final = [None, None]  # replaces a value that the encoder ignores
 _SMALL: Final = 1 << 62  # smaller integers are their own codes
+_LOW: Final = -_SMALL
 
 
 class RegisterEncoder:
@@ -84,15 +85,16 @@ class RegisterEncoder:
         number, code = self._names.key, self._names.code
         keys = [pair[0] for pair in pairs]
         values: list[Any] = [pair[1] for pair in pairs]
-        olds: list[Any] = [None] * len(ops)
+        olds: dict[int, Any] = {}
         for at in cas:
             olds[at], values[at] = values[at]
-        columns = (keys, values, olds)
-        if set().union(*(map(type, column) for column in columns)) <= {int, type(None)}:
-            numbers = [[NIL if one is None else one if -_SMALL < one < _SMALL else code(one) for one in column]
-                       for column in columns]  # fmt: skip
+        if set().union(*(map(type, column) for column in (keys, values, olds.values()))) <= {int, type(None)}:
+            numbers = [[NIL if one is None else one if _LOW < one < _SMALL else code(one) for one in column]
+                       for column in (keys, values)] + [[NIL] * len(ops)]  # fmt: skip
+            for at, old in olds.items():
+                numbers[2][at] = code(old)
         else:  # names get their numbers in the order of ``encode``
-            rows = [(number(key), code(value), code(old)) for key, value, old in zip(*columns, strict=True)]
+            rows = [(number(keys[at]), code(value), code(olds.get(at))) for at, value in enumerate(values)]
             numbers = [list(column) for column in zip(*rows, strict=True)]
         return numbers, [0] * len(ops), []
 
