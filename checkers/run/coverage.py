@@ -174,7 +174,7 @@ class Coverage:
             reasons.append(f"{reason} (the first error: {first})" if first else reason)
         if main and not shown.overlapped:
             reasons.append(_NO_OVERLAP + (_CONNECTIONS if self._overlap == "transactions" else ""))
-        reasons += [f"nothing proves that a {kind} was in force" for kind in dict.fromkeys(unproved)]
+        reasons += [f"nothing proves that the fault {kind} was in force" for kind in dict.fromkeys(unproved)]
         partly = ", ".join(
             f"{counts['tried'] - counts['verified']} of {counts['tried']} of {name}"
             for name, counts in seen.items()

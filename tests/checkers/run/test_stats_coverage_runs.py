@@ -92,7 +92,7 @@ def test_an_unverified_lasting_fault_makes_the_run_unknown(bank):
     bank.nemesis("start-kill", evidence(verified=True)).nemesis("start-kill", evidence(verified=False) | {"id": 2})
     verdict = check(Coverage(0, 0, {"kill": ["kill"]}), bank)
     assert verdict.valid == "unknown"
-    assert "nothing proves that a kill was in force" in verdict.note
+    assert "nothing proves that the fault kill was in force" in verdict.note
 
 
 def test_a_second_attempt_that_is_verified_counts(bank):
