@@ -12,7 +12,7 @@ import contextlib
 import io
 import re
 from array import array
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
@@ -34,23 +34,14 @@ _TYPE_OF = TYPE_CODES.__getitem__
 
 
 class Block(NamedTuple):
-    """Consecutive operations.
-
-    Attributes:
-        ops: the operations.
-        time: their times in nanoseconds (int64); -1 where the file has none.
-        process: their processes; ``NEMESIS_CODE`` for the nemesis (int64).
-        type: the codes of their types (int64).
-        start: the position of the first span in the file.
-        lengths: the lengths of the spans in bytes (int64).
-    """
+    """Consecutive operations. The arrays are of int64."""
 
     ops: Sequence[Op]
-    time: Integers
-    process: Integers
-    type: Integers
-    start: int
-    lengths: Integers
+    time: Integers  # nanoseconds; -1 where the file has none
+    process: Integers  # ``NEMESIS_CODE`` for the nemesis
+    type: Integers  # the codes
+    start: int  # the position of the first span in the file
+    lengths: Integers  # of the spans, in bytes
 
 
 class Format(Protocol):
@@ -65,13 +56,7 @@ class Format(Protocol):
     foreign: bool
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
-        """Read the operations from the byte ``start`` on.
-
-        Args:
-            source: the file.
-            start: the position of the first span to read.
-            first: the index of this operation.
-            time: the time of the operation before it.
+        """Read the operations from the byte ``start`` on, which has the index ``first`` and follows this ``time``.
 
         Raises:
             Malformed: the file is not a history. All operations before the problem were yielded.
@@ -107,40 +92,6 @@ def validated(source: Source, blocks: Iterator[Block]) -> Iterator[Block]:
         raise history_error(source, error.at, str(error)) from None
 
 
-class IncompleteLine(Exception):
-    """The file ends in the middle of a line."""
-
-
-def parse_lines(source: Source, text: bytes, start: int, parse: Callable[[bytes], Op | None]) -> Iterator[Block]:
-    """Parse the lines at the byte ``start`` one by one, up to the first problem. An incomplete line becomes a warning.
-
-    ``parse`` returns None for a line without an operation. Such lines belong to the span of the next operation.
-
-    Raises:
-        Malformed: ``parse`` raised a ValueError. The block before the problem was yielded.
-    """
-    ops: list[Op] = []
-    ends: list[int] = []
-    end = 0
-    problem: Exception | None = None
-    for line in io.BytesIO(text):
-        try:
-            op = parse(line)
-        except (ValueError, IncompleteLine) as error:
-            problem = error
-            break
-        end += len(line)
-        if op is not None:
-            ops.append(op)
-            ends.append(end)
-    if ops:
-        yield make_block(ops, start, np.diff(ints(ends), prepend=0))
-    if isinstance(problem, IncompleteLine):
-        source.warn_of_incomplete_line()
-    elif problem is not None:
-        raise Malformed(start + end, str(problem))
-
-
 def make_block(ops: Sequence[Op], start: int, lengths: Integers) -> Block:
     """Create a block.
 
@@ -151,25 +102,8 @@ def make_block(ops: Sequence[Op], start: int, lengths: Integers) -> Block:
     process = [op.process for op in ops]
     if NEMESIS in process:
         process = [NEMESIS_CODE if one == NEMESIS else one for one in process]
-    return Block(
-        ops,
-        ints([op.time for op in ops]),
-        ints(process),
-        ints([_TYPE_OF(op.type) for op in ops]),
-        start,
-        lengths,
-    )
-
-
-def is_in_order(block: Block, first: int) -> bool:
-    """Whether the indices count from ``first`` on, and times and processes are valid."""
-    nemesis = np.flatnonzero(block.process == NEMESIS_CODE).tolist()
-    return (
-        [op.index for op in block.ops] == list(range(first, first + len(block.ops)))
-        and not (block.time < 0).any()
-        and not (block.process < NEMESIS_CODE).any()
-        and all(block.ops[at].process == NEMESIS and block.ops[at].type == INFO for at in nemesis)
-    )
+    times, types = ints([op.time for op in ops]), ints([_TYPE_OF(op.type) for op in ops])
+    return Block(ops, times, ints(process), types, start, lengths)
 
 
 def ints(values: Any) -> Integers:
@@ -247,7 +181,7 @@ class JsonLines:
         """See ``Format``. An incomplete last line becomes a warning."""
         for text in source.line_blocks(start):
             block = _decode_all(text, start, first, time)
-            blocks = parse_lines(source, text, start, _Parser(first, time).parse) if block is None else [block]
+            blocks = _parse_lines(source, text, start, first, time) if block is None else [block]
             for block in blocks:
                 yield block
                 first += len(block.ops)
@@ -287,47 +221,50 @@ def _decode_all(text: bytes, start: int, first: int, time: int) -> Block | None:
         block = make_block(decoded[0], start, np.diff(decoded[1], prepend=0))
     except (OverflowError, TypeError):
         return None
-    in_time = block.time[0] >= time and not (np.diff(block.time) < 0).any()
-    return block if in_time and is_in_order(block, first) else None
+    nemesis = [block.ops[at] for at in np.flatnonzero(block.process < 0).tolist()]
+    is_counted = [op.index for op in block.ops] == list(range(first, first + len(block.ops)))
+    in_time = block.time.min() >= max(time, 0) and not (np.diff(block.time) < 0).any()
+    return (
+        block if is_counted and in_time and all(op.process == NEMESIS and op.type == INFO for op in nemesis) else None
+    )
 
 
-class _Parser:
-    """Parses lines one by one and checks that they follow each other."""
+def _parse_lines(source: Source, text: bytes, start: int, first: int, time: int) -> Iterator[Block]:
+    """Parse lines one by one. Raise ``Malformed`` after those before a problem. Blank ones belong to the next span."""
+    ops, ends, end, problem = list[Op](), list[int](), 0, ""
+    for line in io.BytesIO(text):
+        if line.strip():
+            try:
+                op = None if is_too_deep(line) else _DECODER.decode(line)
+                problem = TOO_DEEP if op is None else _why_not_next(op, first + len(ops), ops[-1].time if ops else time)
+            except UNREADABLE as error:
+                op, problem = None, in_words(error)
+                if not line.endswith(b"\n") and line.startswith(b"{"):  # as a killed harness leaves it
+                    source.warn_of_incomplete_line()
+                    problem = ""
+            if op is None or problem:
+                break
+            ops.append(op)
+            ends.append(end + len(line))
+        end += len(line)
+    if ops:
+        yield make_block(ops, start, np.diff(ints(ends), prepend=0))
+    if problem:
+        raise Malformed(start + end, problem)
 
-    def __init__(self, first: int, time: int) -> None:
-        self._index = first
-        self._time = time
 
-    def parse(self, line: bytes) -> Op | None:
-        if not line.strip():
-            return None
-        if is_too_deep(line):
-            raise ValueError(TOO_DEEP)
-        try:
-            op = _DECODER.decode(line)
-        except UNREADABLE as error:
-            # A killed harness leaves the beginning of an operation without a line break.
-            if not line.endswith(b"\n") and line.startswith(b"{"):
-                raise IncompleteLine from None
-            raise ValueError(in_words(error)) from None
-        self._follow(op)
-        return op
-
-    def _follow(self, op: Op) -> None:
-        """Go on to the next operation; raise a ValueError if it cannot be the next one."""
-        if op.index != self._index:
-            raise ValueError(f"the index is {op.index} where {self._index} should be")
-        if not 0 <= op.time <= _MAX:
-            raise ValueError(f"the time {op.time} is not within 0 and 2^63")
-        if op.time < self._time:
-            raise ValueError(f"the time goes back, from {self._time} to {op.time}")
-        if op.process == NEMESIS:
-            if op.type != INFO:
-                raise ValueError(f"an operation of the nemesis is always info, not {op.type}")
-        elif not isinstance(op.process, int) or not 0 <= op.process <= _MAX:
-            raise ValueError("the process is neither a number from 0 nor the nemesis")
-        self._index += 1
-        self._time = op.time
+def _why_not_next(op: Op, index: int, time: int) -> str:
+    """Return why an operation cannot have this index and follow this time; empty if it can."""
+    if op.index != index:
+        return f"the index is {op.index} where {index} should be"
+    if not 0 <= op.time <= _MAX:
+        return f"the time {op.time} is not within 0 and 2^63"
+    if op.time < time:
+        return f"the time goes back, from {time} to {op.time}"
+    if op.process == NEMESIS:
+        return "" if op.type == INFO else f"an operation of the nemesis is always info, not {op.type}"
+    is_number = isinstance(op.process, int) and 0 <= op.process <= _MAX
+    return "" if is_number else "the process is neither a number from 0 nor the nemesis"
 
 
 def in_words(error: Exception) -> str:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import INVOKE, NEMESIS, Op
-from quorumquake.harness.history.format import JsonLines, _decode_all, _Parser, parse_lines
+from quorumquake.harness.history.format import JsonLines, _decode_all, _parse_lines
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.source import Source
 from tests.harness.history.histories import RegisterEncoder, assert_same, random_ops
@@ -93,7 +93,7 @@ def test_long_histories_are_the_same_over_many_blocks(monkeypatch):
 
 def one_by_one(text):
     source = Source.of(text, "it")
-    blocks = list(parse_lines(source, text, 0, _Parser(0, 0).parse))
+    blocks = list(_parse_lines(source, text, 0, 0, 0))
     assert not source.warnings
     return blocks
 
