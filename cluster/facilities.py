@@ -13,7 +13,6 @@ import msgspec
 from quorumquake.cluster.api import Cluster, Evidence, OnStep
 
 if TYPE_CHECKING:  # the check of a stored run loads this module, and needs none of these
-    from quorumquake.cluster.api.requests import Disturbed
     from quorumquake.cluster.hosts.inventory.file import HostsFile
     from quorumquake.cluster.hosts.pods.api import Namespace
     from quorumquake.cluster.proxy import Proxy
@@ -108,35 +107,6 @@ class ClientProcesses(Protocol):
 
     async def next_commit(self) -> object:
         """Wait until a client sends a commit. Only needed if the clients connect through a proxy."""
-        ...
-
-
-class ClientRequests(Protocol):
-    """The single requests of all clients; see ``cluster.api.requests``. Each method raises Unavailable.
-
-    Attributes:
-        may_have_left_locks: whether a fault has begun since the last ``settle``.
-    """
-
-    may_have_left_locks: bool
-
-    async def disturb(self, seed: int) -> None:
-        """Start the faults, which are drawn from a seed above 0."""
-        ...
-
-    async def drain(self) -> Disturbed:
-        """End them, and wait until no late request is on its way."""
-        ...
-
-    async def hold(self, held: Sequence[str]) -> int:
-        """Hold these requests for 6 s at most, and release all others; return how many were waiting.
-
-        Each is ``KIND in REGION_ID`` or ``KIND at HOST:PORT``.
-        """
-        ...
-
-    async def settle(self) -> int:
-        """End all faults, and resolve the locks below the prefix of the run; return their number."""
         ...
 
 

@@ -8,14 +8,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar, Final, NamedTuple, cast
 
 from quorumquake.cluster.api import AIM_AT_CHANGES, DISTURB_REQUESTS, QUEUED_DELAY, Evidence, Faults
 from quorumquake.cluster.api.faults import Aims, Place
-from quorumquake.cluster.api.requests import REQUEST_KINDS
-from quorumquake.cluster.facilities import ClientRequests
+from quorumquake.cluster.api.requests import REQUEST_KINDS, ClientRequests
 from quorumquake.harness.config.option_types import choice
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
@@ -31,25 +30,18 @@ REGIONS_TRIED: Final = 3
 CHANGE_S: Final = 5.0  # then the fault ends, and a later change does not count
 POLL_S: Final = 0.01
 
+_Order = Callable[[float], Coroutine[Any, Any, Evidence]]
+
 
 class Trap(NamedTuple):
-    """What is in force while a region changes.
+    """What is in force while a region changes."""
 
-    Attributes:
-        late: the delayed links.
-        caught: the kinds of requests to the region that are held. The change is ordered only when one of them waits.
-        shielded: the store whose other requests wait from then on, also those for the regions that it leads.
-        before_s: from then to the order.
-        release_s: from the order to the release of ``caught``; None: they wait until PD reports the change.
-        after_s: from then until the fault may end.
-    """
-
-    late: Sequence[Late] = ()
-    caught: Sequence[str] = ()
-    shielded: str = ""
-    before_s: float = 0
-    release_s: float | None = None
-    after_s: float = 0
+    late: Sequence[Late] = ()  # the delayed links
+    caught: Sequence[str] = ()  # the kinds of requests to the region that are held; the order waits for one of them
+    shielded: str = ""  # the store whose other requests wait from then on, also those for the regions that it leads
+    before_s: float = 0  # from then to the order
+    release_s: float | None = None  # from the order to the release of ``caught``; None: when PD reports the change
+    after_s: float = 0  # from then until the fault may end
 
 
 class _Aimed(InstantFault):
@@ -62,7 +54,7 @@ class _Aimed(InstantFault):
     needs_calm = True
     real_ms = 4_000
     parameters = (Parameter("change", choice(*CHANGES), default=CHANGES[0]),)
-    changes: ClassVar[Sequence[str]]  # one of them is drawn
+    changes: ClassVar[Sequence[str]] = (*["transfer"] * 6, "split", "merge")  # one of them is drawn
     first_ns: ClassVar[int]
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
@@ -100,81 +92,62 @@ class _Aimed(InstantFault):
             if place is None or not place.followers or place.region in tried or len(tried) == REGIONS_TRIED:
                 continue
             tried.add(place.region)
-            change = _possible(plan["change"], place)
-            heir = _heir(place, change, plan["id"])
-            trap, order = (
-                self.trap(place, heir, situation.topology),
-                partial(_order, change, key, heir, situation.faults, plan["id"]),
-            )
+            change, heir = _choose(plan["change"], place, plan["id"])
+            at = b"%s~%d" % (key, plan["id"]) if change == "split" else key  # where no split has been
+            order = partial(_order, change, at, heir, situation.faults)
             try:
-                evidence = await self._spring(trap, place, situation, requests, order)
+                found = await _spring(self.trap(place, heir, situation.topology), place, situation, requests, order)
             finally:
                 await requests.hold(())
-            if evidence is not None:
-                return list(dict.fromkeys([place.leader, heir])), Evidence(
-                    evidence.verified, {"change": change, **evidence.measured}
-                )
+            if found is not None:
+                targets = list(dict.fromkeys([place.leader, heir]))
+                return targets, Evidence(found.verified, {"change": change, **found.measured})
         raise NotApplicable("no region had a leader, a follower and a request to hold")
 
-    async def _spring(
-        self,
-        trap: Trap,
-        place: Place,
-        situation: Situation,
-        requests: ClientRequests,
-        order: Callable[[], Awaitable[Evidence]],
-    ) -> Evidence | None:
-        """Order the change inside the trap; return None if the trap has caught nothing."""
-        clock = asyncio.get_running_loop()
-        caught = [f"{kind} in {place.region}" for kind in trap.caught]
-        others = [kind for kind in REQUEST_KINDS if trap.shielded and kind not in trap.caught]
-        led = [f"in {region}" for region in place.led.get(trap.shielded, ()) if region != place.region]
-        shield = [f"{kind} {where}" for kind in others for where in (f"at {place.addresses[trap.shielded]}", *led)]
-        async with asyncio.TaskGroup() as tasks, situation.under(trap.late) as late:
-            began = clock.time()
-            if caught and not await _catch(requests, caught):
-                return None
-            await requests.hold([*caught, *shield])
-            await asyncio.sleep(trap.before_s)
-            change = tasks.create_task(_timed(order(), began))
-            await asyncio.wait([change], timeout=trap.release_s or CHANGE_S)
-            is_inside = change.done()
-            held = await requests.hold(shield)
-            await asyncio.sleep(trap.after_s)
-            await requests.hold(())
-            if trap.release_s:  # the delay stays until PD has heard of the change
-                is_inside = bool((await asyncio.wait([change], timeout=CHANGE_S))[0])
-            ended_ms = round(1000 * (clock.time() - began))
-        evidence = change.result()
-        measured = {**evidence.measured, **late.measured, "held_requests": held, "lasted_ms": ended_ms}
-        return Evidence(evidence.verified and is_inside, measured)
+
+async def _spring(
+    trap: Trap, place: Place, situation: Situation, requests: ClientRequests, order: _Order
+) -> Evidence | None:
+    """Order the change inside the trap; return None if the trap has caught nothing."""
+    clock = asyncio.get_running_loop()
+    caught = [f"{kind} in {place.region}" for kind in trap.caught]
+    others = [kind for kind in REQUEST_KINDS if trap.shielded and kind not in trap.caught]
+    led = [f"in {region}" for region in place.led.get(trap.shielded, ()) if region != place.region]
+    shield = [f"{kind} {where}" for kind in others for where in (f"at {place.addresses[trap.shielded]}", *led)]
+    async with asyncio.TaskGroup() as tasks, situation.under(trap.late) as late:
+        began = clock.time()
+        if caught and not await _catch(requests, caught):
+            return None
+        await requests.hold([*caught, *shield])
+        await asyncio.sleep(trap.before_s)
+        change = tasks.create_task(order(began))
+        await asyncio.wait([change], timeout=trap.release_s or CHANGE_S)
+        is_inside = change.done()
+        held = await requests.hold(shield)
+        await asyncio.sleep(trap.after_s)
+        await requests.hold(())
+        if trap.release_s:  # the delay stays until PD has heard of the change
+            is_inside = bool((await asyncio.wait([change], timeout=CHANGE_S))[0])
+        ended_ms = round(1000 * (clock.time() - began))
+    evidence = change.result()
+    measured = {**evidence.measured, **late.measured, "held_requests": held, "lasted_ms": ended_ms}
+    return Evidence(evidence.verified and is_inside, measured)
 
 
-def _possible(change: str, place: Place) -> str:
-    """Return the change, or a transfer if the region cannot have it at once."""
-    return (
-        "transfer"
-        if (change == "merge" and not place.neighbour) or (change == "snapshot" and not place.spare)
-        else change
-    )
+def _choose(change: str, place: Place, number: int) -> tuple[str, str]:
+    """Return the change, or a transfer if the region cannot have it at once; and who will lead the keys after it."""
+    heirs = {"snapshot": place.spare, "split": [place.leader], "merge": [place.neighbour] * bool(place.neighbour)}
+    stores = heirs.get(change) or place.followers
+    return change if heirs.get(change) else "transfer", stores[number % len(stores)]
 
 
-def _heir(place: Place, change: str, number: int) -> str:
-    """Return the store that will lead the keys after the change."""
-    stores = {"transfer": place.followers, "snapshot": place.spare, "split": [place.leader], "merge": [place.neighbour]}
-    return stores[change][number % len(stores[change])]
-
-
-def _order(change: str, key: bytes, heir: str, faults: Faults, number: int) -> Awaitable[Evidence]:
-    if change == "split":
-        return faults.split_region(b"%s~%d" % (key, number))  # where no split has been
-    return faults.merge_region(key) if change == "merge" else cast("Aims", faults).hand_over(key, heir)
-
-
-async def _timed(change: Awaitable[Evidence], began: float) -> Evidence:
-    """Add when PD reported the change, counted from the start of the trap."""
+async def _order(change: str, key: bytes, heir: str, faults: Faults, began: float) -> Evidence:
+    """Order the change. The evidence says when PD reported it, counted from the start of the trap."""
     try:
-        evidence = await change
+        if change in ("split", "merge"):
+            evidence = await (faults.split_region if change == "split" else faults.merge_region)(key)
+        else:
+            evidence = await cast("Aims", faults).hand_over(key, heir)
     except Exception as error:  # noqa: BLE001 (PD refuses, for instance because the region is moving already)
         return Evidence(verified=False, measured={"error": str(error)})
     took_ms = round(1000 * (asyncio.get_running_loop().time() - began))
@@ -195,23 +168,19 @@ class DeafLeader(_Aimed):
     """The leader hears the other stores late, so it learns late that it leads no more. Clients reach it at once."""
 
     kind = "deaf-leader"
-    changes = (*["transfer"] * 6, "split", "merge")
     first_ns = 2 * SECOND
     LATE_MS: ClassVar = 800  # well below the time until an election, also with the settings of --deep
 
     def trap(self, place: Place, heir: str, topology: Topology) -> Trap:  # noqa: ARG002
         """TCP needs one round trip to adapt to the delay."""
-        others = tuple(store for store in topology.stores if store != place.leader)
-        return Trap(
-            [Late(others, place.leader, self.LATE_MS)], before_s=self.LATE_MS / 1000, after_s=self.LATE_MS / 1000
-        )
+        others, late_s = tuple(store for store in topology.stores if store != place.leader), self.LATE_MS / 1000
+        return Trap([Late(others, place.leader, self.LATE_MS)], before_s=late_s, after_s=late_s)
 
 
 class LateHeir(_Aimed):
     """The next leader hears PD late, and the first requests that it gets are writes from before the change."""
 
     kind = "late-heir"
-    changes = (*["transfer"] * 6, "split", "merge")
     first_ns = 7 * SECOND
     LATE_MS: ClassVar = 1_500
 

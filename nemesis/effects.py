@@ -184,22 +184,9 @@ class Armed(msgspec.Struct, frozen=True, tag=True):
 
 
 _DiskEffect = Stalled | Slowed | Filled
-Effect = (
-    Dead
-    | Paused
-    | Skewed
-    | Drifting
-    | Stepped
-    | Severed
-    | Unreachable
-    | Degraded
-    | Late
-    | Joined
-    | Shuffling
-    | _DiskEffect
-    | Commanded
-    | Armed
-)
+_ClockEffect = Skewed | Drifting | Stepped
+_LinkEffect = Severed | Unreachable | Degraded | Late
+Effect = Dead | Paused | _ClockEffect | _LinkEffect | Joined | Shuffling | _DiskEffect | Commanded | Armed
 
 CLOCKS: Final = ("wall", "rate", "monotonic")  # the resources that are clocks of a node
 DISKS: Final = ("disk-access", "disk-speed", "disk-space")  # and those of its disk

@@ -109,12 +109,8 @@ class FailpointDelay(_AtFailpoints):
         """The longer a sleep at a busy point, the fewer passes get one."""
         ms = plan["sleep_ms"]
         percent = min(100, max(1, 100 * MEAN_SLEEP_MS // ms))
-        points = [
-            Failpoint(name, "return")
-            if name in POSTPONING
-            else Failpoint(name, "sleep", percent if name in BUSY else 100, ms)
-            for name in plan["points"]
-        ]
+        sleeps = {name: Failpoint(name, "sleep", percent if name in BUSY else 100, ms) for name in (*BUSY, *RARE)}
+        points = [sleeps.get(name) or Failpoint(name, "return") for name in plan["points"]]
         return self.arm(plan, situation, points)
 
 

@@ -10,7 +10,8 @@ from typing import Final, Protocol
 import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults, Node
-from quorumquake.cluster.facilities import ClientProcesses, ClientRequests
+from quorumquake.cluster.api.requests import ClientRequests
+from quorumquake.cluster.facilities import ClientProcesses
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.harness.core.replaced import Replaced
 from quorumquake.nemesis.effects import Effect

@@ -200,23 +200,15 @@ class Regions(Protocol):
 
 
 class Place(msgspec.Struct, frozen=True):
-    """The stores of a region, by their names.
-
-    Attributes:
-        spare: stores that could replace one of its followers.
-        neighbour: the leader of the region into which ``merge_region`` would merge it; empty if there is none, or if
-            PD would first have to move replicas.
-        addresses: ``HOST:PORT`` of each store.
-        led: the ids of the regions that each store leads.
-    """
+    """The stores of a region, by their names."""
 
     region: int
     leader: str
     followers: list[str]
-    spare: list[str]
-    neighbour: str
-    addresses: dict[str, str]
-    led: dict[str, list[int]]
+    spare: list[str]  # they could replace one of its followers
+    neighbour: str  # the leader of the region into which ``merge_region`` would merge it at once; else empty
+    addresses: dict[str, str]  # ``HOST:PORT`` of each store
+    led: dict[str, list[int]]  # the ids of the regions that each store leads
 
 
 class Aims(Protocol):

@@ -2,34 +2,26 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
 from typing import Any, Final
 
 import msgspec
 
 # The kinds of requests. ``write`` is one of RawKV; the last two concern the lock of another transaction.
-REQUEST_KINDS: Final = (
-    *("read", "scan", "write", "lock", "prewrite", "commit", "rollback", "heartbeat"),
-    *("status-check", "resolution"),
-)
+REQUEST_KINDS: Final = "read scan write lock prewrite commit rollback heartbeat status-check resolution".split()  # noqa: SIM905
+RESOLVE_S: Final = 32.0  # client-go gives up after 30 s
 
 
 class RequestFault(msgspec.Struct, frozen=True, array_like=True):
-    """What was done to one request.
+    """What was done to one request."""
 
-    Attributes:
-        fault: ``delayed``, ``lost``, ``late``, ``abandoned``, ``brief-lock`` or ``former-leader``.
-        request: one of ``REQUEST_KINDS``.
-        key: its first key; empty if it has none.
-        ms: by how much it was delayed or late, or the lifetime that its locks got.
-        start_ts: of its transaction; 0 if there is none.
-    """
-
-    fault: str
-    request: str
-    key: bytes
-    ms: int
-    start_ts: int
+    fault: str  # delayed, lost, late, abandoned, brief-lock or former-leader
+    request: str  # one of ``REQUEST_KINDS``
+    key: bytes  # its first one; empty if it has none
+    ms: int  # by how much it was delayed or late, or the lifetime that its locks got
+    start_ts: int  # of its transaction; 0 if there is none
 
     def note(self) -> list[Any]:
         """Return it as the history has it: the key without the prefix of the run, and no timestamp."""
@@ -42,12 +34,42 @@ DONE_TO_REQUESTS: Final[ContextVar[list[RequestFault]]] = ContextVar("DONE_TO_RE
 
 
 class Disturbed(msgspec.Struct):
-    """What the faults have done for some time.
+    """What the faults have done for some time."""
 
-    Attributes:
-        counts: how often each fault hit each kind of request, by ``FAULT REQUEST``.
-        afterwards: faults that came after the end of their operation, each as its start_ts and its ``note``.
-    """
+    counts: dict[str, int] = {}  # how often each fault hit each kind of request, by ``FAULT REQUEST``
+    afterwards: list[list[Any]] = []  # faults after the end of their operation, each as its start_ts and its ``note``
 
-    counts: dict[str, int] = {}
-    afterwards: list[list[Any]] = []
+
+class ClientRequests(msgspec.Struct):
+    """The single requests of all clients. Each method raises Unavailable."""
+
+    ask_all: Callable[..., Awaitable[list[Any]]]  # calls a method of a store in each client process
+    ask: Callable[..., Awaitable[Any]]  # in one of them
+    keys: tuple[bytes, bytes] | None  # where those of the run begin and end; None if it takes no locks
+    may_have_left_locks: bool = False  # whether a fault has begun since the last ``settle``
+
+    async def disturb(self, seed: int) -> None:
+        """Start the faults, which are drawn from a seed above 0."""
+        self.may_have_left_locks = True
+        await self.ask_all("disturb_requests", seed)
+
+    async def drain(self) -> Disturbed:
+        """End them, wait until no late request is on its way, and add up what they did."""
+        each = msgspec.convert(await self.ask_all("drain_requests"), list[Disturbed])
+        counts = sum((Counter(one.counts) for one in each), Counter[str]())
+        return Disturbed(dict(sorted(counts.items())), [fault for one in each for fault in one.afterwards])
+
+    async def hold(self, held: Sequence[str]) -> int:
+        """Hold each ``KIND in REGION_ID`` and ``KIND at HOST:PORT`` for 6 s at most, and release all other requests.
+
+        Return how many were waiting.
+        """
+        self.may_have_left_locks = True
+        return sum(await self.ask_all("hold_requests", held))
+
+    async def settle(self) -> int:
+        """End all faults, and resolve the locks below the prefix of the run; return their number."""
+        await self.hold(())
+        await self.drain()
+        self.may_have_left_locks = False  # one attempt is enough: a client that meets an expired lock resolves it
+        return await self.ask("resolve_locks", *self.keys, limit_s=RESOLVE_S) if self.keys else 0

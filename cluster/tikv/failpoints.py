@@ -88,10 +88,8 @@ class StoreFailpoints:
         found: list[str] = []
         for server in self._servers.of("tikv"):
             with contextlib.suppress(EnvironmentFailure):
-                listed = await self._list(server.name) or {}
-                found += [
-                    f"{server.name} has the failpoint {name}" for name in listed if FAILPOINT_MARK in listed[name]
-                ]
+                listed = (await self._list(server.name) or {}).items()
+                found += [f"{server.name} has the failpoint {name}" for name, it in listed if FAILPOINT_MARK in it]
         return found
 
     async def clear(self) -> list[str]:

@@ -38,10 +38,8 @@ class _Fault(Protocol):
 
 def count_request_faults(faults: Iterable[_Fault]) -> dict[str, dict[str, int]]:
     """Return for each kind of request how often it had each fault."""
-    total: Counter[str] = Counter()
-    for fault in faults:
-        if fault.kind == REQUEST_ROUND:
-            total.update(_read(fault.measured.get("counts"), dict[str, int]) or {})
+    counts = (_read(each.measured.get("counts"), dict[str, int]) for each in faults if each.kind == REQUEST_ROUND)
+    total = sum(map(Counter[str], counts), Counter[str]())
     found: dict[str, dict[str, int]] = {}
     for name, count in total.most_common():
         fault, _, request = name.partition(" ")

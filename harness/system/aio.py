@@ -1,10 +1,12 @@
-"""Tasks that finish, even if another task fails or their caller is cancelled."""
+"""Tasks that finish, even if another task fails or their caller is cancelled; and messages between event loops."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Coroutine, Iterable
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from typing import Any, TypeVar, cast
+
+from quorumquake.harness.system.children import Frames, frame
 
 T = TypeVar("T")
 
@@ -53,3 +55,39 @@ def run_in_real_time(main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on a new event loop of the standard library, whatever policy is set. An interrupt cancels it."""
     with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
         return runner.run(main)
+
+
+class Framed(asyncio.Protocol):
+    """One end of a socket. The messages of one moment share a frame: each wake-up takes CPU time from the cluster."""
+
+    def __init__(
+        self, encode: Callable[[list[Any]], bytes], decode: Callable[[Any], list[T]], handle: Callable[[T], object]
+    ) -> None:
+        self._loop, self._encode, self._decode, self._handle = asyncio.get_running_loop(), encode, decode, handle
+        self._frames, self._flush_is_planned = Frames(), False
+        self._transport: asyncio.Transport | None = None
+        self.outbox: list[Any] = []  # goes out with the next message
+
+    def send(self, message: Any) -> None:
+        """Send a message together with all others of this moment."""
+        self.outbox.append(message)
+        if not self._flush_is_planned:
+            self._flush_is_planned = True
+            self._loop.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        self._flush_is_planned = False
+        if self._transport is not None and self.outbox:
+            self._transport.write(frame(self._encode(self.outbox)))
+            self.outbox = []
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Send what has waited for the connection."""
+        self._transport = cast("asyncio.Transport", transport)
+        self._flush()
+
+    def data_received(self, data: bytes) -> None:
+        """Handle the messages that are complete."""
+        for batch in self._frames.feed(data):
+            for message in self._decode(batch):
+                self._handle(message)

@@ -8,12 +8,11 @@ import itertools
 import os
 import signal
 import socket
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.core.op import INFO, Op, TimedOp
-from quorumquake.harness.system.aio import shield
-from quorumquake.harness.system.children import Frames, frame
+from quorumquake.harness.system.aio import Framed, shield
 from quorumquake.harness.workers import messages
 
 if TYPE_CHECKING:
@@ -117,15 +116,13 @@ class RemoteClient:
 
     def on_done(self, started: int, completion: TimedOp) -> None:
         """Take the result of the running operation."""
-        running = self.running
-        if running is not None:  # otherwise the interpreter has given it up
+        if running := self.running:  # otherwise the interpreter has given it up
             running.op.time = started
             running.completion.set_result(completion)
 
     def on_report(self, now: int, started: int | None) -> None:
         """Note when the running operation started; if it has not, it will start after ``now``."""
-        running = self.running
-        if running is not None:
+        if running := self.running:
             running.op.time = max(running.op.time, now if started is None else started)
 
     def on_lost(self, error: str) -> Op | None:
@@ -143,7 +140,7 @@ class RemoteClient:
             self._closed.set_result(None)
 
 
-class Connection(asyncio.Protocol):
+class Connection(Framed):
     """The socket to a client process.
 
     Args:
@@ -156,7 +153,7 @@ class Connection(asyncio.Protocol):
     def __init__(
         self, pool: WorkerPool, sock: socket.socket, clients: dict[int, RemoteClient], failed_starts: int = 0
     ) -> None:
-        self._loop = asyncio.get_running_loop()
+        super().__init__(messages.encode, messages.decode_news, self._receive)
         self._pool = pool
         self.clients = clients
         for client in clients.values():
@@ -172,9 +169,6 @@ class Connection(asyncio.Protocol):
         self._call_ids = itertools.count()
         sock.setblocking(False)  # the process may be lost before asyncio does this
         self._sock = sock
-        self._outbox: list[messages.Command] = []
-        self._frames = Frames()
-        self._transport: asyncio.Transport | None = None
 
     def now(self) -> int:
         """The time of the run."""
@@ -209,39 +203,13 @@ class Connection(asyncio.Protocol):
         deadline = self._pool.deadlines.take(opened.op, opened.completion)
         self.send(messages.Do(process, opened.op, deadline, [each.hand_over(process) for each in self._pool.wrappers]))
 
-    def announce_commits(self, *, on: bool) -> None:
-        """Let the process announce each commit, or not."""
-        self.send(messages.AnnounceCommits(on))
-
-    def send(self, command: messages.Command) -> None:
-        """Send a command together with all others of this moment.
-
-        Raises:
-            ProcessLost: the process has ended.
-        """
+    def send(self, message: messages.Command) -> None:
+        """See ``Framed``. Raise ``ProcessLost`` if the process has ended."""
         if self.is_lost:
             raise ProcessLost
-        self._outbox.append(command)
-        if len(self._outbox) == 1:
-            self._loop.call_soon(self._flush)
-
-    def _flush(self) -> None:
-        if self._transport is not None and self._outbox and not self.is_lost:
-            self._transport.write(frame(messages.encode(self._outbox)))
-            self._outbox = []
+        super().send(message)
 
     # Receiving.
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Send the commands that waited for the connection."""
-        self._transport = cast("asyncio.Transport", transport)
-        self._flush()
-
-    def data_received(self, data: bytes) -> None:
-        """Handle the messages in ``data``."""
-        for batch in self._frames.feed(data):
-            for news in messages.decode_news(batch):
-                self._handle(news)
 
     def read_rest(self) -> None:
         """Read everything that the process has sent. It may have ended."""
@@ -249,7 +217,7 @@ class Connection(asyncio.Protocol):
             while data := self._sock.recv(1 << 16):
                 self.data_received(data)
 
-    def _handle(self, news: messages.News) -> None:
+    def _receive(self, news: messages.News) -> None:
         if isinstance(news, messages.Report):
             self._handle_report(news)
         elif isinstance(news, messages.Hello):
@@ -266,19 +234,14 @@ class Connection(asyncio.Protocol):
     def _handle_report(self, report: messages.Report) -> None:
         run_time = self._pool.clock.of_monotonic
         for done in report.done:
-            self._handle_done(done)
+            if client := self.clients.get(done.process):
+                done.completion.time = run_time(done.completion.time)
+                client.on_done(run_time(done.started), done.completion)
         now = run_time(report.now)
         for process, client in self.clients.items():
             started = report.running.get(process)
             client.on_report(now, None if started is None else run_time(started))
         self.complete_until = now
-
-    def _handle_done(self, done: messages.Done) -> None:
-        client = self.clients.get(done.process)
-        if client is not None:
-            run_time = self._pool.clock.of_monotonic
-            done.completion.time = run_time(done.completion.time)
-            client.on_done(run_time(done.started), done.completion)
 
     # Ending.
 
@@ -306,7 +269,7 @@ class Connection(asyncio.Protocol):
         if self.is_lost:
             return
         self.read_rest()
-        self.is_lost = True
+        self.is_lost, self.outbox = True, []
         if self._transport is not None:
             self._transport.abort()
         else:

@@ -1,8 +1,6 @@
 """The messages between the harness and its client processes: msgpack over a socket pair.
 
-A frame (``harness.system.children``) holds a list of messages. Both sides send everything that is ready in one frame,
-because each wake-up of a process takes CPU time from the cluster under test. Times are in nanoseconds of
-CLOCK_MONOTONIC, which all processes of a machine share.
+Times are in nanoseconds of CLOCK_MONOTONIC, which all processes of a machine share.
 """
 
 from __future__ import annotations
@@ -112,31 +110,19 @@ class Hello(msgspec.Struct, array_like=True, tag=1):
 
 
 class Done(msgspec.Struct, array_like=True):
-    """The result of an operation, with the times right before and right after the call of the client.
-
-    Attributes:
-        process: the logical process.
-        started: when the operation started.
-        completion: the completion; its ``time`` is when the operation ended.
-    """
+    """The result of an operation, with the times right before and right after the call of the client."""
 
     process: int
     started: int
-    completion: TimedOp
+    completion: TimedOp  # its ``time`` is when the operation ended
 
 
 class Report(msgspec.Struct, array_like=True, tag=2):
-    """What happened since the last report.
+    """What happened since the last report."""
 
-    Attributes:
-        now: this report and those before it contain everything that happened before this time.
-        done: the operations that ended.
-        running: the start time of each running operation, by logical process.
-    """
-
-    now: int
+    now: int  # this report and those before it contain everything that happened before this time
     done: list[Done]
-    running: dict[int, int]
+    running: dict[int, int]  # the start time of each running operation, by logical process
 
 
 class Closed(msgspec.Struct, array_like=True, tag=3):

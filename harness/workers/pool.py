@@ -20,6 +20,7 @@ import msgspec
 
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.errors import Unavailable
+from quorumquake.cluster.api.requests import ClientRequests
 from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.library import DEFAULT
@@ -31,8 +32,8 @@ from quorumquake.harness.system.aio import all_of, shield
 from quorumquake.harness.workers.connection import CLIENT_KILLED, HUNG, Connection, OpenOp, ProcessLost, RemoteClient
 from quorumquake.harness.workers.deadlines import CommitDeadlines
 from quorumquake.harness.workers.fork_server import ForkServer
-from quorumquake.harness.workers.messages import Committing, Job, Stop
-from quorumquake.harness.workers.request_faults import RequestFaults
+from quorumquake.harness.workers.messages import AnnounceCommits, Committing, Job, Stop
+from quorumquake.workloads.parts.client import Keyspace
 from quorumquake.workloads.parts.registry import traits_of
 
 PER_WORKER: Final = 3  # logical processes of a client process, at least
@@ -103,7 +104,8 @@ class WorkerPool:
         self._closing = False
         self.deadlines = CommitDeadlines()
         self.hurry = self.deadlines.hurry  # for the nemesis
-        self.requests = RequestFaults(self.ask_all, self.ask, workload, run_id)  # the same
+        keys = Keyspace(workload.name, run_id) if traits_of(workload).has_transactions else None
+        self.requests = ClientRequests(self.ask_all, self.ask, keys and (keys.start, keys.end))  # the same
         self.clock = RealClock()
 
     @property
@@ -306,7 +308,7 @@ class WorkerPool:
 
     def _announce_commits(self, *, on: bool) -> None:
         for connection in self._alive():
-            connection.announce_commits(on=on)
+            connection.send(AnnounceCommits(on))
 
 
 async def _ask(connection: Connection, method: str, arguments: Sequence[Any], limit_s: float) -> Any:

@@ -35,7 +35,7 @@ from quorumquake.harness.core.op import REQUEST_FAULTS, Op, TimedOp
 from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.core.user_errors import explain
 from quorumquake.harness.feature import Feature, Features, wrapped_store
-from quorumquake.harness.system.children import Frames, frame
+from quorumquake.harness.system.aio import Framed
 from quorumquake.harness.workers import messages
 
 HEARTBEAT_S: Final = 0.04  # between two reports while operations are running
@@ -89,11 +89,11 @@ class _LogicalProcess:
         self.started = 0  # when the running operation started; 0: none is running
 
 
-class ClientProcess(asyncio.Protocol):
+class ClientProcess(Framed):
     """This process's end of the socket, and its logical processes."""
 
     def __init__(self, job: messages.Job) -> None:
-        self._loop = asyncio.get_running_loop()
+        super().__init__(messages.encode, messages.decode_commands, self._obey)
         self.stopped: asyncio.Future[None] = self._loop.create_future()
         self._job = job
         self._workload, self._wrappers = load_workload(job), load_wrappers(job)
@@ -107,24 +107,16 @@ class ClientProcess(asyncio.Protocol):
         self._safe_point: SafePointWatch | None = None
         if job.guards_old_reads:
             self._safe_point = SafePointWatch(PdApi(job.addresses, PD_S, job.access).safe_point)
-        self._frames = Frames()
-        self._transport = cast("asyncio.Transport", None)
 
     # The socket.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Say hello."""
-        self._transport = cast("asyncio.Transport", transport)
+        super().connection_made(transport)
         self._send(messages.Hello(os.getpid()))
         self._beat()
         if self._safe_point is not None:
             self._start_task(self._safe_point.current())  # the first request is slow: it imports modules
-
-    def data_received(self, data: bytes) -> None:
-        """Obey the commands in ``data``."""
-        for batch in self._frames.feed(data):
-            for command in messages.decode_commands(batch):
-                self._obey(command)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Exit at once: the harness has ended or has given up this process."""
@@ -132,7 +124,8 @@ class ClientProcess(asyncio.Protocol):
         os._exit(0)
 
     def _send(self, news: messages.News) -> None:
-        self._transport.write(frame(messages.encode([news])))
+        self.outbox.append(news)
+        self._flush()  # at once: a commit follows its announcement
 
     # Commands.
 

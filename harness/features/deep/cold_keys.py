@@ -25,14 +25,14 @@ from quorumquake.cluster.api.store import Compacts, ReadsReplicas
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.check.whole_run import why_reads_may_lag
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.generators import NextOp, Wrapper, each, is_taken, later, phases, time_limit
-from quorumquake.harness.core.interfaces import PENDING, Checker, Context, Generator
+from quorumquake.harness.core.generators import each, phases, time_limit, unless
+from quorumquake.harness.core.interfaces import PENDING, Checker, Generator
 from quorumquake.harness.core.interpreter import words
-from quorumquake.harness.core.op import COLD_KEYS, FINAL, INFO, NEMESIS, Op
+from quorumquake.harness.core.op import COLD_KEYS, FINAL, NEMESIS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
 from quorumquake.harness.feature import Case, Feature, Phase
-from quorumquake.harness.features.deep.safe_point import LEAST_REACH_MS
+from quorumquake.harness.features.deep.safe_point import LEAST_REACH_MS, Interleaved
 from quorumquake.workloads.parts.registry import traits_of
 
 Step = dict[str, Any]
@@ -157,39 +157,24 @@ def main_steps() -> Iterator[tuple[Step, bool]]:
         yield READS[number % len(READS)], False
 
 
-class Steps(Wrapper):
-    """Adds steps to a phase, one at a time, as long as it lasts. They need a thread of the nemesis for themselves."""
+class Steps(Interleaved):
+    """Adds steps to a phase. It ends after the last one."""
 
     def __init__(self, phase: Generator, steps: Iterator[tuple[Step, bool]], ids: Iterator[int], pause_ns: int) -> None:
-        super().__init__(phase)
+        super().__init__(unless(phase, lambda: not self._step), COLD_KEYS)
         self._steps, self._ids, self._pause_ns = steps, ids, pause_ns
-        self._step = next(steps, None)
-        self._entries = self._due = 0  # a step has two entries
-        self._is_open = False
+        self._step, self._is_needed = next(steps)
 
-    def next(self, ctx: Context) -> NextOp:
-        """Return the next operation of the phase, or a step; None after the last one of either."""
-        answer = self.inner.next(ctx) if self._step else None
-        is_free = not self._is_open and any(isinstance(thread, str) for thread in ctx.free)
-        if answer is None or self._step is None or is_taken(answer, ctx) or not is_free:
-            return answer
-        if ctx.time < self._due:
-            return answer if isinstance(answer, Op) and answer.time < self._due else later(ctx, self._due)
-        self._is_open = True
-        return Op(-1, ctx.time, NEMESIS, INFO, COLD_KEYS, {"id": next(self._ids), **self._step[0]})
+    def value(self, now: int) -> Step:
+        """Return the next step."""
+        return {"id": next(self._ids), **self._step}
 
-    def update(self, op: Op) -> None:
-        """Receive the entries of the steps; the phase gets all others."""
-        if op.process != NEMESIS or op.f != COLD_KEYS:
-            super().update(op)
-            return
-        self._entries += 1
-        if self._entries % 2 or self._step is None:
-            return
-        self._is_open, is_needed = False, self._step[1]
-        self._due = op.time + (PAUSE_NS if op.error else 0 if is_needed else self._pause_ns)
-        if not (op.error and is_needed):
-            self._step = next(self._steps, None)
+    def complete(self, op: Op) -> int:
+        """Repeat a step that is needed until it succeeds."""
+        pause_ns = PAUSE_NS if op.error else 0 if self._is_needed else self._pause_ns
+        if not (op.error and self._is_needed):
+            self._step, self._is_needed = next(self._steps, ({}, False))
+        return pause_ns
 
 
 class ColdKeys(Feature):

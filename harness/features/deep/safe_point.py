@@ -15,6 +15,7 @@ The safe point is the lowest of: ``oldest_ts`` of now, for future operations; ``
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
@@ -122,48 +123,58 @@ async def collect(store: CollectsGarbage, op: Op) -> Op:
     return op.replace(value=value)
 
 
-class WithCollection(Wrapper):
-    """Adds the rounds to a phase, as long as it lasts. They need a thread of the nemesis for themselves.
+class Interleaved(Wrapper, ABC):
+    """Adds operations of the nemesis to a phase, one at a time, as long as it lasts. They need their own thread."""
 
-    Args:
-        phase: the operations of clients and nemesis.
-        safe_point: must observe all operations of clients.
-        collects: False if the workload collects garbage itself. The rounds then only move its bounds.
-    """
-
-    def __init__(self, phase: Generator, safe_point: SafePoint, *, collects: bool) -> None:
+    def __init__(self, phase: Generator, f: str) -> None:
         super().__init__(phase)
-        self._safe_point = safe_point
-        self._collects = collects
-        self._rounds = 0
-        self._entries = 0  # two of each round
-        self._due = 0
-        self._in_force = 0
+        self._f, self._due = f, 0
+        self._awaited = 0  # entries of the open operation
+
+    @abstractmethod
+    def value(self, now: int) -> dict[str, Any]:
+        """Return the value of the next operation."""
+
+    @abstractmethod
+    def complete(self, op: Op) -> int:
+        """Take a completion, and return the pause until the next operation."""
 
     def next(self, ctx: Context) -> NextOp:
-        """Return the next operation of the phase, or a round."""
+        """Return the next operation of the phase, or one of our own."""
         answer = self.inner.next(ctx)
-        is_free = self._entries == 2 * self._rounds and any(isinstance(thread, str) for thread in ctx.free)
-        if answer is None or is_taken(answer, ctx) or not is_free:
+        if answer is None or is_taken(answer, ctx) or self._awaited or not any(isinstance(t, str) for t in ctx.free):
             return answer
-        if ctx.time >= self._due:
-            return self._round(ctx)
-        return answer if isinstance(answer, Op) and answer.time < self._due else later(ctx, self._due)
-
-    def _round(self, ctx: Context) -> Op:
-        self._rounds += 1
-        value: dict[str, Any] = {"id": self._rounds}
-        if (ts := self._safe_point.advance(ctx.time)) > self._in_force and self._collects:
-            value["safe_point"] = ts
-        return Op(-1, ctx.time, NEMESIS, INFO, COLLECT, value)
+        if ctx.time < self._due:
+            return answer if isinstance(answer, Op) and answer.time < self._due else later(ctx, self._due)
+        self._awaited = 2
+        return Op(-1, ctx.time, NEMESIS, INFO, self._f, self.value(ctx.time))
 
     def update(self, op: Op) -> None:
-        """Receive the results of the rounds; the phase gets all other operations."""
-        if op.process != NEMESIS or op.f != COLLECT:
+        """Receive the entries of our operations; the phase gets all others."""
+        if op.process != NEMESIS or op.f != self._f:
             super().update(op)
             return
-        self._entries += 1
-        self._due = op.time + EVERY_NS
+        self._awaited -= 1
+        if not self._awaited:
+            self._due = op.time + self.complete(op)
+
+
+class WithCollection(Interleaved):
+    """Adds the rounds. Unless they ``collect``, the workload does that itself, and they only move its bounds."""
+
+    def __init__(self, phase: Generator, safe_point: SafePoint, *, collects: bool) -> None:
+        super().__init__(phase, COLLECT)
+        self._safe_point, self._collects = safe_point, collects  # it must observe all operations of clients
+        self._rounds = self._in_force = 0
+
+    def value(self, now: int) -> dict[str, Any]:
+        """Ask for a higher safe point if there is one."""
+        self._rounds, ts = self._rounds + 1, self._safe_point.advance(now)
+        return {"id": self._rounds, **({"safe_point": ts} if ts > self._in_force and self._collects else {})}
+
+    def complete(self, op: Op) -> int:
+        """Learn the timestamp, and the safe point in force."""
         self._in_force = max(self._in_force, op.value.get("in_force", 0))
         if "ts" in op.value:
             self._safe_point.learn(op.value["ts"])
+        return EVERY_NS

@@ -80,7 +80,7 @@ class ClientProcess:
 
     def receive(self) -> None:
         """Take the commands of the harness."""
-        commands, self.connection._outbox = self.connection._outbox, []
+        commands, self.connection.outbox = self.connection.outbox, []
         for command in commands:
             if isinstance(command, Do):
                 self.given[command.process] = command.op

@@ -55,13 +55,7 @@ def is_built() -> bool:
 
 def is_available() -> bool:
     """Whether the programs are there, or a Go that can build them."""
-    if is_built():
-        return True
-    try:
-        find_go()
-    except EnvironmentFailure:
-        return False
-    return True
+    return is_built() or any(go.can_build(CLIENT) for go in installed_gos())
 
 
 def client_version() -> str:
@@ -100,17 +94,7 @@ def _build(go: str, program: GoProgram) -> None:
 
 
 def compile_program(go: str, program: GoProgram, target: Path, **platform_: str) -> None:
-    """Compile a program.
-
-    Args:
-        go: the command of Go.
-        program: the program.
-        target: the file to write.
-        platform_: ``GOOS`` and ``GOARCH`` of another platform than this one.
-
-    Raises:
-        EnvironmentFailure: it cannot be compiled.
-    """
+    """Compile a program, for another platform if ``GOOS`` and ``GOARCH`` say so. Raises EnvironmentFailure."""
     done = run_build(go, program, target, platform_)
     if done.returncode:
         raise EnvironmentFailure(_explain(done.stderr))

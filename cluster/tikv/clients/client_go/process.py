@@ -1,7 +1,6 @@
 """The process in which client-go runs, as seen from the process that uses it: requests and their replies.
 
-``program/protocol.go`` is the other side. All requests of one moment go into one frame, because each wake-up of a
-process takes CPU time from the cluster under test.
+``program/protocol.go`` is the other side.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ import socket
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
-from typing import BinaryIO, Final, cast
+from typing import BinaryIO, Final
 
 import msgspec
 
@@ -19,7 +18,7 @@ from quorumquake.cluster.api import ReadSource
 from quorumquake.cluster.api.requests import RequestFault
 from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.access import PLAIN, Access
-from quorumquake.harness.system.children import Frames, frame
+from quorumquake.harness.system.aio import Framed
 
 # The operations of a request.
 BEGIN, GET, BATCH_GET, SCAN, LOCK, COMMIT, ROLLBACK, TIMESTAMP, CLOSE = range(9)
@@ -111,7 +110,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(list[Reply]).decode
 
 
-class GoProcess(asyncio.Protocol):
+class GoProcess(Framed):
     """A running process. It ends with the process that started it, and writes its log to the same standard error.
 
     Args:
@@ -130,27 +129,20 @@ class GoProcess(asyncio.Protocol):
         access: Access = PLAIN,
         log: BinaryIO | None = None,
     ) -> None:
-        self._loop = asyncio.get_running_loop()
+        super().__init__(lambda requests: b"".join(map(_encode, requests)), _decode, self._pass_on)
         here, there = socket.socketpair()
         with there:
             command = [program, *access.words(), ",".join(addresses), *routes]
             environment = go_environment(addresses[0])
             self._process = subprocess.Popen(command, stdin=there.fileno(), stderr=log, env=environment)  # noqa: S603
-        self._frames = Frames()
-        self._outbox: list[bytes] = []
-        self._flush_is_planned = False
         self._waiting: dict[int, asyncio.Future[Reply]] = {}
-        self._transport: asyncio.Transport | None = None
         self.has_ended = False
-        self._connecting = self._loop.create_task(self._connect(here))
+        self._connecting = self._loop.create_task(self._loop.create_unix_connection(lambda: self, sock=here))
 
     @property
     def pid(self) -> int:
         """Its process id."""
         return self._process.pid
-
-    async def _connect(self, sock: socket.socket) -> None:
-        await self._loop.create_unix_connection(lambda: self, sock=sock)
 
     def call(self, request: Request) -> asyncio.Future[Reply]:
         """Send a request. The future raises ``ProcessEnded`` if there will be no reply."""
@@ -162,42 +154,14 @@ class GoProcess(asyncio.Protocol):
             self.send(request)
         return reply
 
-    def send(self, request: Request) -> None:
-        """Send a request together with all others of this moment."""
-        self.send_later(request)
-        if not self._flush_is_planned:
-            self._flush_is_planned = True
-            self._loop.call_soon(self._flush)
-
-    def send_later(self, request: Request) -> None:
-        """Send a request together with the next one."""
-        self._outbox.append(_encode(request))
-
     def close(self) -> None:
         """Kill the process."""
         self._process.kill()
         self._process.wait()
 
-    # The socket.
-
-    def _flush(self) -> None:
-        self._flush_is_planned = False
-        if self._transport is not None and self._outbox:
-            self._transport.write(frame(b"".join(self._outbox)))
-            self._outbox = []
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Send what has waited for the connection."""
-        self._transport = cast("asyncio.Transport", transport)
-        self._flush()
-
-    def data_received(self, data: bytes) -> None:
-        """Pass the replies on to those who wait for them."""
-        for batch in self._frames.feed(data):
-            for reply in _decode(batch):
-                future = self._waiting.pop(reply.id)
-                if not future.done():  # its caller was not cancelled
-                    future.set_result(reply)
+    def _pass_on(self, reply: Reply) -> None:
+        if not (future := self._waiting.pop(reply.id)).done():  # its caller was not cancelled
+            future.set_result(reply)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """End all requests that wait for a reply."""

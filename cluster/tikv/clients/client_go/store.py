@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-from collections.abc import Callable, Sequence
-from typing import BinaryIO, Final
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, BinaryIO, Final
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom, errors
 from quorumquake.cluster.api.raw import RAW_CALLS, RAW_READS, RawAnswer, RawPair
@@ -130,58 +130,46 @@ class GoStore:
 
     async def current_timestamp(self) -> int:
         """Get a new timestamp from the TSO."""
-        return (await self.call(self.process(), self.request(process.TIMESTAMP))).commit_ts
+        return (await self.ask(process.TIMESTAMP)).commit_ts
 
     async def collect_garbage(self, safe_point: int) -> int:
         """Forbid older reads, resolve all old locks and raise the safe point, as TiDB does."""
-        request = self.request(process.COLLECT_GARBAGE)
-        request.ts = safe_point
-        return (await self.call(self.process(), request)).commit_ts
+        return (await self.ask(process.COLLECT_GARBAGE, ts=safe_point)).commit_ts
 
     async def count_old_versions(self, keys: Sequence[bytes], safe_point: int) -> int:
         """Count the versions of these keys that no snapshot at or after ``safe_point`` shows."""
-        request = self.request(process.COUNT_OLD_VERSIONS)
-        request.ts, request.keys = safe_point, keys
-        return (await self.call(self.process(), request)).commit_ts
+        return (await self.ask(process.COUNT_OLD_VERSIONS, ts=safe_point, keys=keys)).commit_ts
 
     async def compact(self) -> int:
         """Let all stores compact their files; return how many did."""
-        return (await self.call(self.process(), self.request(process.COMPACT))).commit_ts
+        return (await self.ask(process.COMPACT)).commit_ts
 
     async def read_replica(self, replica: int, keys: Sequence[bytes], ts: int) -> ReplicaRead:
         """Read keys from one replica of each region. An answer of another one is an error."""
-        request = self.request(process.READ_REPLICA)
-        request.ts, request.limit, request.keys = ts, replica, keys
-        reply = await self.call(self.process(), request)
+        reply = await self.ask(process.READ_REPLICA, ts=ts, limit=replica, keys=keys)
         values = {key: value for key, value in zip(keys, reply.values, strict=True) if value is not None}
         return ReplicaRead(values, {key: source.store for key, source in zip(keys, reply.sources, strict=True)})
 
-    # The faults of single requests, for all clients of the process. See ``cluster.facilities.ClientRequests``.
+    # The faults of single requests, for all clients of the process. See ``cluster.api.requests.ClientRequests``.
 
     async def disturb_requests(self, seed: int) -> None:
         """Start the faults of single requests."""
-        request = self.request(process.DISTURB)
-        request.ts = seed
-        await self.call(self.process(), request)
+        await self.ask(process.DISTURB, ts=seed)
 
     async def drain_requests(self) -> Disturbed:
         """End them, and wait for the late requests."""
-        reply = await self.call(self.process(), self.request(process.DISTURB))
+        reply = await self.ask(process.DISTURB)
         words = [each.decode() for each in reply.values if each]
         counts = dict(zip(words[::2], map(int, words[1::2]), strict=True))
         return Disturbed(counts, [[each.start_ts, *each.note()] for each in reply.faults])
 
     async def hold_requests(self, held: Sequence[str]) -> int:
         """Hold these requests, and release all others."""
-        request = self.request(process.HOLD)
-        request.keys = [each.encode() for each in held]
-        return (await self.call(self.process(), request)).commit_ts
+        return (await self.ask(process.HOLD, keys=[each.encode() for each in held])).commit_ts
 
     async def resolve_locks(self, start: bytes, end: bytes) -> int:
         """Resolve all locks of a range."""
-        request = self.request(process.RESOLVE_LOCKS, timeout_s=RESOLVE_TIMEOUT_S)
-        request.keys = [start, end]
-        return (await self.call(self.process(), request)).commit_ts
+        return (await self.ask(process.RESOLVE_LOCKS, timeout_s=RESOLVE_TIMEOUT_S, keys=[start, end])).commit_ts
 
     async def close(self) -> None:
         """Roll back all active transactions, and close the connections."""
@@ -193,9 +181,13 @@ class GoStore:
 
     # For transactions and snapshots.
 
-    def request(self, operation: int, txn: int = 0, timeout_s: float = CALL_TIMEOUT_S) -> Request:
+    def request(self, operation: int, txn: int = 0, timeout_s: float = CALL_TIMEOUT_S, **fields: Any) -> Request:
         """Return a request of this client."""
-        return Request(next(self.stores.numbers), operation, self.number, txn, int(timeout_s * 1000))
+        return Request(next(self.stores.numbers), operation, self.number, txn, int(timeout_s * 1000), **fields)
+
+    def ask(self, operation: int, **fields: Any) -> Awaitable[Reply]:
+        """Make a ``call`` outside of transactions."""
+        return self.call(self.process(), self.request(operation, **fields))
 
     async def call(self, go: GoProcess, request: Request) -> Reply:
         """Send a request and return the reply.
@@ -222,12 +214,10 @@ class GoRawStore(GoStore):
 
     async def raw(self, call: str, pairs: Sequence[RawPair]) -> RawAnswer:
         """Make a call of rawkv."""
-        request = self.request(process.RAW)
-        request.limit = RAW_CALLS.index(call)
-        request.writes = [(process.DELETE if value is None else process.PUT, key, value or b"") for key, value in pairs]
+        writes = [(process.DELETE if value is None else process.PUT, key, value or b"") for key, value in pairs]
         if call not in RAW_READS:
             self.before_commit()
-        reply = await self.call(self.process(), request)
+        reply = await self.ask(process.RAW, limit=RAW_CALLS.index(call), writes=writes)
         keys = (key or b"" for key in reply.values[::2])
         return RawAnswer(list(zip(keys, reply.values[1::2], strict=True)), reply.attempts)
 

@@ -169,7 +169,7 @@ class GoTxn(_Reads):
             self._rolling_back = self._process.call(request)
         else:  # there is no lock, so it is not urgent
             request.id = 0
-            self._process.send_later(request)
+            self._process.outbox.append(request)
 
     def _forget(self) -> None:
         self._ended = True
@@ -217,8 +217,6 @@ class GoSnapshot(_Reads):
         self.read_sources: list[ReadSource] = []
 
     async def _call(self, operation: int, keys: Sequence[bytes], limit: int = 0) -> Reply:
-        request = self._store.request(operation)
-        request.flags, request.ts, request.keys, request.limit = self._flags, self.ts, keys, limit
-        reply = await self._store.call(self._store.process(), request)
+        reply = await self._store.ask(operation, flags=self._flags, ts=self.ts, keys=keys, limit=limit)
         self.read_sources += reply.sources
         return reply

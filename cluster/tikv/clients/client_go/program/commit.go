@@ -33,7 +33,7 @@ func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 			answer.mode = "pipelined"
 		}
 		return nil
-	case t.witness.fate.isAbandoned(): // a dead client says nothing
+	case t.witness.fate.isAbandoned.Load(): // a dead client says nothing
 		if t.witness.mayHaveCommitted() {
 			return &undetermined{abandonment{}}
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -204,5 +205,15 @@ func TestTheUsualDurationIsTheMedianOfTheLastCommits(t *testing.T) {
 	times.add(time.Hour)
 	if times.usual() != 96 {
 		t.Error(times.usual())
+	}
+}
+
+func TestACommitThatDoesNotReturnIsUndetermined(t *testing.T) {
+	sent, released := &strings.Builder{}, make(chan bool)
+	defer close(released)
+	hangs := func(context.Context, *request, *reply) error { <-released; return nil }
+	(&server{replies: &replies{out: sent}}).answer(context.Background(), &request{id: 1, op: opCommit, timeout: 1}, hangs)
+	if !strings.Contains(sent.String(), "undetermined") {
+		t.Errorf("the reply is %q", sent)
 	}
 }

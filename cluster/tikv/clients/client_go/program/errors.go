@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
@@ -49,13 +50,10 @@ func describe(err error, met *kvrpcpb.LockInfo) (word, message string) {
 		return "aborted", "deadlock: " + message
 	case met != nil: // whatever ended the wait
 		return "lock-timeout", fmt.Sprintf("transaction %d holds the lock on %s", met.LockVersion, met.Key)
-	case isRolledBack(message):
+	case rolledBack.MatchString(message):
 		return "rolled-back", message
-	case errors.Is(err, context.Canceled):
-		return "aborted", message
-	case errors.As(err, &tooOld): // its timestamp is below the safe point of garbage collection
-		return "aborted", message
-	case errors.Is(err, tikverr.ErrCannotSetNilValue):
+	case errors.Is(err, context.Canceled), errors.Is(err, tikverr.ErrCannotSetNilValue),
+		errors.As(err, &tooOld): // its timestamp is below the safe point of garbage collection
 		return "aborted", message
 	default:
 		return "unavailable", message
@@ -71,12 +69,5 @@ func oneLine(err error) string {
 	return cmp.Or(message, fmt.Sprintf("%T", err))
 }
 
-// isRolledBack recognises how TiKV says that another client has rolled back the transaction. These errors have no type.
-func isRolledBack(message string) bool {
-	for _, sign := range []string{"LockNotFound", "not found", "AlreadyRolledBack", "SelfRolledBack"} {
-		if strings.Contains(message, sign) {
-			return true
-		}
-	}
-	return false
-}
+// rolledBack is how TiKV says that another client has rolled back the transaction. These errors have no type.
+var rolledBack = regexp.MustCompile("LockNotFound|not found|AlreadyRolledBack|SelfRolledBack")

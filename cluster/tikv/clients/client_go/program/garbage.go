@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv"
+	"github.com/tikv/client-go/v2/txnkv/txnlock"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -24,11 +26,7 @@ import (
 const exceedsTxnSafePoint = "ErrGCSafePointExceedsTxnSafePoint"
 
 // collectGarbage does what TiDB does: it forbids reads below the safe point, resolves all older locks, and tells PD.
-func (c *client) collectGarbage(ctx context.Context, r *request, answer *reply) error {
-	kv, err := c.connect()
-	if err != nil {
-		return err
-	}
+func collectGarbage(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) (err error) {
 	if err = raiseTxnSafePoint(kv.GetSafePointKV(), r.ts); err != nil {
 		return err
 	}
@@ -57,11 +55,7 @@ func raiseTxnSafePoint(kv tikv.SafePointKV, ts uint64) error {
 }
 
 // countOldVersions counts the versions of the keys that no snapshot at or after r.ts shows.
-func (c *client) countOldVersions(ctx context.Context, r *request, answer *reply) error {
-	kv, err := c.connect()
-	if err != nil {
-		return err
-	}
+func countOldVersions(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
 	for _, key := range r.keys {
 		writes, err := versions(ctx, kv, key)
 		if err != nil {
@@ -117,11 +111,7 @@ func countOld(writes []*kvrpcpb.MvccWrite, ts uint64) uint64 {
 
 // compact asks all stores at the same time to compact their files, and returns how many did. TiKV removes old versions
 // only while it compacts (gc.enable-compaction-filter).
-func (c *client) compact(ctx context.Context, _ *request, answer *reply) error {
-	kv, err := c.connect()
-	if err != nil {
-		return err
-	}
+func compact(ctx context.Context, kv *txnkv.Client, _ *request, answer *reply) error {
 	stores, err := kv.GetPDClient().GetAllStores(ctx)
 	if err != nil {
 		return err
@@ -172,4 +162,51 @@ func compactStore(ctx context.Context, address string) error {
 		}
 	}
 	return nil
+}
+
+const locksPerScan = 256
+
+// resolveLocks counts and resolves all locks from r.keys[0] to r.keys[1]. Like a writer, it waits until each expires.
+func resolveLocks(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
+	now, err := kv.GetTimestamp(ctx)
+	if err != nil {
+		return err
+	}
+	backoff := tikv.NewBackofferWithVars(ctx, int(r.timeout), nil)
+	for {
+		locks, err := locksBetween(backoff, kv, r.keys[0], r.keys[1], now)
+		if err != nil || len(locks) == 0 {
+			return err
+		}
+		answer.commitTS = max(answer.commitTS, uint64(len(locks)))
+		if _, err = kv.GetLockResolver().ResolveLocks(backoff, 0, locks); err != nil {
+			return err
+		}
+		if sleep(ctx, 200*time.Millisecond); ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+}
+
+// locksBetween returns the locks of start <= key < end that are not younger than ts.
+func locksBetween(
+	backoff *tikv.Backoffer, kv *txnkv.Client, start, end []byte, ts uint64,
+) (found []*txnlock.Lock, _ error) {
+	scanner := tikv.NewRegionLockResolver("quorumquake", kv.KVStore)
+	for len(start) > 0 && bytes.Compare(start, end) < 0 {
+		locks, region, err := scanner.ScanLocksInOneRegion(backoff, start, ts, locksPerScan)
+		if err != nil {
+			return nil, err
+		}
+		for _, lock := range locks {
+			if bytes.Compare(lock.Key, start) >= 0 && bytes.Compare(lock.Key, end) < 0 {
+				found = append(found, lock)
+			}
+		}
+		start = region.EndKey
+		if len(locks) >= locksPerScan {
+			start = append(bytes.Clone(locks[len(locks)-1].Key), 0)
+		}
+	}
+	return found, nil
 }

@@ -19,7 +19,7 @@ func TestPD9AcceptsTheSafePoint(t *testing.T) {
 	}
 	for _, ts := range []uint64{7, 5} {
 		answer := &reply{}
-		if err := cluster.collectGarbage(context.Background(), &request{ts: ts}, answer); err != nil || answer.commitTS != ts {
+		if err := collectGarbage(context.Background(), cluster.kv, &request{ts: ts}, answer); err != nil || answer.commitTS != ts {
 			t.Fatal(answer.commitTS, err)
 		}
 		if saved, _ := cluster.kv.GetSafePointKV().Get(tikv.GcSavedSafePoint); saved != "7" {
@@ -38,7 +38,7 @@ func TestOnlyARefusalProvesThatNothingWasCollected(t *testing.T) {
 		"undetermined": errors.New("rpc error: code = Unavailable desc = connection reset"),
 	} {
 		placement.failure = failure
-		err := cluster.collectGarbage(context.Background(), &request{ts: 7}, &reply{})
+		err := collectGarbage(context.Background(), cluster.kv, &request{ts: 7}, &reply{})
 		if err == nil {
 			t.Fatal("there must be an error")
 		}
@@ -51,7 +51,7 @@ func TestOnlyARefusalProvesThatNothingWasCollected(t *testing.T) {
 func TestEveryStoreCompactsSoThatTheFilterRuns(t *testing.T) {
 	cluster, _ := startCluster(t, true)
 	answer := &reply{}
-	if err := cluster.compact(context.Background(), &request{}, answer); err != nil || answer.commitTS != 3 {
+	if err := compact(context.Background(), cluster.kv, &request{}, answer); err != nil || answer.commitTS != 3 {
 		t.Fatal(answer.commitTS, err)
 	}
 	slices.Sort(cluster.asked)
@@ -69,7 +69,7 @@ func TestEveryStoreCompactsSoThatTheFilterRuns(t *testing.T) {
 
 func TestAStoreWithoutTheDebugServiceIsNamed(t *testing.T) {
 	cluster, _ := startCluster(t, false)
-	err := cluster.compact(context.Background(), &request{}, &reply{})
+	err := compact(context.Background(), cluster.kv, &request{}, &reply{})
 	if err == nil {
 		t.Fatal("no store can compact")
 	}
@@ -91,7 +91,7 @@ func TestOldVersionsAreThoseThatNoSnapshotShows(t *testing.T) {
 	for ts, want := range map[uint64]uint64{5: 0, 10: 0, 20: 1, 29: 1, 30: 2, 45: 2, 50: 3} {
 		answer := &reply{}
 		r := &request{ts: ts, keys: [][]byte{[]byte("a"), []byte("b")}}
-		if err := cluster.countOldVersions(context.Background(), r, answer); err != nil || answer.commitTS != 2*want {
+		if err := countOldVersions(context.Background(), cluster.kv, r, answer); err != nil || answer.commitTS != 2*want {
 			t.Errorf("at %d: %d, not %d (%v)", ts, answer.commitTS, 2*want, err)
 		}
 	}

@@ -37,7 +37,7 @@ func main() {
 		os.Exit(2)
 	}
 	useRoutes(arguments[1:])
-	server := newServer(strings.Split(arguments[0], ","), newReplies(conn))
+	server := &server{strings.Split(arguments[0], ","), &replies{out: conn}, map[uint64]*client{}, map[uint64]*txn{}}
 	if err = server.serve(bufio.NewReaderSize(conn, 1<<16)); err != nil {
 		fmt.Fprintln(os.Stderr, "client-go:", err)
 	}

@@ -125,44 +125,26 @@ type reply struct {
 }
 
 func (r *reply) append(out []byte) []byte {
-	out = msgp.AppendArrayHeader(out, 13)
-	out = msgp.AppendUint64(out, r.id)
-	out = msgp.AppendString(out, r.word)
-	out = msgp.AppendString(out, r.message)
-	out = msgp.AppendUint64(out, r.startTS)
-	out = msgp.AppendUint64(out, r.forUpdateTS)
-	out = msgp.AppendUint64(out, r.commitTS)
-	out = msgp.AppendString(out, r.mode)
-	out = msgp.AppendArrayHeader(out, uint32(len(r.values)))
-	for _, value := range r.values {
-		if value == nil {
-			out = msgp.AppendNil(out)
-		} else {
-			out = msgp.AppendBytes(out, value)
+	values := make([]any, len(r.values))
+	for i, value := range r.values {
+		if value != nil {
+			values[i] = value
 		}
 	}
-	out = msgp.AppendArrayHeader(out, uint32(len(r.sources)))
-	for _, each := range r.sources {
-		out = msgp.AppendArrayHeader(out, 2)
-		out = msgp.AppendString(out, each.store)
-		out = msgp.AppendString(out, each.servedAs)
-	}
-	out = msgp.AppendString(out, r.said)
-	out = msgp.AppendInt64(out, r.expiredUS)
-	out = msgp.AppendArrayHeader(out, uint32(len(r.faults)))
-	for _, each := range r.faults {
-		out = msgp.AppendArrayHeader(out, 5)
-		out = msgp.AppendString(out, each.fault)
-		out = msgp.AppendString(out, each.request)
-		out = msgp.AppendBytes(out, each.key)
-		out = msgp.AppendInt64(out, each.ms)
-		out = msgp.AppendUint64(out, each.startTS)
-	}
-	out = msgp.AppendArrayHeader(out, uint32(len(r.attempts)))
-	for _, each := range r.attempts {
-		out = msgp.AppendInt(out, each)
-	}
+	sources := mapped(r.sources, func(s source) any { return []any{s.store, s.servedAs} })
+	done := mapped(r.faults, func(f requestFault) any { return []any{f.fault, f.request, f.key, f.ms, f.startTS} })
+	out, _ = msgp.AppendIntf(out, []any{ // it knows all these types
+		r.id, r.word, r.message, r.startTS, r.forUpdateTS, r.commitTS, r.mode, values, sources, r.said, r.expiredUS,
+		done, r.attempts,
+	})
 	return out
+}
+
+func mapped[T, U any](all []T, change func(T) U) (changed []U) {
+	for _, each := range all {
+		changed = append(changed, change(each))
+	}
+	return changed
 }
 
 // replies writes replies. Those that become ready during a write go into one frame together.
@@ -173,8 +155,6 @@ type replies struct {
 	count   uint32
 	writing bool
 }
-
-func newReplies(out io.Writer) *replies { return &replies{out: out} }
 
 func (r *replies) send(answer *reply) {
 	r.mu.Lock()

@@ -126,13 +126,13 @@ type rawWitness struct{ tikv.Client }
 func (w rawWitness) SendRequest(
 	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration,
 ) (*tikvrpc.Response, error) {
-	written := rawWritten(req)
+	about := subjectOf(req)
 	resp, err := w.Client.SendRequest(ctx, store, req, timeout)
 	seen := ctx.Value(rawAttemptsKey{}).(*rawAttempts)
 	seen.mu.Lock()
 	defer seen.mu.Unlock()
-	if err != nil || mayHaveWritten(resp) {
-		for _, key := range written {
+	if about.is("write") && (err != nil || mayHaveTakenEffect(resp)) {
+		for _, key := range about.keys {
 			seen.byKey[string(key)]++
 		}
 	}
@@ -146,38 +146,10 @@ func (w rawWitness) SendRequest(
 	return resp, err
 }
 
-// rawWritten returns the keys that a request writes.
-func rawWritten(req *tikvrpc.Request) (keys [][]byte) {
-	switch r := req.Req.(type) {
-	case *kvrpcpb.RawPutRequest:
-		return [][]byte{r.Key}
-	case *kvrpcpb.RawDeleteRequest:
-		return [][]byte{r.Key}
-	case *kvrpcpb.RawCASRequest:
-		return [][]byte{r.Key}
-	case *kvrpcpb.RawBatchDeleteRequest:
-		return r.Keys
-	case *kvrpcpb.RawBatchPutRequest:
-		for _, pair := range r.Pairs {
-			keys = append(keys, pair.Key)
-		}
-	}
-	return keys
-}
-
 func rawPairs(resp *tikvrpc.Response) []*kvrpcpb.KvPair {
 	if scan, ok := resp.Resp.(*kvrpcpb.RawScanResponse); ok {
 		return scan.GetKvs()
 	}
 	batch, _ := resp.Resp.(*kvrpcpb.RawBatchGetResponse)
 	return batch.GetPairs()
-}
-
-// mayHaveWritten reports whether the answer to a write leaves it possible that the write takes effect.
-func mayHaveWritten(resp *tikvrpc.Response) bool {
-	if region, _ := resp.GetRegionError(); region != nil {
-		return !isRefusal(region)
-	}
-	swap, ok := resp.Resp.(*kvrpcpb.RawCASResponse)
-	return !ok || swap.Succeed || swap.Error != ""
 }

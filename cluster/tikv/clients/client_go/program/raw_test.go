@@ -76,7 +76,7 @@ func TestARawClientRefusesTransactions(t *testing.T) {
 	rawOnly = true
 	defer func() { rawOnly = false }()
 	var no *refused
-	if err := (&client{}).timestamp(context.Background(), &request{}, &reply{}); !errors.As(err, &no) {
+	if err := (&client{}).carryOut(context.Background(), &request{}, &reply{}); !errors.As(err, &no) {
 		t.Error(err)
 	}
 }

@@ -56,7 +56,7 @@ type faultyClient struct {
 
 // follow lets the faults find a transaction by the requests that client-go sends for it in the background.
 func (c *faultyClient) follow(startTS uint64, w *witness) {
-	if c != nil && faults.wereUsed() {
+	if c != nil && faults.used.Load() {
 		c.writers.Store(startTS, w)
 		time.AfterFunc(fateLifetime, func() { c.writers.CompareAndDelete(startTS, w) })
 	}
@@ -77,21 +77,18 @@ func (c *faultyClient) witnessOf(ctx context.Context, about subject) *witness {
 func (c *faultyClient) SendRequest(
 	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration,
 ) (*tikvrpc.Response, error) {
-	if !faults.wereUsed() {
+	if !faults.used.Load() || requestNames[req.Type] == "" {
 		return c.Client.SendRequest(ctx, store, req, timeout)
 	}
-	about := subjectOf(req)
-	if about.name == "" {
-		return c.Client.SendRequest(ctx, store, req, timeout)
-	}
-	if faults.areOn() { // not always: the final reads may be long
+	if faults.on.Load() { // not always: the final reads may be long
 		timeout = min(timeout, attemptTimeout)
 	}
+	about := subjectOf(req)
 	w := c.witnessOf(ctx, about)
 	var fault string
 	var wait time.Duration
 	faults.whileOn(func() {
-		if fault, wait = w.fate.next(about); fault == "delayed" {
+		if fault, wait = w.fate.next(about); fault == "delayed" || fault == "abandoned" {
 			w.fate.note(fault, about, wait)
 		}
 	})
@@ -102,13 +99,13 @@ func (c *faultyClient) SendRequest(
 		w.fate.note("delayed", about, held)
 	}
 	switch {
-	case w.fate.isAbandoned():
+	case w.fate.isAbandoned.Load():
 		return nil, abandonment{}
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
 	isOn := faults.whileOn(func() {
-		if ms := w.fate.lockLifetime(); ms > 0 && shortenLocks(req, ms) {
+		if ms := w.fate.lifetimeMS.Load(); ms > 0 && shortenLocks(req, ms) {
 			w.fate.note("brief-lock", about, time.Duration(ms)*time.Millisecond)
 		}
 		if fault == "late" || fault == "lost" {
@@ -133,8 +130,10 @@ func (c *faultyClient) SendRequest(
 		return resp, nil
 	}
 	resp, err := c.Client.SendRequest(ctx, store, req, timeout)
-	if about.needsQuorum && isServed(resp, err) {
-		faults.noteLeader(req.RegionId, replica{store, req.Peer})
+	if about.is("prewrite", "commit", "write") && isServed(resp, err) { // only the true leader can serve these
+		if before, ok := faults.leaders.Swap(req.RegionId, replica{store, req.Peer}); ok && before.(replica).store != store {
+			faults.former.Store(req.RegionId, before)
+		}
 	}
 	return resp, err
 }
@@ -146,7 +145,7 @@ func (c *faultyClient) sendLate(w *witness, store string, req *tikvrpc.Request, 
 		defer faults.underWay.Add(-1)
 		ctx, cancel := context.WithTimeout(context.Background(), lateTimeout)
 		defer cancel()
-		if !w.fate.isAbandoned() {
+		if !w.fate.isAbandoned.Load() {
 			_, _ = c.Client.SendRequest(ctx, store, req, lateTimeout)
 		}
 	})
@@ -157,20 +156,17 @@ func (c *faultyClient) sendLate(w *witness, store string, req *tikvrpc.Request, 
 func (c *faultyClient) askFormerLeader(
 	ctx context.Context, w *witness, about subject, req *tikvrpc.Request,
 ) *tikvrpc.Response {
-	if !about.isRead || req.ReplicaRead || req.StaleRead {
-		return nil
-	}
-	former, ok := faults.formerLeader(req.RegionId)
-	if !ok {
+	former, ok := faults.former.Load(req.RegionId)
+	if !ok || !about.is("read", "scan") || req.ReplicaRead || req.StaleRead || faults.draw() >= stayingShare {
 		return nil
 	}
 	astray := copyOf(req)
-	astray.Peer = former.peer
+	astray.Peer = former.(replica).peer
 	brief, cancel := context.WithTimeout(ctx, stayTimeout)
 	defer cancel()
-	resp, err := c.Client.SendRequest(brief, former.store, astray, stayTimeout)
+	resp, err := c.Client.SendRequest(brief, former.(replica).store, astray, stayTimeout)
 	if !isServed(resp, err) {
-		faults.forgetFormerLeader(req.RegionId)
+		faults.former.Delete(req.RegionId)
 		return nil
 	}
 	w.fate.note("former-leader", about, 0)
@@ -187,7 +183,7 @@ func isServed(resp *tikvrpc.Response, err error) bool {
 
 // shortenLocks lets the locks of a request expire so many milliseconds after their start_ts; it reports whether it did.
 func shortenLocks(req *tikvrpc.Request, ms uint64) bool {
-	var lifetime *uint64
+	lifetime := &ms // of a request without locks
 	switch r := req.Req.(type) {
 	case *kvrpcpb.PessimisticLockRequest:
 		lifetime = &r.LockTtl
@@ -196,14 +192,10 @@ func shortenLocks(req *tikvrpc.Request, ms uint64) bool {
 		if r.ForUpdateTs != 0 && r.MaxCommitTs != 0 { // such a lock must outlive its max_commit_ts (tidb#33641)
 			ms = max(ms, uint64(oracle.ExtractPhysical(r.MaxCommitTs)-oracle.ExtractPhysical(r.StartVersion))+1)
 		}
-	default:
-		return false
 	}
-	if *lifetime <= ms {
-		return false
-	}
-	*lifetime = ms
-	return true
+	isLonger := *lifetime > ms
+	*lifetime = min(*lifetime, ms)
+	return isLonger
 }
 
 // copyOf returns a request that client-go's next attempt does not change.

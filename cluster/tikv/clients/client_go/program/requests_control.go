@@ -20,7 +20,7 @@ const (
 )
 
 // faults has what the nemesis has ordered for all clients of this process.
-var faults = newSwitchboard()
+var faults = &switchboard{random: rand.New(rand.NewPCG(0, 0)), changed: make(chan struct{}), counts: map[string]int{}}
 
 type replica struct {
 	store string
@@ -36,33 +36,20 @@ type switchboard struct {
 	held       map[string]bool // "REQUEST in REGION" and "REQUEST at STORE"
 	changed    chan struct{}   // closed when `held` changes
 	waiting    int             // requests that are held now
-	leaders    map[uint64]replica
-	former     map[uint64]replica
-	counts     map[string]int // by "FAULT REQUEST"
-	afterwards []requestFault // those that came after the last reply of their transaction
+	leaders    sync.Map        // by region, the replica that has served the last write
+	former     sync.Map        // and the one that did before
+	counts     map[string]int  // by "FAULT REQUEST"
+	afterwards []requestFault  // those that came after the last reply of their transaction
 }
-
-func newSwitchboard() *switchboard {
-	return &switchboard{
-		random:  rand.New(rand.NewPCG(0, 0)),
-		changed: make(chan struct{}),
-		leaders: map[uint64]replica{},
-		former:  map[uint64]replica{},
-		counts:  map[string]int{},
-	}
-}
-
-func (s *switchboard) wereUsed() bool { return s.used.Load() }
-func (s *switchboard) areOn() bool    { return s.on.Load() }
 
 // whileOn lets a fault happen only within a round, so that the report of that round counts it.
 func (s *switchboard) whileOn(happen func()) bool {
 	s.round.RLock()
 	defer s.round.RUnlock()
-	if s.areOn() {
+	if s.on.Load() {
 		happen()
 	}
-	return s.areOn()
+	return s.on.Load()
 }
 
 func (s *switchboard) draw() float64 {
@@ -145,28 +132,4 @@ func (s *switchboard) hold(ctx context.Context, name string, region uint64, stor
 		took = time.Since(began)
 	}
 	return took
-}
-
-// noteLeader remembers which replica has served a write, and which one did before.
-func (s *switchboard) noteLeader(region uint64, leader replica) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if before, ok := s.leaders[region]; ok && before.store != leader.store {
-		s.former[region] = before
-	}
-	s.leaders[region] = leader
-}
-
-// formerLeader returns, for some of the reads, the replica that led the region before.
-func (s *switchboard) formerLeader(region uint64) (replica, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	former, ok := s.former[region]
-	return former, ok && s.random.Float64() < stayingShare
-}
-
-func (s *switchboard) forgetFormerLeader(region uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.former, region)
 }

@@ -27,8 +27,11 @@ type server struct {
 	txns      map[uint64]*txn
 }
 
-func newServer(addresses []string, replies *replies) *server {
-	return &server{addresses, replies, map[uint64]*client{}, map[uint64]*txn{}}
+// ofConnection has the operations that need a connection, but no transaction.
+var ofConnection = map[int]func(context.Context, *txnkv.Client, *request, *reply) error{
+	opTimestamp: timestamp, opCollectGarbage: collectGarbage, opCountOldVersions: countOldVersions, opCompact: compact,
+	opResolveLocks: resolveLocks, opGet: readSnapshot, opBatchGet: readSnapshot, opScan: readSnapshot,
+	opScanReverse: readSnapshot,
 }
 
 // start lets a goroutine carry out the request.
@@ -47,29 +50,19 @@ func (s *server) start(r *request) {
 		s.txns[r.txn] = t
 		t.turn.Lock() // here, so that the requests after this one wait
 		go t.begin(r)
-	case r.op == opTimestamp:
-		go s.answer(background, r, c.timestamp)
-	case r.op == opCollectGarbage:
-		go s.answer(background, r, c.collectGarbage)
-	case r.op == opCountOldVersions:
-		go s.answer(background, r, c.countOldVersions)
-	case r.op == opCompact:
-		go s.answer(background, r, c.compact)
 	case r.op == opReadReplica:
 		go s.answer(background, r, c.readReplica)
+	case r.op == opRaw:
+		go s.answer(background, r, c.callRaw)
 	case r.op == opDisturb:
 		go s.answer(background, r, faults.disturb)
 	case r.op == opHold:
 		s.answer(background, r, faults.setHeld) // in order, and it never waits
-	case r.op == opResolveLocks:
-		go s.answer(background, r, c.resolveLocks)
-	case r.op == opRaw:
-		go s.answer(background, r, c.callRaw)
 	case r.op == opClose:
 		delete(s.clients, r.client)
 		go s.answer(background, r, c.close)
 	case r.txn == 0:
-		go s.answer(background, r, c.readSnapshot)
+		go s.answer(background, r, c.carryOut)
 	case r.op == opCommit: // the last request of a transaction; nothing stops it but its time limit
 		delete(s.txns, r.txn)
 		go s.answer(background, r, t.commit)
@@ -87,7 +80,7 @@ func (s *server) start(r *request) {
 func (s *server) answer(parent context.Context, r *request, work func(context.Context, *request, *reply) error) {
 	ctx, cancel := context.WithTimeout(parent, time.Duration(r.timeout)*time.Millisecond)
 	defer cancel()
-	done := make(chan *reply, 1)
+	done := make(chan *reply, 2)
 	go func() {
 		answer := &reply{id: r.id}
 		if err := work(ctx, r, answer); err != nil {
@@ -95,30 +88,16 @@ func (s *server) answer(parent context.Context, r *request, work func(context.Co
 		}
 		done <- answer
 	}()
-	answer := waitFor(ctx, done)
-	if answer == nil {
-		answer = &reply{id: r.id, word: "unavailable", message: "client-go does not return"}
+	defer context.AfterFunc(ctx, func() {
+		time.Sleep(grace)
+		answer := &reply{id: r.id, word: "unavailable", message: "client-go does not return"}
 		if r.op == opCommit || r.op == opCollectGarbage || r.op == opRaw {
 			answer.word = "undetermined"
 		}
-	}
-	if r.id != 0 {
+		done <- answer
+	})()
+	if answer := <-done; r.id != 0 {
 		s.replies.send(answer)
-	}
-}
-
-// waitFor returns nil if the work does not end at its time limit.
-func waitFor(ctx context.Context, done <-chan *reply) *reply {
-	select {
-	case answer := <-done:
-		return answer
-	case <-ctx.Done():
-	}
-	select {
-	case answer := <-done:
-		return answer
-	case <-time.After(grace):
-		return nil
 	}
 }
 
@@ -153,20 +132,20 @@ func (c *client) wrap() {
 	c.kv.SetTiKVClient(c.faulty)
 }
 
-func (c *client) timestamp(ctx context.Context, _ *request, answer *reply) error {
+func (c *client) carryOut(ctx context.Context, r *request, answer *reply) error {
 	kv, err := c.connect()
 	if err != nil {
 		return err
 	}
+	return ofConnection[r.op](ctx, kv, r, answer)
+}
+
+func timestamp(ctx context.Context, kv *txnkv.Client, _ *request, answer *reply) (err error) {
 	answer.commitTS, err = kv.GetTimestamp(ctx)
 	return err
 }
 
-func (c *client) readSnapshot(ctx context.Context, r *request, answer *reply) error {
-	kv, err := c.connect()
-	if err != nil {
-		return err
-	}
+func readSnapshot(ctx context.Context, kv *txnkv.Client, r *request, answer *reply) error {
 	reads := &reader{}
 	reads.open(kv, kv.GetSnapshot(r.ts), r.flags)
 	defer reads.witness.report(answer, true)

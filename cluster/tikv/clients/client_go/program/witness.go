@@ -136,37 +136,27 @@ func leadsBy(regions *tikv.RegionCache) func(*tikvrpc.Request) bool {
 
 // hasData reports whether the store answered the read, rather than with an error of the region or with a lock.
 func hasData(resp *tikvrpc.Response) bool {
-	switch r := resp.Resp.(type) {
-	case *kvrpcpb.GetResponse:
-		return r.RegionError == nil && r.Error == nil
-	case *kvrpcpb.BatchGetResponse:
-		return r.RegionError == nil && r.Error == nil
-	case *kvrpcpb.ScanResponse:
-		return r.RegionError == nil && r.Error == nil
-	default:
-		return false
-	}
+	r, ok := resp.Resp.(interface{ GetError() *kvrpcpb.KeyError })
+	return ok && isServed(resp, nil) && r.GetError() == nil
 }
 
-// mayHaveTakenEffect reports whether the answer to a prewrite or commit leaves it possible that the request commits the
-// transaction or a part of it.
+// mayHaveTakenEffect reports whether the answer to a prewrite, a commit or a raw write leaves it possible that the
+// request writes, or commits the transaction or a part of it.
 func mayHaveTakenEffect(resp *tikvrpc.Response) bool {
+	if region, _ := resp.GetRegionError(); region != nil {
+		return !isRefusal(region)
+	}
 	switch r := resp.Resp.(type) {
 	case *kvrpcpb.PrewriteResponse:
-		if r.RegionError != nil {
-			return !isRefusal(r.RegionError)
-		}
 		// A prewrite with an error writes none of its keys. Without an error but also without a timestamp, TiKV has fallen
 		// back: it has written ordinary locks, which only a commit of the primary key can commit.
 		return len(r.Errors) == 0 && (r.MinCommitTs != 0 || r.OnePcCommitTs != 0)
 	case *kvrpcpb.CommitResponse:
-		if r.RegionError != nil {
-			return !isRefusal(r.RegionError)
-		}
 		return r.Error == nil
-	default:
-		return true
+	case *kvrpcpb.RawCASResponse:
+		return r.Succeed || r.Error != ""
 	}
+	return true
 }
 
 // isRefusal reports whether TiKV sends this error only before it proposes the write to the Raft group. After the
