@@ -179,6 +179,7 @@ def test_the_drafted_entry_covers_its_finding_and_no_other(tmp_path, until, code
     [
         ("client-go [abandon async commit delete insert put]", True),
         ("client-go [async batch-get commit delete hold insert put]", True),
+        ("client-go [commit delete insert lock one-phase put values]", True),
         ("client-go [abandon async commit insert put]", False),
         ("client-go, partly shrunk [abandon async commit delete insert put]", False),
         ("TiKV [abandon async commit delete insert put]", False),
