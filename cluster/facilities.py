@@ -5,7 +5,7 @@ Such a cluster has a method ``facilities()``. A run reads the result only throug
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -32,6 +32,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         upgrades: upgrades the nodes.
         hosts: limits the faults, if the nodes belong to the user.
         kubernetes: where a Job must carry out the run.
+        notes: returns sentences on the configuration, which the user should read before the cluster starts.
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
     """
@@ -47,12 +48,18 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     kubernetes: InKubernetes | None = None
     pruner: Prunes | None = None
     reached: Mapping[str, int] = {}
+    notes: Callable[[], Sequence[str]] = tuple
 
 
 def facilities_of(cluster: Cluster) -> Facilities:
     """Return what a cluster offers now. Unlike ``isinstance``, this also sees through a user's ``__getattr__``."""
     facilities: Callable[[], Facilities] = getattr(cluster, "facilities", Facilities)
     return facilities()
+
+
+def notes_of(clusters: Iterable[Cluster]) -> list[str]:
+    """Return the notes of several clusters, each sentence once."""
+    return list(dict.fromkeys(note for cluster in clusters for note in facilities_of(cluster).notes()))
 
 
 class Meter(Protocol):

@@ -9,7 +9,7 @@ import socket
 import tempfile
 import time
 from collections.abc import Coroutine, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
@@ -44,7 +44,7 @@ from quorumquake.cluster.hosts.docker.objects import (
     remove_cluster,
 )
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER, lock_cluster, own_identity, temporary_folder
-from quorumquake.cluster.hosts.host import STOP_S, Host
+from quorumquake.cluster.hosts.host import STOP_S, Host, MachineLimits
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.process import require_memory
@@ -53,14 +53,17 @@ from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec, config_of
+from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec
+from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
+from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup, refusal_in
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
-from quorumquake.cluster.tikv.versions import check_tags
+from quorumquake.cluster.tikv.versions import check_tags, read_versions
 from quorumquake.cluster.tikv.zones import ZonedCluster
 from quorumquake.harness.config.options import DockerOptions
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.config.toml_file import parse_toml
+from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
 
 T = TypeVar("T")
 Origin = Literal["for a run", "to stay", "existing"]
@@ -85,7 +88,8 @@ class DockerCluster(TikvCluster):
     Attributes:
         upgrades: upgrades the nodes; None if they cannot be upgraded.
         needs_failpoints: whether ``start`` refuses stores that were built without failpoints.
-        varied_settings: lines of TOML that new stores get on top of their configuration.
+        setup: decides the configuration of new servers.
+        keeps_drift: whether clocks may drift even if the stores' lease is too long for that, as a scenario demands.
     """
 
     name = "docker"
@@ -111,6 +115,7 @@ class DockerCluster(TikvCluster):
         trial = partial(try_commands if shares_machine else remote.try_commands, engine)
         super().__init__(list(self.hosts.values()), client, events, trial)
         self.meter.shared = False
+        self.servers.diagnose = self._diagnose
         self.clocks = ServerClocks(self.servers, self.witness_skew) if shares_machine else None
         if layout.options.disks:
             self.disks = ServerDisks(
@@ -122,7 +127,8 @@ class DockerCluster(TikvCluster):
         self.zoned: ZonedCluster | None = None
         self.failpoints = StoreFailpoints(self.servers, self._read_log)
         self.needs_failpoints = False
-        self.varied_settings: Sequence[str] = ()
+        self.keeps_drift = False
+        self.set_up_for(RunNeeds())
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
         own = (self.clocks, self.disks, self.failpoints, Handovers(self.api, self.servers.name_at), _Membership(self))
         self.faults = CombinedFaults(self.delays, *self.faults.parts, *own)
@@ -132,11 +138,41 @@ class DockerCluster(TikvCluster):
         self._lock: socket.socket | remote.RemoteLock | None = None
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
 
+    def set_up_for(self, needs: RunNeeds) -> None:
+        """Let new stores have what a run needs."""
+        self.setup = StoreSetup(self.layout.options, needs, self._find_limits)
+
+    async def _diagnose(self, node: str) -> str:
+        """Return why a new store refuses its configuration. TiKV often exits before its log has that line."""
+        if self.hosts[node].role != "tikv" or self._origin == "existing":
+            return ""
+        with contextlib.suppress(EnvironmentFailure):
+            if refusal := refusal_in(await self.hosts[node].try_server("--config-check")):
+                return refusal
+        return await asyncio.to_thread(self.setup.why_too_many_files)
+
+    def _find_limits(self) -> MachineLimits:
+        return locality.limits_of_containers(self._engine) if self.shares_machine else MachineLimits()
+
+    @cached_property
+    def _why_no_drift(self) -> str:
+        """Why the clocks of the stores must not drift; empty if they may."""
+        if self._origin != "existing":
+            return self.setup.why_no_drift()
+        store = next(host for host in self.hosts.values() if host.role == "tikv")
+        try:
+            return why_no_drift(parse_toml(store.read_file(CONFIG).decode("utf-8-sig", "replace"), CONFIG))
+        except QuorumquakeError as error:
+            return f"the lease of the stores is not known: {error}"
+
+    def _disk_folder(self) -> Path:
+        return folder_of(self._engine) / self.layout.name
+
     def _host(self, node: NodeSpec, image: str) -> DockerHost:
         spec = HostSpec(node.name, node.role, node.address, node.port, image, self.layout.command(node), FOLDER)
         spec = msgspec.structs.replace(spec, stop_s=self._stop_s)
         if self.layout.options.disks:
-            spec = msgspec.structs.replace(spec, disk=folder_of(self._engine) / self.layout.name / node.name, data=DATA)
+            spec = msgspec.structs.replace(spec, disk=self._disk_folder() / node.name, data=DATA)
         return (remote.RemoteHost if self._remote else DockerHost)(self._engine, self.layout.name, spec)
 
     def _why_no_disks(self) -> str:
@@ -208,10 +244,12 @@ class DockerCluster(TikvCluster):
                 self._engine.close()
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Placement needs enough stores."""
+        """Placement needs enough stores, and a drift of clocks a short lease."""
         found = dict(super().capabilities()) | disk_capabilities(self._why_no_disks())
         found[SET_FAILPOINTS] = Capability(available=True)  # only a running store can say more
         found[AIM_AT_CHANGES] = Capability(available=True)
+        if self.clocks and found["drift"].available and not self.keeps_drift and self._why_no_drift:
+            found["drift"] = Capability(available=False, reason=self._why_no_drift)
         if len(self.servers.of("tikv")) <= ZONES:
             create = "use `quorumquake cluster up` with" if self._origin == "existing" else "add"
             reason = f"placement needs more than {ZONES} stores; {create} --kv {ZONES + 1}"
@@ -221,8 +259,9 @@ class DockerCluster(TikvCluster):
         return remote.possible_faults(self._engine, found) if self._remote else found
 
     def facilities(self) -> Facilities:
-        """Add the upgrades."""
-        return msgspec.structs.replace(super().facilities(), upgrades=self.upgrades)
+        """Add the upgrades, and the notes on the configuration of new servers."""
+        notes = tuple if self._origin == "existing" else self.setup.notes
+        return msgspec.structs.replace(super().facilities(), upgrades=self.upgrades, notes=notes)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Create the cluster unless it exists, and wait until it serves.
@@ -267,6 +306,9 @@ class DockerCluster(TikvCluster):
         if self.upgrades is not None:
             facts = await self.upgrades.prepare(layout, partial(run_once, self._engine, layout.name))
             self.facts["upgrade"] = facts | await self._image_ids(self.upgrades.tag)
+        if self.setup.varied():  # some settings depend on the version, and a tag can be anything
+            versions = await read_versions(partial(run_once, self._engine, layout.name), layout, "")
+            self.setup.version = versions["tikv"].release or self.setup.version
         await asyncio.gather(*(self._create_host(host) for host in self.hosts.values()))
 
     def _create_network(self) -> None:
@@ -277,7 +319,7 @@ class DockerCluster(TikvCluster):
         self._created = True  # set in this thread, because an interrupted caller does not wait for it
 
     async def _create_host(self, host: DockerHost) -> None:
-        config = config_of(self.layout.options, host.role, self.varied_settings)
+        config = self.setup.config(host.role)
         await host.create(CONFIG, config, disk_size(host.role, config))
 
     async def _image_ids(self, tag: str = "") -> dict[str, str]:
@@ -402,7 +444,7 @@ class DockerCluster(TikvCluster):
             "nodes": common["nodes"],
             "images": self.layout.images(),
             "configuration": {"pd": options.pd_config or "small", "kv": kv_config},
-            **({"varied_settings": list(self.varied_settings)} if self.varied_settings else {}),
+            **({} if self._origin == "existing" else self.setup.describe()),
             "client": common["client"],
             "engine": self._engine.version + ("" if self.shares_machine else " (remote)"),
             **self.facts,
@@ -450,3 +492,12 @@ def is_orphaned(found: FoundCluster) -> bool:
     layout = layout_of(found)
     completed = layout is not None and found.started >= layout.options.pd + layout.options.kv
     return not found.creator_runs and not (found.stays and completed)
+
+
+def engine_answers() -> bool:
+    """Return whether this user can reach a Docker engine."""
+    try:
+        Engine().close()
+    except EnvironmentFailure:
+        return False
+    return True

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from abc import abstractmethod
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar, Final, NamedTuple, cast
 
@@ -26,8 +26,9 @@ from quorumquake.nemesis.targets import Plan, complete_key
 CHANGES: Final = ("transfer", "snapshot", "split", "merge")  # snapshot: a new replica leads as soon as it has the data
 EVERY_NS: Final = 15 * SECOND  # for each kind
 CATCH_S: Final = 0.7  # for a request of a region to be held; then the fault tries the next region
-REGIONS_TRIED: Final = 3
-CHANGE_S: Final = 5.0  # then the fault ends, and a later change does not count
+SEARCH_S: Final = 5.0  # for a region that can change, and has such a request
+AGAIN_S: Final = 0.3  # between two passes over the regions
+CHANGE_S: Final = 8.0  # then the fault ends, and a later change does not count
 POLL_S: Final = 0.01
 
 _Order = Callable[[float], Coroutine[Any, Any, Evidence]]
@@ -83,15 +84,11 @@ class _Aimed(InstantFault):
 
     async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
         """Try the region of the drawn key, and then others, until the trap has caught a request."""
-        requests, tried = situation.requests, set[int]()
+        requests = situation.requests
         if requests is None:
             raise NotApplicable("the clients do not run in processes of their own")
         keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
-        for key in keys[:: max(1, len(keys) // 8)]:
-            place = await cast("Aims", situation.faults).place_of(key)
-            if place is None or not place.followers or place.region in tried or len(tried) == REGIONS_TRIED:
-                continue
-            tried.add(place.region)
+        async for key, place in _places(cast("Aims", situation.faults), keys[:: max(1, len(keys) // 8)]):
             change, heir = _choose(plan["change"], place, plan["id"])
             at = b"%s~%d" % (key, plan["id"]) if change == "split" else key  # where no split has been
             order = partial(_order, change, at, heir, situation.faults)
@@ -103,6 +100,23 @@ class _Aimed(InstantFault):
                 targets = list(dict.fromkeys([place.leader, heir]))
                 return targets, Evidence(found.verified, {"change": change, **found.measured})
         raise NotApplicable("no region had a leader, a follower and a request to hold")
+
+
+async def _places(aims: Aims, keys: Sequence[bytes]) -> AsyncIterator[tuple[bytes, Place]]:
+    """Yield the regions of these keys that have a leader and a follower, again and again for ``SEARCH_S``.
+
+    Clients recover from a fault some seconds before the followers have caught up, and PD has heard of it.
+    """
+    clock = asyncio.get_running_loop()
+    deadline = clock.time() + SEARCH_S
+    while clock.time() < deadline:
+        tried = set[int]()
+        for key in keys:
+            place = await aims.place_of(key)
+            if place and place.followers and place.region not in tried and clock.time() < deadline:
+                tried.add(place.region)
+                yield key, place
+        await asyncio.sleep(AGAIN_S)
 
 
 async def _spring(

@@ -15,7 +15,7 @@ import msgspec
 
 from quorumquake.cluster.api import Evidence, Faults
 from quorumquake.harness.history.run_folder import JournalEntry
-from quorumquake.nemesis.effects import DISKS, Effect, Resource, reconcile, timeout_s
+from quorumquake.nemesis.effects import DISKS, Dead, Effect, Resource, reconcile, timeout_s
 
 ROUNDS: Final = 2  # in the first round, other faults may still prevent the verification
 # Servers need network and disk to start. Clocks can be set only in running processes. Stores leave only if PD serves.
@@ -41,6 +41,12 @@ class JournalHealing(msgspec.Struct):
 
     undone: list[str] = []
     failures: list[str] = []
+
+
+def stopped_by(entry: JournalEntry) -> list[str]:
+    """Return the nodes whose servers the fault of an entry has killed or stopped. The entry must be sound."""
+    effects = msgspec.convert(entry.undo.get("effects", []), list[Effect])
+    return [effect.node for effect in effects if isinstance(effect, Dead)]
 
 
 async def heal_from_journal(

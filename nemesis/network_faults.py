@@ -160,6 +160,7 @@ class Degrade(LastingFault):
     """The messages of some nodes are lost, delayed, repeated, reordered or throttled, if the machine supports it."""
 
     kind = "network"
+    slows = True
     wording = Partition.wording
     needs = ("degrade",)
     needs_one_of = ASPECTS

@@ -30,6 +30,7 @@ from quorumquake.nemesis.targets import Plan
 T = TypeVar("T")
 
 ALL: Final = "all"
+CLOCK: Final = "clock"
 CONNECTION_CUT: Final = "connection-cut"
 CLIENT_PARTITION: Final = "client-partition"
 FAILPOINTS: Final = "failpoints"
@@ -110,7 +111,7 @@ _BUILT_IN: Final = {
         Nemesis("kill", "processes are killed, and start again from their disks", (Kill(),)),
         Nemesis("stop", "processes are stopped by SIGTERM, and start again", (Stop(),)),
         Nemesis("pause", "processes are frozen for a while", (Pause(),)),
-        Nemesis("clock", "wall clocks jump; clocks run fast or slow by up to 2 %", (ClockSkew(), ClockDrift())),
+        Nemesis(CLOCK, "wall clocks jump; clocks run fast or slow by up to 2 %", (ClockSkew(), ClockDrift())),
         Nemesis("network", "messages are lost, delayed, repeated, reordered or throttled", (Degrade(),)),
         Nemesis("pd", "PD changes its leader", (PdTransfer(),)),
         Nemesis(
@@ -274,6 +275,11 @@ def wording_of(kind: str) -> Wording:
     if kind == UPGRADE:
         return "upgraded server", "upgraded servers"
     return (FAULTS[kind].wording if kind in FAULTS else None) or (f"{kind} fault", f"{kind} faults")
+
+
+def takes_stores_away(names: Iterable[str]) -> bool:
+    """Return whether a fault of these nemeses can keep a store from serving."""
+    return any(fault.recovery_ms for name in names if name != CLIENT_PARTITION for fault in NEMESES[name].faults)
 
 
 def beyond_assumptions(kind: str) -> bool:

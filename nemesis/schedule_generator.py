@@ -64,7 +64,7 @@ class ScheduleGenerator:
         self._open: dict[str, tuple[Op, int]] = {}  # the operations under way by ``f``, and when they began
         self._real = real
         self._has_new_store = False
-        self._disruptions: set[int] = set()  # the ids of the disruptive faults in force
+        self._disruptions: set[int] = set()  # the ids of the faults in force that disrupt or slow
         self._clients = Clients()
         disruptive = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         # In a short run the wait is shorter, so that every kind occurs.
@@ -137,7 +137,7 @@ class ScheduleGenerator:
         kind, others = FAULTS[fault.kind], [FAULTS[self._faults[op.value["id"]].kind] for op in starting]
         if kind.needs_calm:
             is_disturbed = bool(self._disruptions) or not self._clients.recovered
-            return is_disturbed or any(each.needs_calm or each.recovery_ms for each in others)
+            return is_disturbed or any(each.needs_calm or each.recovery_ms or each.slows for each in others)
         if not self._real or not kind.recovery_ms:
             return False
         return any(each.needs_calm for each in others) or self._waits_for_recovery(fault, now)
@@ -179,7 +179,8 @@ class ScheduleGenerator:
         again = done.time + RETRY_NS
         if fault.kind == StoreReplacement.kind and not done.error:
             self._has_new_store = not _is_stop(done)
-        if fault.duration and FAULTS[fault.kind].recovery_ms and not done.error:
+        kind = FAULTS[fault.kind]
+        if fault.duration and (kind.recovery_ms or kind.slows) and not done.error:
             (self._disruptions.discard if _is_stop(done) else self._disruptions.add)(fault.id)
         if _is_stop(done):
             if done.error:

@@ -11,10 +11,11 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.client_library import CLIENT_CHECKERS, FALSE_FAILURE, NOT_READ_BACK, REPEATED_WRITE
 from quorumquake.checkers.invariants import MEASURED
 from quorumquake.checkers.run.coverage import Coverage
+from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.core.op import CommitMode, ReadFrom
-from quorumquake.harness.core.text import count, listed, lower_first, printable, upper_first
+from quorumquake.harness.core.text import count, either, listed, lower_first, printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
 from quorumquake.harness.history.faults import InjectedFault
@@ -168,7 +169,7 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
             f" {upper_first(verdict.details[MEASURED])}." for verdict in results.verdicts if MEASURED in verdict.details
         )
         passed = "No other anomaly was found." if known_labels(results.known) else "Every check passed."
-        return f"{passed}{measured} {done}.{ignored}"
+        return f"{passed}{measured} {done}.{ignored}{_never_verified_words(results)}"
     reasons = _reasons(results)
     if client and not reasons:
         doubt = "" if _client_error(results) else ", but they cannot prove that TiKV kept its promises"
@@ -176,6 +177,12 @@ def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> s
     if client:
         reasons.insert(0, client)
     return f"{upper_first('; '.join(reasons)) or 'No checker reached a verdict'}. {done}."
+
+
+def _never_verified_words(results: Results) -> str:
+    """Return a space and a sentence that names the nemeses without a verified fault; empty if there are none."""
+    names = [printable(name, _NAME) for name in results.details_of(Coverage.name).get(NEVER_VERIFIED, ())]
+    return f" No fault of {either(names)} was verified, so the verdict does not cover that." if names else ""
 
 
 def left_out_words(names: Sequence[str]) -> str:
@@ -223,7 +230,7 @@ def fault_counts(faults: Sequence[InjectedFault]) -> str:
         return f"{count(len(faults), 'fault')}, none of them verified"
     kinds = ", ".join(f"{verified.count(kind)} {kind}" for kind in dict.fromkeys(verified))
     rest = len(faults) - len(verified)
-    more = f" and {count(rest, 'unverified one')}" if rest else ""
+    more = f" and {count(rest, 'unverified one')}, not counted" if rest else ""
     return f"{count(len(verified), 'verified fault')} ({kinds}){more}"
 
 

@@ -21,10 +21,11 @@ from quorumquake.harness.core.generators import (
     repeat,
     time_limit,
 )
-from quorumquake.harness.core.interfaces import Checker, Context, Generator, WorkloadOption
+from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, Generator, WorkloadOption
 from quorumquake.harness.core.op import AWAIT_REPLICAS, OK, Op
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.background import SingleKeys
 from quorumquake.workloads.parts.base import KEYS, read_share
@@ -82,8 +83,22 @@ class Recovery(SingleKeys):
 
     def checkers(self) -> list[Checker]:
         """Return what judges the history."""
-        find = partial(find_slow_recovery, self.options["max_recovery"])
-        return [Invariant("recovery", find, describe_recovery), *super().checkers()]
+        return [RecoveryInTime(self.options["max_recovery"]), *super().checkers()]
+
+
+class RecoveryInTime:
+    """Checks that the cluster has recovered ``most_s`` seconds after its last fault."""
+
+    name = "recovery"
+
+    def __init__(self, most_s: int) -> None:
+        self._most_s = most_s
+
+    def check(self, history: History, context: CheckContext) -> Verdict:
+        """Judge a history."""
+        find = partial(find_slow_recovery, self._most_s, with_unverified=context.unverified_faults_excuse)
+        describe = partial(describe_recovery, with_unverified=context.unverified_faults_excuse)
+        return Invariant(self.name, find, describe).check(history, context)
 
 
 class Throughput:
@@ -136,9 +151,9 @@ _REACHED: Final = {
 }
 
 
-def describe_recovery(history: History) -> str:
+def describe_recovery(history: History, *, with_unverified: bool = False) -> str:
     """Say how long each part of the recovery took."""
-    times = recovery_times(history)
+    times = recovery_times(history, with_unverified=with_unverified)
     took = [(getattr(times, name), reached) for name, reached in _REACHED.items()]
     parts = [f"{ns / SECOND:.1f} s until {reached}" for ns, reached in took if ns is not None]
     return f"after the last fault, it took {listed(parts)}"

@@ -18,6 +18,7 @@ import msgspec
 import numpy as np
 
 from quorumquake.checkers.arrays import calls_of
+from quorumquake.checkers.run.fault_proofs import FaultProofs
 from quorumquake.checkers.run.stats import clients_work, outcomes
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
@@ -93,6 +94,7 @@ class Coverage:
         overlap: Literal["", "operations", "transactions"] = "",
         counts_modes: bool = False,
         optional: Collection[str] = (),
+        named: Collection[str] | None = None,
     ) -> None:
         """Set the minimum.
 
@@ -105,11 +107,13 @@ class Coverage:
             overlap: two of these must have overlapped; otherwise the run says nothing on isolation.
             counts_modes: count the ways to commit and to read even if none is required.
             optional: those of ``faults`` that the user did not ask for; the verdict does not depend on them.
+            named: the names that the user gave in ``--nemesis``. If given, they decide instead of ``optional``, and
+                a few unverified faults leave the run valid.
         """
         self._main = main
         self._final = final
         self._faults = faults or {}
-        self._optional = optional
+        self._optional, self._named = optional, named
         self._modes = modes
         self._counts_modes = counts_modes or bool(modes)
         self._limit_ns = limit_ns
@@ -146,24 +150,14 @@ class Coverage:
         length_ns = min(shown.span[1] - shown.span[0], self._limit_ns) if shown.span else 0
         least_main = max(self._main, int(length_ns) * LEAST_PER_S // SECOND) if self._main else 0
         share = round(shown.info / shown.operations, 6) if shown.operations else 0.0
-        seen: dict[str, dict[str, int]] = {}
-        for name, kinds in self._faults.items():
-            verified = [fault.verified for fault in injected if fault.kind in kinds]
-            seen[name] = {"tried": len(verified), "verified": sum(verified)}
-        excused = {kind for name in self._optional for kind in self._faults.get(name, ())}
-        lasting = [fault for fault in injected if fault.lasting and fault.kind not in excused]
-        unproved = [fault.kind for fault in lasting if fault.error is None and not fault.verified]
+        proofs = FaultProofs(injected, self._faults, self._optional, self._named)
         reasons = [
             f"{count} successful operations in the {phase} phase, at least {least} required"
             for phase, count, least in (("main", main, least_main), ("final", final, self._final))
             if count < least
         ]
         reasons += [shown.unfinished] if shown.unfinished else []
-        reasons += [
-            f"no verified fault of {name} ({counts['tried']} tried)"
-            for name, counts in seen.items()
-            if not counts["verified"] and name not in self._optional
-        ]
+        reasons += proofs.missing()
         if missing := modes_missed(modes, self._modes):
             reasons.append(f"requested, but never happened: {', '.join(missing)}")
         if mistake:
@@ -174,20 +168,15 @@ class Coverage:
             reasons.append(f"{reason} (the first error: {first})" if first else reason)
         if main and not shown.overlapped:
             reasons.append(_NO_OVERLAP + (_CONNECTIONS if self._overlap == "transactions" else ""))
-        reasons += [f"nothing proves that the fault {kind} was in force" for kind in dict.fromkeys(unproved)]
-        partly = ", ".join(
-            f"{counts['tried'] - counts['verified']} of {counts['tried']} of {name}"
-            for name, counts in seen.items()
-            if counts["verified"] < counts["tried"]
-        )
-        details = {"ok_main": main, "ok_final": final, "info_share": share, "faults": seen, "modes": modes}
+        reasons += proofs.doubts()
+        details = {"ok_main": main, "ok_final": final, "info_share": share, **proofs.details(), "modes": modes}
         if requests := count_request_faults(injected):
             details["requests"] = requests
         return Verdict(
             self.name,
             valid="unknown" if reasons else True,
             details=details,
-            note="; ".join(reasons) or (f"unverified faults do not count: {partly}" if partly else ""),
+            note="; ".join(reasons) or proofs.note(),
         )
 
     def _has_overlap(self, history: History, begin_of_final: int) -> bool:

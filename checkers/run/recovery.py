@@ -39,15 +39,21 @@ class Times(msgspec.Struct):
     replicas: int | None
 
 
-def recovery_times(history: History) -> Times:
+def recovery_times(history: History, *, with_unverified: bool = False) -> Times:
     """Measure the recovery.
+
+    With ``with_unverified``, faults without a proof count as possibly in force, so the recovery begins after them.
 
     Raises:
         Undecided: there was no fault, or too little work before the first one or after the last one.
     """
-    faults = [fault for fault in faults_of(history) if fault.verified]
-    if not faults:
+    faults = faults_of(history)
+    verified = [fault for fault in faults if fault.verified]
+    if not verified:
         raise Undecided("no fault was in force, so there was nothing to recover from")
+    # A fault with an error and no trace of an attempt was refused before it began.
+    attempted = [fault for fault in faults if fault.error is None or fault.targets or fault.measured]
+    faults = attempted if with_unverified else verified
     end = max(fault.end_ns for fault in faults)
     work = clients_work(history)
     done = np.flatnonzero(work & (history.type == OK_CODE))
@@ -76,13 +82,13 @@ _MISSED: Final = {
 }
 
 
-def find_slow_recovery(most_s: int, history: History) -> Iterator[Finding]:
-    """Find what took longer than ``most_s`` seconds.
+def find_slow_recovery(most_s: int, history: History, *, with_unverified: bool = False) -> Iterator[Finding]:
+    """Find what took longer than ``most_s`` seconds; ``with_unverified`` is that of ``recovery_times``.
 
     Raises:
         Undecided: the run ended earlier, and something had not recovered by then; or the first fault came too early.
     """
-    times = recovery_times(history)
+    times = recovery_times(history, with_unverified=with_unverified)
     for name, missed in _MISSED.items():
         took = getattr(times, name)
         if name == "throughput" and took is None and times.undisturbed < SHORTEST_S * SECOND:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import re
 import threading
 import time
 from collections.abc import Callable
@@ -27,6 +28,7 @@ _PATIENCE: Final = 5
 # prints some 20 lines for each goroutine, and a busy server has many thousands of them.
 _READ: Final = (10_000, 1_000_000)
 _LINES: Final = 10
+_TORN: Final = re.compile(r"\[FATAL\] ?(?:\[[^]]*\]? ?)?$")  # a line that ends before its message
 _BEFORE: Final = 50  # in so many lines before those, an error of the disk may explain the exit
 _LENGTH: Final = 600  # characters of a line; a server may log a backtrace, or its whole configuration, on one line
 
@@ -181,8 +183,8 @@ class ExitWatch:
             entry.failed_starts += 1
             if entry.names_damage and not latest.names_damage:
                 return  # this start has ended before it came to the damage, for instance for lack of a quorum
-            if entry.cause_line and not latest.cause_line:
-                return  # TiKV often exits before its log has the last line
+            if entry.cause_line and (not latest.cause_line or _TORN.search(latest.cause_line)):
+                return  # TiKV often exits before its log has the last line, or all of it
             entry.exit_code, entry.cause, entry.lines = latest.exit_code, latest.cause, latest.lines
 
     def _log(self, event: Event) -> list[str]:

@@ -17,6 +17,14 @@ Status = Literal["running", "paused", "dead", "gone"]
 Order = Literal["start", "stop", "kill", "pause", "resume"]
 
 
+class MachineLimits(msgspec.Struct, frozen=True):
+    """What a machine gives to a server: open files, and bytes of the disk. None where that is not known."""
+
+    open_files: int | None = None
+    free_space: int | None = None
+    disk_size: int = 0
+
+
 class ServerState(msgspec.Struct, frozen=True):
     """What a server does now.
 

@@ -26,6 +26,7 @@ T = TypeVar("T")
 ANSWER_S: Final = 10.0  # for a started server to accept connections
 RESTARTS_S: Final = 40.0  # the same if it gives up meanwhile; an operation of the nemesis may take 60 s
 _PAUSE_S: Final = 0.1
+_HOPELESS_STARTS: Final = 3  # of a server in a new cluster, if its log blames nothing outside
 
 # A server with such an error will never start.
 _MISCONFIGURED: Final = re.compile(
@@ -54,6 +55,7 @@ class Servers:
         exits: finds those that end by themselves.
         in_doubt: those whose data may be damaged. Until they serve again, an open port is no proof of a start.
         on_end: gets the number of each process that a fault has ended.
+        diagnose: gets a server that did not start with a new cluster, and returns what is wrong with its configuration.
     """
 
     def __init__(self, hosts: Sequence[Host], profile: ServerProfile, events: Events | None) -> None:
@@ -63,6 +65,8 @@ class Servers:
         self.exits = ExitWatch(events, self._stops, profile)
         self.in_doubt: set[str] = set()
         self.on_end: Callable[[int], None] = lambda _: None
+        self.diagnose: Callable[[str], Awaitable[str]] | None = None
+        self._diagnosed: set[str] = set()
 
     def __getitem__(self, name: str) -> Server:
         return self._servers[name]
@@ -200,7 +204,9 @@ class Servers:
             if each.restarted is not None:
                 continue
             lines = "\n".join(each.lines)
-            if not each.failed_starts or _is_misconfigured(each):
+            if each.failed_starts and (cause := _misconfiguration(each) or await self._diagnose_once(each.node)):
+                raise EnvironmentFailure(f"{each.node} refuses its configuration: {cause}")
+            if not each.failed_starts or (each.is_hopeless and each.failed_starts >= _HOPELESS_STARTS):
                 raise EnvironmentFailure(f"{each.node} ended with exit code {each.exit_code}; its last lines:\n{lines}")
             if time.time_ns() - each.time > START_S * SECOND:
                 failed = f"failed starts: {each.failed_starts}, last exit code: {each.exit_code}"
@@ -210,14 +216,20 @@ class Servers:
             if before.get(each.node, 0) < each.failed_starts:
                 report(f"{each.node} gave up while it started (exit code {each.exit_code}): starting it again")
 
+    async def _diagnose_once(self, node: str) -> str:
+        is_new = node not in self._diagnosed
+        self._diagnosed.add(node)
+        return await self.diagnose(node) if is_new and self.diagnose else ""
+
 
 def _measured(state: ServerState) -> dict[str, object]:
     return {"state": state.status, "pid": state.pid}
 
 
-def _is_misconfigured(each: ServerExit) -> bool:
-    """Whether the first of its lines that explain the exit, or the last one, is about its configuration."""
-    return any(_MISCONFIGURED.search(line[:300]) for line in (*each.lines[:1], *each.lines[-1:]))
+def _misconfiguration(each: ServerExit) -> str:
+    """Return the line in the log of an exit that blames the server's configuration; empty if there is none."""
+    lines = (each.cause_line, *each.lines[:1], *each.lines[-1:])
+    return next((line for line in lines if _MISCONFIGURED.search(line[:300])), "")
 
 
 class Server:

@@ -75,9 +75,9 @@ class Delays:
         has_rest, had_rest = rest != Degradation(), not self._otherwise.isdisjoint(nodes)
         self._otherwise = self._otherwise.union(nodes) if has_rest else self._otherwise.difference(nodes)
         if not queued or not (how.delay_ns or self._slow_ms.keys() & set(nodes)):
-            return await self._networks.degrade(nodes, how)
+            return await self._degrade_otherwise(nodes, how)
         if had_rest:
-            await self._networks.degrade(nodes, Degradation())
+            await self._degrade_otherwise(nodes, Degradation())
         async with self._lock:
             self._slow_ms |= dict.fromkeys(nodes, -(-how.delay_ns // MILLISECOND))
             await self._apply()
@@ -88,8 +88,13 @@ class Delays:
             delayed = await self.measure([link for link in links if not self._networks.is_cut(link)])
         if not has_rest:
             return delayed
-        evidence = await self._networks.degrade(nodes, rest)
+        evidence = await self._degrade_otherwise(nodes, rest)
         return Evidence(evidence.verified and delayed.verified, evidence.measured | delayed.measured)
+
+    async def _degrade_otherwise(self, nodes: Sequence[str], how: Degradation) -> Evidence:
+        """Let ``networks`` degrade the nodes. While it measures, no further link becomes late."""
+        async with self._lock:
+            return await self._networks.degrade(nodes, how, [link for link, ms in self._late_ms.items() if ms])
 
     async def delay_links(self, sources: Sequence[str], node: str, ms: int) -> Evidence:
         """Delay what these nodes send to one node. The rules are read back; a measurement would take too long.

@@ -47,6 +47,8 @@ class LinkResult(msgspec.Struct):
         arrived: the number of different datagrams that arrived.
         duplicates: how many datagrams arrived again.
         fastest_ns: the shortest delay of a datagram; 0 if none arrived.
+        slowest_ns: the longest delay of a datagram.
+        overtaken: how many datagrams arrived after one that was sent later.
         connection: ``connected``, ``refused``, ``timeout`` or the name of another error; empty without an attempt.
     """
 
@@ -55,6 +57,8 @@ class LinkResult(msgspec.Struct):
     duplicates: int = 0
     fastest_ns: int = 0
     connection: str = ""
+    slowest_ns: int = 0
+    overtaken: int = 0
 
     @property
     def is_open(self) -> bool:
@@ -140,6 +144,7 @@ class _Datagrams:
         self._numbers = {link: number for number, link in enumerate(links)}
         self._test_id = os.urandom(16)
         self._seen: set[tuple[int, int]] = set()
+        self._latest = [0] * len(links)  # of each link, the highest number that has arrived
         self._arrival = asyncio.Event()
 
     def send(self, link: Link) -> None:
@@ -170,6 +175,9 @@ class _Datagrams:
         self._seen.add((link, number))
         delay = max(1, time.monotonic_ns() - sent_ns)
         result.fastest_ns = min(result.fastest_ns or delay, delay)
+        result.slowest_ns = max(result.slowest_ns, delay)
+        result.overtaken += number < self._latest[link]
+        self._latest[link] = max(self._latest[link], number)
         result.arrived += 1
         self._arrival.set()
 

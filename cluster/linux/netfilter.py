@@ -67,6 +67,11 @@ class FilterState(msgspec.Struct, frozen=True):
         """How many packets from this address were dropped by a cut."""
         return self.packets.get(Rule(address), 0)
 
+    @property
+    def dropped_by_loss(self) -> int:
+        """How many arriving packets the node's own loss has dropped. Its rule is the only one without an address."""
+        return sum(packets for rule, packets in self.packets.items() if not rule.peer)
+
 
 def rules_for(
     node: str, cut: Collection[tuple[str, str]], loss: Mapping[str, int], addresses: Mapping[str, str]

@@ -25,7 +25,14 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 
 T = TypeVar("T")
 
-PACKAGES: Final = {"iptables-restore": "iptables", "iptables-save": "iptables", "tc": "iproute2", "ip": "iproute2"}
+# The package of a program on Debian, and on RHEL.
+PACKAGES: Final = {
+    "iptables-restore": ("iptables", "iptables"),
+    "iptables-save": ("iptables", "iptables"),
+    "tc": ("iproute2", "iproute-tc"),
+    "ip": ("iproute2", "iproute"),
+    "nsenter": ("util-linux", "util-linux"),
+}
 
 _CLONE_NEWNET: Final = 0x40000000
 _PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"  # a user's PATH may lack sbin
@@ -40,7 +47,8 @@ def find_program(name: str) -> str:
     """
     found = shutil.which(name, path=f"{os.environ.get('PATH', '')}:{_PATH}")
     if found is None:
-        raise EnvironmentFailure(f"{name} is not installed (Debian: apt install {PACKAGES.get(name, name)})")
+        debian, rhel = PACKAGES.get(name, (name, name))
+        raise EnvironmentFailure(f"{name} is not installed (Debian: apt install {debian}; RHEL: dnf install {rhel})")
     return found
 
 
@@ -60,7 +68,11 @@ class Namespace:
 
     async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
         """Run it by nsenter, which gets the namespace as an open file, because another process may reuse the pid."""
-        enter, program = find_program("nsenter"), find_program(command[0])
+        enter = find_program("nsenter")
+        try:
+            program = find_program(command[0])
+        except EnvironmentFailure as missing:
+            return CommandResult(NOT_INSTALLED, "", str(missing))
         with _open_namespace(self) as namespace:
             _in_thread(lambda: _create_sockets(namespace, self.address, 0))[0].close()  # proves that it is the node's
             process = await asyncio.create_subprocess_exec(

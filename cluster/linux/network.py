@@ -9,24 +9,21 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import product
 from typing import Any, ClassVar, Final
 
 from quorumquake.cluster.api import ASPECTS, QUEUED_DELAY, Capability, Cut, Degradation, Evidence
 from quorumquake.cluster.linux import netfilter, shaping
-from quorumquake.cluster.linux.links import CUT_S, Link, LinkResult, flood_links, probe_links, share_sockets
+from quorumquake.cluster.linux.degradation_proof import measure_degradation
+from quorumquake.cluster.linux.links import CUT_S, Link, LinkResult, probe_links, share_sockets
 from quorumquake.cluster.linux.machine import NOT_INSTALLED, CommandResult, Machine
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.system.aio import all_of
 
 TryCommands = Callable[[Sequence[Sequence[str]]], list[CommandResult]]
 
-MILLION: Final = 1_000_000
 PEERS: Final = 4  # the number of other nodes to measure with
-_SLOW_KBIT: Final = 1_000  # at a lower rate, many datagrams would take seconds
-_LATE_S: Final = 0.5  # how late a datagram may be, in addition to an injected delay
 _SECOND_ATTEMPT: Final = 4  # is this much longer, because queues may still have held packets in the first
 
 # What each aspect needs: commands that must work in an empty namespace, and the kernel's feature behind them.
@@ -171,12 +168,15 @@ class NodeNetworks:
         state_of = dict(zip(targets, states, strict=True))
         return {(a, b): state_of[b].dropped_from(nodes[a].address) for a, b in links}
 
-    async def degrade(self, nodes: Sequence[str], how: Degradation) -> Evidence:
+    async def degrade(self, nodes: Sequence[str], how: Degradation, late: Collection[Link] = ()) -> Evidence:
         """Replace the degradation of these nodes; ``Degradation()`` removes it.
 
         Loss affects both directions, and a link has the loss of its worse end. Everything else affects only what leaves
-        the node. The evidence contains datagrams ``sent``, ``lost`` and ``expected`` to be lost, ``fastest_ns`` and
-        ``twice`` for those that left the nodes, and ``kbit``, the rate that tc reports.
+        the node. The evidence contains datagrams ``sent``, ``lost`` and ``expected`` to be lost, and the packets that
+        the rules ``dropped``. For the datagrams that left the nodes it has ``fastest_ns``, ``slowest_ns``,
+        ``overtaken`` and ``twice``. ``kbit`` is the rate that tc reports.
+
+        It does not measure the ``late`` links, which another fault delays so much that datagrams would seem lost.
 
         Raises:
             EnvironmentFailure: this machine does not support it.
@@ -191,7 +191,7 @@ class NodeNetworks:
                     self._degraded[name] = how
             await self._apply(present, present)
             reports = await all_of(shaping.shape(present[name], how) for name in named)
-            evidence = await self._measure_degradation(present, named, how)
+            evidence = await measure_degradation(present, self._links_to_measure(present, named, late), named, how)
             kind = (shaping.discipline(how) or [""])[0]
             shaped = all(each.get("kind", "") == kind and shaping.rate_kbit(each) == how.kbit for each in reports)
             absent = [name for name in nodes if name not in present]
@@ -205,36 +205,15 @@ class NodeNetworks:
             if amount and not self._capabilities[aspect].available:
                 raise EnvironmentFailure(f"no {aspect} on this machine: {self._capabilities[aspect].reason}")
 
-    async def _measure_degradation(
-        self, nodes: Mapping[str, Machine], degraded: Collection[str], how: Degradation
-    ) -> Evidence:
-        """Send datagrams over links of the degraded nodes that are not cut; not verified if there are none.
-
-        Loss is random. It is verified if the number of lost datagrams is within five standard deviations, plus three,
-        of the expected number. With a limited rate more may be lost, because the queue is full.
-        """
+    def _links_to_measure(
+        self, nodes: Mapping[str, Machine], degraded: Collection[str], late: Collection[Link]
+    ) -> dict[Link, int]:
+        """Return some links of the degraded nodes that are neither cut nor late, each with its loss in ppm."""
         sound = [name for name in nodes if name not in degraded and name not in self._degraded]
         pairs = [(a, b) for a, b in product(degraded, (sound or list(nodes))[:PEERS]) if a != b]
-        cut, loss = self._cut_links(), self._loss()
-        links = list(dict.fromkeys(link for a, b in pairs for link in ((a, b), (b, a)) if link not in cut))
-        chances = [max(loss.get(end, 0) for end in link) / MILLION for link in links]
-        count = -(-_datagrams_for(how) // len(links)) if links else 0
-        results = await flood_links(nodes, links, count, _LATE_S + how.delay_ns / 1e9)
-        sent = sum(result.sent for result in results.values())
-        lost = sent - sum(result.arrived for result in results.values())
-        expected = count * sum(chances)
-        margin = 5 * math.sqrt(count * sum(chance * (1 - chance) for chance in chances)) + 3
-        leaving = [results[link] for link in links if link[0] in degraded]
-        fastest = min((result.fastest_ns for result in leaving if result.arrived), default=0)
-        measured: dict[str, Any] = {"sent": sent, "lost": lost, "expected": round(expected), "fastest_ns": fastest}
-        plausible = lost >= expected - margin and (lost <= expected + margin or how.kbit > 0)
-        arrived = lost < sent or min(chances, default=0) > 0.9
-        verified = bool(links) and arrived and plausible and fastest >= how.delay_ns
-        if how.duplicate_ppm:
-            measured["twice"] = sum(result.duplicates for result in leaving)
-            few_expected = how.duplicate_ppm * count * len(leaving) < 10 * MILLION
-            verified = verified and (measured["twice"] > 0 or few_expected)
-        return Evidence(verified, measured)
+        unusable, loss = self._cut_links().union(late), self._loss()
+        links = [link for a, b in pairs for link in ((a, b), (b, a)) if link not in unusable]
+        return {link: max(loss.get(end, 0) for end in link) for link in links}
 
     def _loss(self) -> dict[str, int]:
         return {name: how.loss_ppm for name, how in self._degraded.items() if how.loss_ppm}
@@ -294,12 +273,6 @@ def _why_unavailable(
         if result.status:
             return f"{command[0]} says {result.complaint!r}" + (f": this kernel has no {feature}" if feature else "")
     return ""
-
-
-def _datagrams_for(how: Degradation) -> int:
-    """How many datagrams show a degradation: enough to lose about 20, within limits."""
-    rarest = min((ppm for ppm in (how.loss_ppm, how.duplicate_ppm) if ppm), default=MILLION)
-    return 100 if 0 < how.kbit < _SLOW_KBIT else min(2_000, max(200, 20 * MILLION // rarest))
 
 
 def _existing(cut: Cut, nodes: Mapping[str, Machine]) -> list[Link]:

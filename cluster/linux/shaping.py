@@ -1,9 +1,8 @@
 """Delay, duplication, reordering and a limited rate, by a queueing discipline of the kernel (``tc``).
 
 A discipline affects what leaves the node. So only messages from the node are late, and a round trip is delayed once.
-A limited rate alone needs tbf, everything else needs netem. netem was never tested: the kernels of the project's
-machines lack it. So the tests check the commands only against the grammar of ``tc``. Every run verifies the result by
-measuring it (``network.py``). ``delays.py`` can delay without netem.
+A limited rate alone needs tbf, everything else needs netem. Every run verifies the result by measuring it
+(``degradation_proof.py``). ``delays.py`` can delay without netem. A machine without ``tc`` has no discipline of ours.
 
 Loss is the task of ``netfilter.py``, which works in both directions, counts, and is available on every machine.
 """
@@ -14,7 +13,7 @@ import json
 from typing import Any, Final
 
 from quorumquake.cluster.api import Degradation
-from quorumquake.cluster.linux.machine import Machine, run_checked
+from quorumquake.cluster.linux.machine import NOT_INSTALLED, Machine, run_checked
 from quorumquake.harness.core.errors import EnvironmentFailure
 
 HANDLE: Final = "5155:"  # identifies our discipline
@@ -48,20 +47,25 @@ async def shape(node: Machine, how: Degradation) -> dict[str, Any]:
     Raises:
         EnvironmentFailure: tc refuses.
     """
-    device = await _device_of(node)
-    words, current = discipline(how), await _report(node, device)
+    words, current = discipline(how), await read_shaping(node)
     if not words and not current:
         return current
-    if current and current["kind"] not in words[:1]:  # it cannot be changed into another kind
-        await run_checked(node, ["tc", "qdisc", "del", "dev", device, "root", "handle", HANDLE])
+    place = ["dev", await _device_of(node), "root", "handle", HANDLE]
+    if current:  # netem would keep the settings that the new words do not name
+        await run_checked(node, ["tc", "qdisc", "del", *place])
     if words:
-        await run_checked(node, ["tc", "qdisc", "replace", "dev", device, "root", "handle", HANDLE, *words])
-    return await _report(node, device)
+        await run_checked(node, ["tc", "qdisc", "replace", *place, *words])
+    return await read_shaping(node)
 
 
 async def read_shaping(node: Machine) -> dict[str, Any]:
-    """What tc reports of our discipline; empty if there is none."""
-    return await _report(node, await _device_of(node))
+    """What tc reports of our discipline; empty if there is none, or no tc."""
+    result = await node.run(["tc", "-statistics", "-json", "qdisc", "show"])
+    if result.status == NOT_INSTALLED:
+        return {}
+    if result.status:
+        raise EnvironmentFailure(f"tc fails in the network of {node.name}: {result.complaint}")
+    return next((entry for entry in json.loads(result.out or "[]") if entry.get("handle") == HANDLE), {})
 
 
 def rate_kbit(report: dict[str, Any]) -> int:
@@ -82,8 +86,3 @@ async def _device_of(node: Machine) -> str:
         if any(entry.get("local") == node.address for entry in device.get("addr_info", ())):
             return str(device["ifname"])
     raise EnvironmentFailure(f"{node.name} has no network device with the address {node.address}")
-
-
-async def _report(node: Machine, device: str) -> dict[str, Any]:
-    report = await run_checked(node, ["tc", "-statistics", "-json", "qdisc", "show", "dev", device])
-    return next((entry for entry in json.loads(report or "[]") if entry.get("handle") == HANDLE), {})

@@ -45,7 +45,7 @@ class Access:
         if spec.cluster_choice.in_kubernetes and MOUNTED.is_dir():
             files = (str(MOUNTED / name) for name in ("ca.crt", "tls.crt", "tls.key"))
             return Access(*files, keyspace=spec.keyspace, raw=spec.uses_raw)
-        keyspace = "DEFAULT" if spec.api_version == 2 else spec.keyspace
+        keyspace = spec.keyspace or ("DEFAULT" if spec.api_version == 2 else "")
         return Access(spec.cacert, spec.cert, spec.key, keyspace, zone, raw=spec.uses_raw)
 
     def knowing(self, names: Iterable[tuple[str, str]]) -> Access:

@@ -28,7 +28,11 @@ _UNKNOWN_CA: Final = frozenset({2, 7, 18, 19, 20, 21})
 
 KEY: Final = b"quorumquake/probe"  # only read, never written
 RETRY_S: Final = 10.0  # enough for a region to elect a new leader
-_WRONG_API: Final = {  # by TiKV's name of the error
+ONLY_RAW_KEYS: Final = (
+    "sets storage.enable-ttl on API version 1, so it serves only raw keys: remove that key, or use API version 2"
+)
+_WRONG_API: Final = {  # by TiKV's words in the error; the first match counts
+    "V1ttl": ONLY_RAW_KEYS,
     "InvalidKeyMode": "uses API version 2: name a keyspace with --keyspace NAME, such as --keyspace DEFAULT",
     "ApiVersionNotMatched": "uses API version 1, which has no keyspaces: omit --keyspace",
 }
@@ -54,7 +58,7 @@ async def check_access(addresses: Sequence[str], access: Access, *, for_clients:
     try:
         await api.version()
         if access.keyspace:
-            await _check_keyspace(api)
+            await check_keyspace(api)
         if access.cacert:
             stores = [store.address for store in await api.stores() if store.state == "Up"]
             await _check_servers("the store", stores, access)
@@ -80,7 +84,8 @@ async def _check_names(api: ScopedPdApi) -> None:
             )
 
 
-async def _check_keyspace(api: PdApi) -> None:
+async def check_keyspace(api: PdApi) -> None:
+    """Raise an EnvironmentFailure if PD says that the keyspace of ``api`` cannot be used."""
     name = api.access.keyspace
     try:
         state = (await api.keyspace()).get("state")

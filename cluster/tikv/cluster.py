@@ -15,6 +15,7 @@ from quorumquake.cluster.hosts.exits import Events
 from quorumquake.cluster.hosts.host import Host
 from quorumquake.cluster.linux.network import TryCommands
 from quorumquake.cluster.tikv.access import PLAIN, Access
+from quorumquake.cluster.tikv.access_check import check_keyspace
 from quorumquake.cluster.tikv.client_links import ClientLinks
 from quorumquake.cluster.tikv.clients import library
 from quorumquake.cluster.tikv.meter import StoreMeter
@@ -91,6 +92,8 @@ class TikvCluster(HostCluster):
             await wait_for_leader(self.api, self.pd_addresses, check)
             await self.servers.start_all("tikv")
         on_step(f"waiting for PD and {stores} stores")
+        if self.api.access.keyspace and not boot:
+            await check_keyspace(self.api)
         await wait_until_ready(self.api, stores, check)
         if split_keys:
             on_step("splitting regions and spreading their leaders")
@@ -104,6 +107,7 @@ class TikvCluster(HostCluster):
                 self.servers.name_at(each.address): each.version for each in await self.api.stores()
             }
             self.facts["cluster_id"] = await self.api.cluster_id()
+            self.facts["max_replicas"] = await self.api.replicas()
             self.facts["regions"] = len(await self.api.regions())
         await self.client_links.open(server.host for server in self.servers)
         await self.pd.look()

@@ -9,7 +9,7 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.api.faults import Place
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, until
 
-HAND_OVER_S: Final = 5.0
+HAND_OVER_S: Final = 10.0
 
 
 class Handovers:
@@ -26,15 +26,17 @@ class Handovers:
         if at is None or regions[at].leader not in stores:
             return None
         region, names = regions[at], {number: self._name_at(each.address) for number, each in stores.items()}
-        followers = [each for each in region.voters if each != region.leader and each in stores]
+        ready = {number: each for number, each in stores.items() if not each.is_busy}
+        followers = [each for each in region.heirs if each in ready]
         zones = {stores[each].zone for each in followers}
         neighbour = regions[at - 1 if at else min(1, len(regions) - 1)]
-        merges_at_once = neighbour is not region and set(neighbour.stores) == set(region.stores)
+        is_beside = neighbour is not region and set(neighbour.stores) == set(region.stores)
+        merges_at_once = is_beside and region.healthy and neighbour.healthy  # PD refuses others
         return Place(
             region.id,
             names[region.leader],
             [names[each] for each in followers],
-            [names[each.id] for each in stores.values() if each.id not in region.stores and each.zone in zones],
+            [names[each.id] for each in ready.values() if each.id not in region.stores and each.zone in zones],
             names.get(neighbour.leader, "") if merges_at_once else "",
             {names[each.id]: each.address for each in stores.values()},
             {name: [each.id for each in regions if each.leader == number] for number, name in names.items()},

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import importlib.resources
 import ipaddress
 import re
@@ -12,9 +13,9 @@ from typing import Any, Final
 import msgspec
 
 from quorumquake.cluster.tikv.disk_size import with_reserve
-from quorumquake.cluster.tikv.varied_settings import draw_settings
+from quorumquake.cluster.tikv.settings import laid_over
 from quorumquake.harness.config.options import DockerOptions
-from quorumquake.harness.config.toml_file import parse_toml, toml_value
+from quorumquake.harness.config.toml_file import parse_toml
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.input_limits import TOML_SIZE, read_limited
 
@@ -119,38 +120,35 @@ class Layout(msgspec.Struct, frozen=True):
         return [PROGRAMS[node.role], *common, *flags]
 
 
-def config_of(options: DockerOptions, role: str, varied: Sequence[str] = ()) -> bytes:
+def config_of(options: DockerOptions, role: str, on_top: Sequence[str] = ()) -> bytes:
     """The configuration file of a server: the user's, or else ours for small machines, with the layers of the options.
 
-    ``varied`` has the lines of ``varied_settings``, which are the top layer of a store.
+    ``on_top`` has lines of TOML that are the top layer of a store; see ``store_setup.py``.
 
     Raises:
         EnvironmentFailure: the user's file cannot be read.
         UsageError: it is too large, or a layer cannot be laid over it.
     """
-    content = _plain_config(options, role)
-    if role != "tikv" or not (options.kv_layers or varied):
-        return content
+    if role == "tikv":
+        layers = [*map(layer_named, options.kv_layers), parse_toml("\n".join(on_top), "the added settings")]
+    else:
+        layers = [{"keyspace": {"pre-alloc": [options.keyspace]}}] if options.keyspace not in ("", "DEFAULT") else []
+    if not any(layers):
+        return _plain_config(options, role)
     import tomlkit  # noqa: PLC0415 (slow, and only needed here)
 
-    settings = parse_toml(content.decode("utf-8-sig", "replace"), options.kv_config)
-    for name in (f"tikv-{layer}" for layer in options.kv_layers):
-        settings = _laid_over(settings, parse_toml(_own_config(name).decode(), name))
-    return tomlkit.dumps(_laid_over(settings, parse_toml("\n".join(varied), "varied settings"))).encode()
+    return tomlkit.dumps(functools.reduce(laid_over, layers, plain_settings(options, role))).encode()
 
 
-def varied_settings(options: DockerOptions, seed: int) -> list[str]:
-    """Draw the settings of ``--vary-settings``, as lines of TOML. Raises like ``config_of``."""
-    content = _plain_config(options, "tikv") if options.kv_config else b""
-    given = parse_toml(content.decode("utf-8-sig", "replace"), options.kv_config)
-    return [f"{key} = {toml_value(value)}" for key, value in draw_settings(seed, given).items()]
+def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
+    """Return the settings in the user's file, or else in ours, without the layers. Raises like ``config_of``."""
+    name = options.pd_config if role == "pd" else options.kv_config
+    return parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name)
 
 
-def _laid_over(below: Any, above: Any) -> Any:
-    """Merge tables at every level; other values of ``above`` replace those of ``below``."""
-    if not isinstance(below, dict) or not isinstance(above, dict):
-        return above
-    return below | {name: _laid_over(below.get(name), value) for name, value in above.items()}
+def layer_named(name: str) -> dict[str, Any]:
+    """Return the settings of one of ``DockerOptions.kv_layers``."""
+    return parse_toml(_own_config(f"tikv-{name}").decode(), name)
 
 
 def _own_config(name: str) -> bytes:

@@ -47,6 +47,7 @@ class Region(msgspec.Struct, frozen=True):
         healthy: it has a leader, and no replica is down or behind.
         voters: ids of those whose replica counts: a new one is a learner until it has all data.
         epoch: grows with every split, merge and change of replicas, for each key.
+        lagging: ids of the stores whose replicas are down or behind.
     """
 
     id: int
@@ -57,6 +58,12 @@ class Region(msgspec.Struct, frozen=True):
     healthy: bool
     voters: tuple[int, ...] = ()
     epoch: tuple[int, int] = (0, 0)
+    lagging: tuple[int, ...] = ()
+
+    @property
+    def heirs(self) -> list[int]:
+        """The ids of the stores that could take the leadership over at once."""
+        return [store for store in self.voters if store != self.leader and store not in self.lagging]
 
     def contains(self, encoded: bytes) -> bool:
         """Return whether the encoded key is in the region."""
@@ -70,6 +77,7 @@ class StoreInfo(msgspec.Struct, frozen=True):
         state: ``Up``, ``Disconnected``, ``Down``, ``Offline`` or ``Tombstone``.
         zone: its label ``zone``, for placement rules; empty if it has none.
         status_address: where it serves its metrics; empty if it does not say.
+        is_busy: it is catching up, as after a start. PD then gives it neither leaders nor replicas.
     """
 
     id: int
@@ -79,6 +87,7 @@ class StoreInfo(msgspec.Struct, frozen=True):
     regions: int
     zone: str = ""
     status_address: str = ""
+    is_busy: bool = False
 
 
 class MemberInfo(msgspec.Struct, frozen=True):
@@ -290,6 +299,11 @@ class PdApi:
         await self.key_prefix()
         await self._ask("POST", "/regions/split", {"split_keys": [self.encode(key).hex() for key in keys]})
 
+    async def split_region(self, region: int, key: bytes) -> None:
+        """Split one region. Unlike ``split``, this does not wait for the region."""
+        keys = [self.encode(key).hex()]
+        await self._operator({"name": "split-region", "region_id": region, "policy": "usekey", "keys": keys})
+
     async def transfer_leader(self, region: int, store: int) -> None:
         """Transfer the leadership of a region to a store."""
         await self._operator({"name": "transfer-leader", "region_id": region, "to_store_id": store})
@@ -391,6 +405,7 @@ def _store(entry: dict[str, Any]) -> StoreInfo:
         regions=status.get("region_count", 0),
         zone=next((label["value"] for label in store.get("labels") or () if label["key"] == "zone"), ""),
         status_address=store.get("status_address", ""),
+        is_busy=status.get("is_busy", False),
     )
 
 
@@ -398,6 +413,7 @@ def region_from(entry: dict[str, Any]) -> Region:
     """Convert a region in an answer of PD."""
     leader = (entry.get("leader") or {}).get("store_id", 0)
     epoch = entry.get("epoch") or {}
+    lagging = [*(entry.get("pending_peers") or ()), *(each.get("peer", {}) for each in entry.get("down_peers") or ())]
     return Region(
         id=entry["id"],
         start=bytes.fromhex(entry.get("start_key", "")),
@@ -407,6 +423,7 @@ def region_from(entry: dict[str, Any]) -> Region:
         healthy=bool(leader) and not entry.get("pending_peers") and not entry.get("down_peers"),
         voters=tuple(peer["store_id"] for peer in entry.get("peers") or () if not peer.get("is_learner")),
         epoch=(epoch.get("version", 0), epoch.get("conf_ver", 0)),
+        lagging=tuple(peer.get("store_id", 0) for peer in lagging),
     )
 
 

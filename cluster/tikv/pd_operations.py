@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -12,6 +13,7 @@ from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, StoreInfo, u
 from quorumquake.cluster.tikv.readiness import spread_leaders
 
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
+HEIR_S: Final = 2.0  # for a store to take the leadership of a region over; then another one is asked
 LEAD_S: Final = 30.0  # to move the leaders of all regions
 BORDERS_S: Final = 10.0  # between two looks for borders that PD has removed
 
@@ -42,6 +44,7 @@ class PdFaults:
         self._borders: list[bytes] = []  # the keys at which regions must begin
         self._keeper: asyncio.Task[None] | None = None
         self._may_spread = True
+        self._turns = itertools.count()  # chooses among the stores that could lead a region
 
     def keep_borders(self, keys: Sequence[bytes]) -> None:
         """Until ``close``, split again at each of these keys if PD, and not ``merge_region``, has merged there.
@@ -112,13 +115,20 @@ class PdFaults:
         return Evidence(after not in {None, before}, {"before": before, "after": after})
 
     async def transfer_region_leader(self, key: bytes) -> Evidence:
-        """Transfer the leadership of a region to another of its stores."""
+        """Transfer the leadership of a region to another of its stores; they take turns.
+
+        PD learns late that a store is cut off or down. So if one does not take over soon, the next one gets the order.
+        """
         region = await self._region(key)
-        target = next((store for store in region.stores if store != region.leader), None)
-        if target is None:
-            return Evidence(verified=False, measured={"region": region.id, "why": "it has one replica"})
-        await self._api.transfer_leader(region.id, target)
-        moved, after = await self._wait_for_region(key, lambda after: after.leader == target)
+        if not (heirs := region.heirs):
+            return Evidence(verified=False, measured={"region": region.id, "why": "no other replica is up to date"})
+        moved, after = False, region
+        for _ in heirs:
+            target = heirs[next(self._turns) % len(heirs)]
+            await self._api.transfer_leader(region.id, target)
+            moved, after = await self._await_order(region, key, lambda now, target=target: now.leader == target, HEIR_S)
+            if moved:
+                break
         leaders = {"before": self._store_name(region.leader), "after": self._store_name(after.leader)}
         return Evidence(moved, {"region": region.id, **leaders})
 
@@ -155,8 +165,8 @@ class PdFaults:
         encoded = self._api.encode(key)
         if region.start == encoded:
             return Evidence(verified=False, measured={"region": region.id, "why": "it begins there already"})
-        await self._api.split([key])
-        split, after = await self._wait_for_region(key, lambda after: after.start == encoded)
+        await self._api.split_region(region.id, key)
+        split, after = await self._await_order(region, key, lambda after: after.start == encoded)
         return Evidence(split, {"region": region.id, "new_region": after.id if split else None})
 
     async def transfer_region(self, key: bytes) -> Evidence:
@@ -174,9 +184,7 @@ class PdFaults:
             return Evidence(verified=False, measured={"region": region.id, "why": "every store has a replica"})
         source, target = moves[0]
         await self._api.transfer_peer(region.id, source, target)
-        moved, _ = await self._wait_for_region(key, lambda after: target in after.stores and source not in after.stores)
-        if not moved:
-            await self._api.withdraw(region.id)
+        moved, _ = await self._await_order(region, key, lambda now: target in now.stores and source not in now.stores)
         return Evidence(moved, {"region": region.id, "from": self._store_name(source), "to": self._store_name(target)})
 
     async def merge_region(self, key: bytes) -> Evidence:
@@ -192,9 +200,12 @@ class PdFaults:
         async def merged() -> bool:
             return source.id not in {region.id for region in await self._api.regions()}
 
-        done = bool(await until(merged, bool, OPERATION_S))
-        if not done:  # PD would go on for up to 22 minutes, in which no store can leave that has one of the regions
-            await self._api.withdraw(source.id, target.id)
+        done = False
+        try:
+            done = bool(await until(merged, bool, OPERATION_S))
+        finally:
+            if not done:  # PD would go on for up to 22 minutes, in which no store can leave that has one of the regions
+                await self._api.withdraw(source.id, target.id)
         return Evidence(done, {"region": source.id, "into": target.id})
 
     async def shuffle(self, what: str, on: bool) -> Evidence:
@@ -213,9 +224,19 @@ class PdFaults:
             raise PdError("PD knows no region of that key")
         return region
 
-    async def _wait_for_region(self, key: bytes, holds: Callable[[Region], bool]) -> tuple[bool, Region]:
-        """Wait until ``holds`` is true of the region of ``key``; return whether it is, and the region."""
-        region = await until(lambda: self._region(key), holds, OPERATION_S)
+    async def _await_order(
+        self, ordered: Region, key: bytes, holds: Callable[[Region], bool], limit_s: float | None = None
+    ) -> tuple[bool, Region]:
+        """Wait until ``holds`` is true of the region of ``key``; return whether it is, and the region.
+
+        Otherwise withdraw the order, also after a cancellation: PD would refuse all others for that region.
+        """
+        region = None
+        try:
+            region = await until(lambda: self._region(key), holds, limit_s or OPERATION_S)
+        finally:
+            if region is None or not holds(region):
+                await self._api.withdraw(ordered.id)
         if region is None:
             raise PdError("PD does not answer")
         return holds(region), region

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from quorumquake.cluster.tikv.releases import Release, is_older
+from quorumquake.cluster.tikv.settings import Table, value_at
 from quorumquake.harness.core.rng import Streams
 
 # Stored runs draw their settings again from their seeds, so do not change the values of a key.
@@ -33,14 +35,25 @@ CHOICES: Final[Mapping[str, tuple[bool | int | str, ...]]] = {
     "raftstore.apply-pool-size": (1, 2),
     "raftstore.store-io-pool-size": (0, 1, 2),
 }
+# Before v8.5.2, a leader that is deposed can panic with this setting (tikv#17868). In v8.1 it is off by default.
+SAFE_SINCE: Final[Mapping[str, Release]] = {"raftstore.max-apply-unpersisted-log-limit": (8, 5, 2)}
 
 
-def draw_settings(seed: int, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Draw a value for each key that the user's configuration, ``given``, does not set."""
+def draw_settings(seed: int, given: Table) -> dict[str, Any]:
+    """Draw a value for each key that ``given`` leaves open: the user's configuration, with the API version."""
     streams = Streams(seed).below("settings")
-    return {key: streams(key).choice(values) for key, values in CHOICES.items() if not _has(given, key)}
+    keys = [key for key in CHOICES if value_at(given, key) is None]
+    if refuses_titan(given):
+        keys = [key for key in keys if ".titan." not in key]
+    return {key: streams(key).choice(CHOICES[key]) for key in keys}
 
 
-def _has(table: Any, key: str) -> bool:
-    name, _, rest = key.partition(".")
-    return isinstance(table, Mapping) and name in table and (not rest or _has(table[name], rest))
+def refuses_titan(settings: Table) -> bool:
+    """Return whether a TiKV with these settings refuses to start with Titan. API version 2 needs ``enable-ttl``."""
+    has_ttl = value_at(settings, "storage.enable-ttl") or value_at(settings, "storage.api-version") == 2
+    return bool(has_ttl) or value_at(settings, "storage.engine", "raft-kv") != "raft-kv"
+
+
+def too_new_for(version: str) -> list[str]:
+    """Return the keys that must not be varied in a TiKV of this version, or with this tag."""
+    return [key for key, since in SAFE_SINCE.items() if is_older(version, since)]

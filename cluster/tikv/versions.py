@@ -12,6 +12,7 @@ from typing import Final, Literal
 import msgspec
 
 from quorumquake.cluster.tikv.layout import PROGRAMS, Layout
+from quorumquake.cluster.tikv.releases import NUMBERS
 from quorumquake.harness.core.errors import UsageError
 
 Order = Literal["newer", "older", "same", "unknown"]
@@ -19,7 +20,6 @@ RunOnce = Callable[[str, Sequence[str]], Awaitable[str]]  # runs a command of an
 
 _RELEASE: Final = re.compile(r"^Release Version:\s*(\S+)", re.MULTILINE)
 _COMMIT: Final = re.compile(r"^Git Commit Hash:\s*(\S+)", re.MULTILINE)
-NUMBERS: Final = re.compile(r"v?(\d+)\.(\d+)\.(\d+)(?:-(.+))?")
 _STAGES: Final = re.compile(r"(alpha|beta|rc)\.?(\d*)")  # their order is that of the alphabet
 
 

@@ -19,6 +19,7 @@ import msgspec
 from quorumquake.checkers.run.outline import compared_reads
 from quorumquake.checkers.run.reads import measure_reads
 from quorumquake.checkers.run.stats import Stats
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, describe, worst_code
@@ -145,7 +146,9 @@ def run_many(
     Raises:
         UsageError: the options do not fit together.
     """
-    plan_run(spec)  # a mistake in the options is reported once, not by every run
+    plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
+    for note in facilities_of(plan.cluster).notes():
+        say(note)
     if seeds:
         specs = {f"{spec.workload}, seed {seed}": dataclasses.replace(spec, seed=seed) for seed in seeds}
     else:

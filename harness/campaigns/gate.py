@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from quorumquake.checkers.run.reads import READ_MEASURES
+from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.batch import publish, run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.given_options import read_options
@@ -126,12 +127,13 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
         budget_s = DURATION.read(gate.budget, "budget")
         seeds = SEEDS.read(gate.seeds, "seeds")
         rounds = [dict(_runs(gate, seed, typed)) for seed in seeds]
-        for spec in rounds[0].values():
-            plan_run(spec)
+        plans = [plan_run(spec) for spec in rounds[0].values()]
     except UsageError as error:
         raise UsageError(f"{path}: {error}") from None
     if client := used_client(next(iter(rounds[0].values()))):
         say(f"testing the runs of {path}{client}")
+    for note in notes_of(plan.cluster for plan in plans):
+        say(note)
     outcomes: dict[str, RunOutcome] = {}
     begun, longest_s, interrupted = time.monotonic(), 0.0, False
     simulated = all(spec.simulated for spec in rounds[0].values())

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.campaigns.promises import ADDED_BY_OPTION, GUARANTEES, WORKLOAD_FAULTS, Guarantee
@@ -62,8 +63,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
             specs[each.name], rows[each.name].verdict, rows[each.name].reason = [], NOT_APPLICABLE, reason
         for spec in specs[each.name] if common.keys() & {"upgrade-to", *ACCESS} else ():
             plan_run(spec)  # refuses a time limit that is too short, and a wrong certificate
-    client = next((used_client(found[0]) for found in specs.values() if found), "")
-    say(f"testing {count(len(chosen), 'promise')}{client}, seed {seed}")
+    _announce(len(chosen), [found[0] for found in specs.values() if found], seed)
     outcomes: dict[str, list[RunOutcome]] = {name: [] for name in rows}
     with LiveTable(rows.values()) as table, processes(simulated=cluster_in(common).simulated) as executor:
         for row in rows.values():
@@ -90,6 +90,13 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     show(as_json(list(rows.values())) if typed.get("format") == "json" else _summary(list(rows.values()), done, page))
     untested = [ExitCode.UNKNOWN for row in rows.values() if row.verdict == NOT_TESTED]
     return worst_code([*(outcome.code for outcome in done), *untested])
+
+
+def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
+    """Say what will be tested, and with which configuration."""
+    say(f"testing {count(promises, 'promise')}{used_client(specs[0]) if specs else ''}, seed {seed}")
+    for note in notes_of(make_cluster(spec) for spec in specs if spec.docker):
+        say(note)
 
 
 def _summary(rows: Sequence[Row], runs: Sequence[RunOutcome], page: Path) -> str:
@@ -129,7 +136,8 @@ def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: floa
             if possible is None or name in possible or (spec.is_guest and not guarantee.nemesis)
         )
         extends = not cluster.simulated and not spec.is_guest
-        yield dataclasses.replace(spec, nemesis=names, unnamed=(), extends=extends)  # the promise names its faults
+        named = None if cluster.simulated else names  # the promise names its faults
+        yield dataclasses.replace(spec, nemesis=names, named=named, unnamed=(), extends=extends)
 
 
 def _why_unsupported(specs: Sequence[RunSpec]) -> str:

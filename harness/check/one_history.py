@@ -64,6 +64,7 @@ class Check:
             client=self.spec.client,
             client_anomalies=self.spec.client_anomalies,
             known=self.features.settings.explained,
+            unverified_faults_excuse=self.spec.named is not None,
         )
 
     def about(self, *, interrupted: bool = False) -> Results:
@@ -81,16 +82,16 @@ class Check:
                 raise unknown_name("nemesis", name, NEMESES)
         faults = {name: NEMESES[name].kinds for name in spec.nemesis}
         if spec.operations is not None:  # the author of the scenario decides how many operations are enough
-            return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes)
-        required = (mode for mode in Modes.of(spec).unusual() if mode not in settings.optional_modes)
+            return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=spec.named)
         return Coverage(
             **minimums,
             faults=faults,
-            modes=(*traits_of(self.workload).own_modes, *required),
+            modes=required_modes(self.features, self.workload),
             limit_ns=spec.time_limit_ns,
             overlap="" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations",
             counts_modes=settings.counts_modes,
             optional=spec.added,
+            named=spec.named,
         )
 
     def history(
@@ -155,6 +156,12 @@ class Check:
             return results
         kind = traits_of(self.workload).kind
         return with_incidents(results, history, kind.name if kind else "", folder and read_description(folder))
+
+
+def required_modes(features: Features, workload: Workload) -> tuple[str, ...]:
+    """Return the ways to commit and to read without which a run is not valid."""
+    asked = (mode for mode in Modes.of(features.spec).unusual() if mode not in features.settings.optional_modes)
+    return (*traits_of(workload).own_modes, *asked)
 
 
 def has_tikv_transactions(spec: RunSpec) -> bool:

@@ -26,6 +26,8 @@ def up(name: str, typed: dict[str, Any], config: Path | None) -> ExitCode:
     """Start a cluster, wait until it serves requests, and print the value of ``--cluster`` for it."""
     options = docker_options({**read_file(config, Path.cwd()), **typed})
     cluster = DockerCluster.new(options, name)
+    for note in cluster.setup.notes():
+        say(note)
     try:
         asyncio.run(_up(cluster))
     except BaseException:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -29,13 +29,14 @@ from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run
 from quorumquake.harness.config.given_options import read_file
 from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, HistoryOptions, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
+from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import code_of
 from quorumquake.harness.feature import sections_of
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.history.epoch_folder import EpochFolder, sha256_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import SPEC, RunFolder
-from quorumquake.harness.run.clusters import settings_of
+from quorumquake.harness.run.clusters import settings_of, without_engine
 from quorumquake.harness.run.plan import Plan, plan_run, spec_of, unused_modes, used_client
 from quorumquake.harness.run.run import Finished
 from quorumquake.harness.run.run import run as run_plan
@@ -72,18 +73,20 @@ def run(
     """
     file = read_file(config, Path.cwd())
     form = {**file, **typed}.get("format")
-    before = _scenario_or_workload(scenario, workload, typed, file)
-    spec = before.spec
-    if seeds or repeat:
-        _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
-        _forecast_memory(spec)
-        return run_many(spec, seeds, repeat or 1, form, junit)
-    if junit:
-        raise UsageError("--junit needs --seeds or --repeat")
-    plan = plan_run(spec)
+    with without_engine(say) if dry_run else nullcontext():
+        before = _scenario_or_workload(scenario, workload, typed, file)
+        spec = before.spec
+        if seeds or repeat:
+            _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
+            _name_load(spec)
+            _forecast_memory(spec)
+            return run_many(spec, seeds, repeat or 1, form, junit)
+        if junit:
+            raise UsageError("--junit needs --seeds or --repeat")
+        plan = plan_run(spec)
     if dry_run:
         _name_skipped(plan)
-        _name_settings(plan.spec)
+        _name_settings(plan)
         _forecast_memory(plan.spec)
         if save_scenario:
             write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
@@ -108,7 +111,7 @@ def _scenario_or_workload(
     if scenario is not None:
         return read_scenario(scenario, {**{name: file[name] for name in OUT if name in file}, **typed})
     if workload is not None:
-        return Scenario(spec_of(workload, typed, file))
+        return Scenario(spec_of(workload, typed, file, may_choose_rate=True))
     raise UsageError("name a WORKLOAD, or a file with --scenario; `quorumquake list workloads` lists them")
 
 
@@ -120,9 +123,19 @@ def _name_skipped(plan: Plan) -> None:
         say(left_out_words(plan.spec.left_out))
 
 
-def _name_settings(spec: RunSpec) -> None:
-    if settings := settings_of(spec):
+def _name_settings(plan: Plan) -> None:
+    for note in facilities_of(plan.cluster).notes():
+        say(note)
+    if settings := settings_of(plan.spec):
         say(f"settings of TiKV: {', '.join(settings)}")
+    _name_load(plan.spec)
+
+
+def _name_load(spec: RunSpec) -> None:
+    if spec.has_auto_rate:
+        say(
+            f"--rate auto: {count(spec.concurrency, 'client')} without pauses, up to {spec.rate:,g} operations a second"
+        )
 
 
 def _forecast_memory(spec: RunSpec) -> None:
@@ -159,7 +172,7 @@ def _carry_out(plan: Plan, form: str | None) -> Finished:
         say(kubernetes.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
     _name_skipped(plan)
-    _name_settings(spec)
+    _name_settings(plan)
     _forecast_memory(spec)
     if judges_only_timestamps(plan.workload):
         name = type(plan.workload).__name__

@@ -28,6 +28,7 @@ from quorumquake.harness.config.options import CheckOptions, HistoryOptions, opt
 from quorumquake.harness.core.errors import (
     ENDED_EARLY,
     GAVE_UP,
+    NOT_UNDONE,
     EnvironmentFailure,
     ExitCode,
     UsageError,
@@ -189,7 +190,7 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
     before = read_results(folder)
     results, history = check_again(folder, options, before.interrupted, report, known)
     results.failure = before.failure  # the history does not show it
-    error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP)) else ""
+    error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
     if error:  # valid says less than the user has asked
         results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
     try:

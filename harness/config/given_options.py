@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import ipaddress
+import re
 import secrets
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -17,6 +18,7 @@ from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import WorkloadOption
 from quorumquake.harness.core.replaced import warn_replaced
 
+DEFAULT_KEYSPACE: Final = "DEFAULT"  # PD always has it
 RESERVED_ADDRESSES: Final = 8  # of a subnet: its own, the host's, broadcast, and some for stores that join later
 
 
@@ -98,11 +100,37 @@ def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, A
         raise UsageError(f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} {idle[0].needs}")
     if typed.get("trace-url") and not chosen.get("target"):
         raise UsageError("--trace-url needs --target: only requests to a service have traces")
+    if cluster.kind == "docker" and "cluster" in typed and "keyspace" not in typed:
+        chosen.pop("keyspace", None)  # the file names that of another cluster
+    if cluster.new_servers:
+        chosen |= _api_version_options(chosen)
     fields = fields_of(RUN, chosen, cluster)
     if fields["mapping"]:
         fields["workload_options"] = {**fields["workload_options"], "mapping": read_text(Path(fields["mapping"]))}
     fields["seed"] = secrets.randbits(32) if fields["seed"] is None else fields["seed"]
     return {**fields, "docker": docker_options(chosen) if cluster.new_servers else None}
+
+
+def _api_version_options(chosen: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options that let new servers and their clients agree on the API version.
+
+    Raises:
+        UsageError: a keyspace is not possible.
+    """
+    version = chosen.get("api-version") or _api_version_in_file(chosen)
+    if not (keyspace := chosen.get("keyspace")):
+        return {"keyspace": DEFAULT_KEYSPACE} if version == 2 and "api-version" not in chosen else {}
+    if not re.fullmatch(r"[A-Za-z0-9_-]{1,20}", keyspace):
+        raise UsageError(f"--keyspace must be up to 20 letters, digits, dashes and underscores, not {keyspace!r}")
+    if version == 1:
+        raise UsageError("--keyspace needs API version 2: give --api-version 2, or omit --keyspace")
+    return {} if version else {"api-version": 2}
+
+
+def _api_version_in_file(chosen: Mapping[str, Any]) -> Any:
+    """Return ``storage.api-version`` in the file of ``--kv-config``; None if nothing sets it."""
+    storage = read_toml(Path(chosen["kv-config"])).get("storage") if chosen.get("kv-config") else None
+    return storage.get("api-version") if isinstance(storage, dict) else None
 
 
 def cluster_in(options: Mapping[str, Any]) -> ClusterChoice:
@@ -129,10 +157,17 @@ def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
     """The servers of a new cluster in Docker.
 
     Raises:
-        UsageError: the subnet is too small.
+        UsageError: the subnet is too small, or the file of ``--kv-config`` is not TOML.
     """
-    api_v2 = chosen.get("api-version") == 2
-    options = DockerOptions(**fields_of(SERVERS, chosen), deep=chosen.get("deep", False), api_v2=api_v2)
+    version, in_file = chosen.get("api-version"), _api_version_in_file(chosen)
+    has_keyspaces = (version or in_file) == 2
+    options = DockerOptions(
+        **fields_of(SERVERS, chosen),
+        deep=chosen.get("deep", False),
+        api_v2=version == 2,
+        api_v1=version == 1 and in_file == 2,
+        keyspace=chosen.get("keyspace", "") if has_keyspaces else "",
+    )
     nodes = options.pd + options.kv
     if ipaddress.IPv4Network(options.subnet).num_addresses < nodes + RESERVED_ADDRESSES:
         raise UsageError(f"subnet {options.subnet} is too small for {nodes} nodes")

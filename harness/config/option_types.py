@@ -18,6 +18,7 @@ from quorumquake.harness.core.traces import PLACEHOLDER
 
 NONE: Final = "none"  # stands for an empty list of names
 MIXED: Final = "mixed"  # each transaction draws its own mode
+AUTO: Final = "auto"  # the harness chooses the rate
 ASGI: Final = "asgi:"  # precedes the path of a service that runs in the simulation
 ISOLATION_LEVELS: Final = ("read-uncommitted", "read-committed", "repeatable-read", "serializable")
 LARGEST: Final = 2**53 - 1  # JSON readers that only know doubles round larger whole numbers
@@ -239,6 +240,14 @@ def _value(value: Any) -> tuple[Any, ...]:
     return (found,)
 
 
+_HIGHEST_RATE: Final = 1_000_000
+
+
+def _rate(value: Any) -> float | str:
+    return AUTO if value == AUTO else _within(float(str(value)), 0, _HIGHEST_RATE)
+
+
+RATE: Final = OptionType("HZ|auto", f"auto, or a number from 0 to {_HIGHEST_RATE}", _rate)
 FLAG: Final = OptionType("", "true or false", _flag)
 VALUE: Final = OptionType("VALUE", "a number, a text or nil", _value)
 FILE: Final = OptionType("FILE", "the path of an existing file", _file)

@@ -31,6 +31,7 @@ from quorumquake.harness.config.option_types import (
     NAMES,
     NONE,
     PAIRS,
+    RATE,
     READER,
     ROUND_TRIPS,
     SCHEDULER,
@@ -55,6 +56,7 @@ SIM: Final = "--cluster sim"
 DOCKER: Final = "--cluster docker"
 REAL: Final = "a real cluster (--cluster docker or pd://HOST:PORT)"
 PD: Final = "--cluster pd://HOST:PORT"
+TIKV: Final = "--cluster docker or --cluster pd://HOST:PORT"
 K8S: Final = "--cluster k8s://NAMESPACE/NAME"
 RUNNING: Final = "a cluster that runs already (--cluster pd://, postgresql:// or mysql://, or --target URL)"
 SQL: Final = "an SQL database (--cluster postgresql://... or mysql://...)"
@@ -95,7 +97,8 @@ class Option:
     def applies(self, cluster: ClusterChoice) -> bool:
         """Whether the option has an effect on this cluster."""
         has = {SIM: cluster.simulated, DOCKER: cluster.new_servers, REAL: cluster.real_tikv, SQL: cluster.sql}
-        has[PD] = cluster.kind == "pd" or (cluster.in_kubernetes and self.name == "keyspace")
+        has[PD] = cluster.kind == "pd"
+        has[TIKV] = cluster.kind in ("pd", "docker", "k8s")
         has[K8S] = cluster.in_kubernetes
         has[RUNNING] = not cluster.owned
         return not self.needs or has[self.needs]
@@ -172,6 +175,8 @@ class DockerOptions:
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
     deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
     api_v2: bool = False  # the same for those of API version 2
+    api_v1: bool = False  # and of version 1, if the user's file asks for 2
+    keyspace: str = ""  # one that PD creates besides DEFAULT
     disks: bool = docker_option(False, FLAG, "A disk for each node, as the faults of disks need it.", off=False)
 
     @property
@@ -182,7 +187,8 @@ class DockerOptions:
     @property
     def kv_layers(self) -> tuple[str, ...]:
         """The names of the settings that lie over TiKV's configuration, the lowest first."""
-        return (*(["deep"] if self.deep else []), *(["api-v2"] if self.api_v2 else []))
+        layers = {"deep": self.deep, "api-v1": self.api_v1, "api-v2": self.api_v2}
+        return tuple(name for name, is_used in layers.items() if is_used)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -200,12 +206,15 @@ class RunSpec:
 
     Attributes:
         extends: whether the main phase goes on, for as long again at most, until the run has shown enough.
+        named: the names that the user gave in ``--nemesis``, or ``all``; they decide which faults must be verified.
+            None in simulated runs and in those of version 0.2.0 and older.
         unnamed: the nemeses that only ``all`` asks for in Docker. A short run may leave them out.
         left_out: those that it has left out. They are not in ``nemesis``.
         added: the nemeses that ``--deep`` asks for without ``--nemesis``. ``nemesis`` has those that are possible.
         accepted: the content of the file for ``known``, which may change.
         client_reason: why the harness chose tikv-client; empty if it did not.
         needs_overlap: whether the run is unknown if no two of its transactions overlapped.
+        has_auto_rate: whether it chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
         server: product and version of an SQL database, on which the claim depends.
         added_locks: whether it chose ``locks``, because the level of an SQL database permits lost updates.
     """
@@ -233,7 +242,10 @@ class RunSpec:
     time_limit_s: float = load_option("60s", DURATION, "Length of the main phase, by the cluster's clock.")
     concurrency: int = load_option(10, whole_number(1, 10_000), "Number of concurrent clients.")
     rate: float = load_option(
-        75, number("HZ", 0, 1_000_000), "Operations per second of all clients together; 0: no limit."
+        75,
+        RATE,
+        "Operations per second of all clients together; 0: no limit; auto: what the cluster can serve."
+        " [default: 75; auto with --deep in Docker]",
     )
     seed: int = option(None, whole_number(0), "Seed of all randomness. [default: drawn, and printed]")
     timing: int = cluster_option(
@@ -264,12 +276,16 @@ class RunSpec:
     cacert: str = cluster_option("", FILE, "Connect by TLS, and trust this CA.", needs=PD, off="")
     cert: str = cluster_option("", FILE, "Certificate of the client, for TLS.", needs=PD, off="")
     key: str = cluster_option("", KEY_FILE, "Private key of that certificate.", needs=PD, off="")
-    keyspace: str = cluster_option("", text("NAME"), "Keyspace in a cluster with API version 2.", needs=PD, off="")
+    keyspace: str = cluster_option("", text("NAME"), "Keyspace in a cluster with API version 2.", needs=TIKV, off="")
     raw_cluster: bool = cluster_option(
         False, FLAG, "The cluster is for raw keys, so the workload raw may run on it.", needs=REAL, off=False
     )
     api_version: int | None = cluster_option(
-        None, whole_number(1, 2), "API version of the stores, for raw. [default: 1]", needs=DOCKER, off=None
+        None,
+        whole_number(1, 2),
+        "API version of the stores. [default: as in --kv-config, else 1]",
+        needs=DOCKER,
+        off=None,
     )
     context: str = cluster_option(
         "", text("NAME"), "Context of the kubeconfig. [default: the current one]", needs=K8S, off=""
@@ -361,6 +377,8 @@ class RunSpec:
     server: str = ""
     needs_overlap: bool = False
     added_locks: bool = False
+    named: tuple[str, ...] | None = None
+    has_auto_rate: bool = False
 
     @staticmethod
     def of(content: Mapping[str, Any]) -> RunSpec:
@@ -431,6 +449,14 @@ class RunSpec:
         """Whether the run has more faults than ``all`` unless its options name some."""
         return self.deep and self.cluster_choice.owned and not self.simulated and not self.target
 
+    def asked_nemeses(self) -> tuple[str, ...]:
+        """Return the value of ``--nemesis`` that gives this run, as far as the spec records it."""
+        if self.named and "all" in self.named:
+            return self.named
+        if self.unnamed or self.added:
+            return ("all", *(name for name in self.nemesis if name not in (*self.unnamed, *self.added)))
+        return self.nemesis
+
     def command_line(self) -> str:
         """The command that repeats the run, unless a scenario says which faults and operations it has."""
         words = ["quorumquake", "run", self.workload]
@@ -438,8 +464,7 @@ class RunSpec:
         omitted = {"out", "nemesis"} if self.added else {"out"}
         if self.extends and self.time_limit_s == limit.read(limit.default):  # a given limit is kept
             omitted.add(limit.name)
-        named = tuple(name for name in self.nemesis if name not in self.unnamed)
-        asked = dataclasses.replace(self, nemesis=("all", *named)) if self.unnamed else self
+        asked = dataclasses.replace(self, nemesis=self.asked_nemeses())
         for table, values in ((RUN, asked), (SERVERS, self.docker)):
             for each in table.values() if values else ():
                 if each.name not in omitted and each.applies(self.cluster_choice):
@@ -524,6 +549,9 @@ class FuzzOptions(Output):
     """What ``quorumquake fuzz`` has besides the options of a run."""
 
     without: tuple[str, ...] = load_option("none", NAMES, "Kinds of steps to leave out; see docs/how-to/fuzz.md.")
+    vouched: tuple[str, ...] = load_option(
+        "none", NAMES, "Kinds of steps that a nightly TiKV has, although its version does not say so.", name="with"
+    )
 
 
 RUN: Final = options_of(RunSpec)

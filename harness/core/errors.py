@@ -10,6 +10,7 @@ from enum import IntEnum
 CI_COMMAND = r"#(?=#(?:vso)?\[)"  # begins ``##[error]``: GitHub Actions and Azure Pipelines obey it anywhere in a line
 _LINE_END = 1_000  # characters that stay at each end of a long line in a message
 ENDED_EARLY = "the run ended before its time limit"  # begins its failure, if the disk or the memory ran low
+NOT_UNDONE = "these faults could not be undone"  # the same, on a cluster that is removed afterwards
 GAVE_UP = "the run gave up its final reads"  # the same; see ``harness.features.give_up``
 
 

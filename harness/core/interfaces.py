@@ -188,6 +188,7 @@ class CheckContext(msgspec.Struct):
         client_anomalies: the verdict on an anomaly of the client library: ``unknown``, ``fail``, ``ignore``.
         known: names of anomalies that may be accepted. Of these, more than the first ones are explained.
         initial: the value that registers have before the first write; ``msgspec.UNSET``: derive it from what was read.
+        unverified_faults_excuse: whether a fault that was not verified counts as possibly in force.
     """
 
     options: dict[str, Any] = {}
@@ -199,6 +200,7 @@ class CheckContext(msgspec.Struct):
     client_anomalies: str = "unknown"
     known: frozenset[str] = frozenset()
     initial: Any = None
+    unverified_faults_excuse: bool = False
 
     tell = Replaced("report")
 

@@ -18,6 +18,7 @@ from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
 from quorumquake.harness.features.resources import ResourceWatch
+from quorumquake.harness.features.store_limits import StoreLimits
 from quorumquake.harness.features.upgrade.feature import Upgrade
 
 # The order decides the bytes of a seed, and the order of the verdicts: a later feature wraps the earlier ones.
@@ -33,6 +34,7 @@ FEATURES: list[type[Feature]] = [
     Pruning,
     Database,
     ClientLibrary,
+    StoreLimits,
     LongValues,
     LostValues,
     ReachWatch,  # it ends after LeaderWatch, whose file it reads

@@ -31,8 +31,6 @@ class ClientLibrary(Feature):
     def refuse(self, workload: Workload) -> None:
         spec, mixed = self.spec, "raw keys and transactions must not share a cluster"
         if not spec.uses_raw:
-            if spec.api_version == 2:
-                raise UsageError(f"--api-version 2 is for the workload raw, not for {spec.workload}")
             if spec.raw_cluster and not spec.keyspace:
                 raise UsageError(f"{mixed}: with --raw-cluster, run only the workload raw")
         elif not spec.raw_cluster and not spec.cluster_choice.new_servers:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
-from collections.abc import Sequence
+import functools
+from collections.abc import Callable, Iterator, Sequence
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Final
 
-from quorumquake.cluster.api import Capability, Cluster
+from quorumquake.cluster.api import READ_REPLICAS, Capability, Cluster
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Session
@@ -20,22 +23,33 @@ from quorumquake.cluster.sql.claims import REPEATABLE_READ, level_claim
 from quorumquake.cluster.sql.cluster import SqlCluster, identify
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS
 from quorumquake.cluster.tikv.access import Access
+from quorumquake.cluster.tikv.access_check import ONLY_RAW_KEYS
 from quorumquake.cluster.tikv.clients.library import require_access
 from quorumquake.cluster.tikv.external import ExternalCluster
-from quorumquake.cluster.tikv.layout import varied_settings
+from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
 from quorumquake.harness.check.one_history import has_tikv_transactions, tests_the_level
 from quorumquake.harness.config.database_url import DatabaseUrl
-from quorumquake.harness.config.option_types import ASGI, NONE
+from quorumquake.harness.config.option_types import ASGI, MIXED, NONE
 from quorumquake.harness.config.options import RUN, RUNNING, UNNAMED_HOSTS, RunSpec
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.faults import OF_DISKS
-from quorumquake.nemesis.registry import ALL, CLIENT_PARTITION, CONNECTION_CUT, FAILPOINTS, NEMESES, OWN
-from quorumquake.workloads.parts.registry import judges_only_timestamps, traits_of
+from quorumquake.nemesis.registry import (
+    ALL,
+    CLIENT_PARTITION,
+    CLOCK,
+    CONNECTION_CUT,
+    FAILPOINTS,
+    NEMESES,
+    OWN,
+    takes_stores_away,
+)
+from quorumquake.workloads.parts.registry import WORKLOADS, Traits, judges_only_timestamps, traits_of
 
 _NO_SERVICE: Final = Capability(available=False, reason="it needs a service above the cluster; add --target")
 _NO_RAW_KEYS: Final = Capability(available=False, reason="it needs a real TiKV, such as --cluster docker")
+_ON_ASSUMPTION: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("on assumption", default=None)
 
 
 def make_cluster(spec: RunSpec) -> Cluster:
@@ -94,24 +108,55 @@ def _access_of(spec: RunSpec) -> Access:
     return access
 
 
-def _in_docker(spec: RunSpec, proxy: Proxy | None, zones: Zones | None) -> Cluster:
-    from quorumquake.cluster.tikv_in_docker import DockerCluster  # noqa: PLC0415 (slow, and only needed here)
+@contextlib.contextmanager
+def without_engine(say: Callable[[str], None]) -> Iterator[None]:
+    """Let a new cluster in Docker be planned meanwhile, even if no engine answers; ``say`` then gets the assumption."""
+    token = _ON_ASSUMPTION.set(functools.cache(say))  # planning makes the cluster several times
+    try:
+        yield
+    finally:
+        _ON_ASSUMPTION.reset(token)
 
-    if spec.docker is not None:
-        disks = spec.docker.disks or any(name in OF_DISKS for name in spec.nemesis)
-        cluster = DockerCluster.new(dataclasses.replace(spec.docker, disks=disks), "", spec.client, spec.releases[1:])
-        cluster.varied_settings = settings_of(spec)
-    else:
+
+def _in_docker(spec: RunSpec, proxy: Proxy | None, zones: Zones | None) -> Cluster:
+    from quorumquake.cluster.assumed_docker import ASSUMED, AssumedDockerCluster  # noqa: PLC0415 (slow)
+    from quorumquake.cluster.tikv_in_docker import DockerCluster, engine_answers  # noqa: PLC0415 (slow)
+
+    if spec.docker is None:
         cluster = DockerCluster.existing(spec.cluster_choice.place, spec.client)
+    else:
+        disks = spec.docker.disks or any(name in OF_DISKS for name in spec.nemesis)
+        options = dataclasses.replace(spec.docker, disks=disks)
+        if (say := _ON_ASSUMPTION.get()) and not engine_answers():
+            say(ASSUMED)
+            cluster = AssumedDockerCluster(options, spec.client, spec.releases[1:])
+        else:
+            cluster = DockerCluster.new(options, "", spec.client, spec.releases[1:])
+        cluster.set_up_for(needs_of(spec))
+        if spec.uses_library and not spec.uses_raw and cluster.setup.serves_only_raw_keys():
+            raise UsageError(f"{options.kv_config} {ONLY_RAW_KEYS}")
     cluster.api.use_keys_of(Access.of(spec))
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = FAILPOINTS in spec.nemesis
+    cluster.keeps_drift = spec.faults is not None
     return cluster.in_zones(zones)
+
+
+def needs_of(spec: RunSpec) -> RunNeeds:
+    """Return what a run needs of the stores that it creates."""
+    traits = traits_of(WORKLOADS[spec.workload]) if spec.workload in WORKLOADS else Traits()
+    reads_replicas = "stale" in traits.own_modes or READ_REPLICAS in traits.needs
+    return RunNeeds(
+        stale_reads=spec.read_from in ("stale", MIXED) or reads_replicas,
+        drift=CLOCK in spec.nemesis,
+        store_faults=takes_stores_away(spec.nemesis),
+        seed=spec.seed if spec.vary_settings else None,
+    )
 
 
 def settings_of(spec: RunSpec) -> list[str]:
     """Return the settings that a run draws for its stores, as lines of TOML."""
-    return varied_settings(spec.docker, spec.seed) if spec.docker and spec.vary_settings else []
+    return StoreSetup(spec.docker, needs_of(spec)).varied() if spec.docker else []
 
 
 def _in_kubernetes(spec: RunSpec, proxy: Proxy | None) -> Cluster:

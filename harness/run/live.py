@@ -16,9 +16,10 @@ from typing import Any, Final
 
 from quorumquake.cluster.api import COLLECT_GARBAGE
 from quorumquake.cluster.facilities import facilities_of
-from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.library import prepare_library
+from quorumquake.cluster.tikv.releases import require_modes
+from quorumquake.harness.check.one_history import required_modes
 from quorumquake.harness.check.stored_run import write_spec
 from quorumquake.harness.core.errors import EnvironmentFailure, QuorumquakeError, UsageError
 from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
@@ -190,7 +191,8 @@ class LiveRun:
             prepare_library, self._spec.client, partial(asyncio.get_running_loop().call_soon_threadsafe, step)
         )
         await self._cluster.start(splits, step)
-        pipelining.check_stores(self._spec, self._cluster.describe())
+        if self._spec.uses_library:
+            require_modes(self._cluster.describe(), required_modes(self.run.features, self._workload))
         step("starting the client processes")
         facilities = facilities_of(self._cluster)
         if facilities.session:

@@ -29,6 +29,7 @@ from quorumquake.harness.check.files import require_models
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.given_options import read_options, run_fields, use_replacements
+from quorumquake.harness.config.option_types import AUTO
 from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError, unknown_name
 from quorumquake.harness.core.interfaces import HasModes, Workload
@@ -40,6 +41,7 @@ from quorumquake.harness.core.traces import TRACEPARENT
 from quorumquake.harness.feature import Settings
 from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.run.added_faults import not_added, with_added_faults
+from quorumquake.harness.run.auto_rate import choose_load
 from quorumquake.harness.run.clusters import faults_on_hosts, for_database, make_cluster, why_unsupported
 from quorumquake.harness.run.stored import features_of
 from quorumquake.harness.system.version import own_version
@@ -91,6 +93,8 @@ def plan_run(spec: RunSpec) -> Plan:
         EnvironmentFailure: the cluster cannot have one of the faults, or an SQL database does not answer.
     """
     run_id = "sim" if spec.simulated else secrets.token_hex(6)
+    if spec.named is None and not spec.simulated:  # it repeats a run of an older version
+        spec = dataclasses.replace(spec, named=spec.asked_nemeses())
     workload = make_workload(spec.workload, spec.workload_options, run_id)
     traits, features = traits_of(workload), features_of(spec)
     features.refuse(workload)
@@ -260,8 +264,12 @@ def defaults_of(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for feature in FEATURES for name, value in feature.defaults(workload, given).items()}
 
 
-def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) -> RunSpec:
+def spec_of(
+    workload: str, typed: Mapping[str, Any], file: Mapping[str, Any], *, may_choose_rate: bool = False
+) -> RunSpec:
     """Make the spec of a run from the options of the command line and, where it has none, of the TOML file.
+
+    Only with ``may_choose_rate`` can ``--rate auto`` be a default. Gates, scenarios and programs keep a fixed load.
 
     Raises:
         UsageError: a name or a value is wrong.
@@ -272,7 +280,10 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
         options = {**typed.get("workload-opt", {}), **mistake_option(workload, str(bug))}
         typed, file = ({name: value for name, value in given.items() if name != "bug"} for given in (typed, file))
         typed["workload-opt"] = options
-    file = defaults_of(workload, {**file, **typed}) | file
+    defaults = defaults_of(workload, {**file, **typed})
+    if not may_choose_rate:
+        defaults.pop("rate", None)
+    file = defaults | file
     fields = run_fields(typed, file)
     cluster, bug, names = parse_cluster(fields["cluster"]), fields["bug"], fields["nemesis"]
     if bug is not None and bug not in BUGS:
@@ -296,11 +307,21 @@ def spec_of(workload: str, typed: Mapping[str, Any], file: Mapping[str, Any]) ->
     fields["accepted"] = read_known(Path(fields["known"])) if fields["known"] else ()
     # Elections of a real cluster take up to 20 s, so one minute may be too short for a verdict.
     fields["extends"] = cluster.owned and not cluster.simulated and not _FIXES_LENGTH & {*typed, *file}
-    spec = RunSpec(workload=workload, **{**fields, "nemesis": ()})
+    fields["named"] = None if cluster.simulated else tuple(names)
+    is_auto = fields["rate"] == AUTO
+    fields |= {"nemesis": (), "rate": 0 if is_auto else fields["rate"]}
+    spec = _with_nemeses(RunSpec(workload=workload, **fields), names)
+    if is_unnamed and ALL in names:
+        spec = with_added_faults(spec, given)
+    return choose_load(spec, keeps_concurrency="concurrency" in {*typed, *file}) if is_auto else spec
+
+
+def _with_nemeses(spec: RunSpec, names: Sequence[str]) -> RunSpec:
+    """Return the spec with the nemeses that the names of ``--nemesis`` stand for on its cluster."""
     if ALL not in names:
         return dataclasses.replace(spec, nemesis=expand(names, {}))
-    made = make_cluster(spec)
-    nemesis = expand(names, made.capabilities(), made.nodes)
-    unnamed = tuple(name for name in nemesis if name not in names) if cluster.owned and not cluster.simulated else ()
-    spec = dataclasses.replace(spec, nemesis=nemesis, unnamed=unnamed)
-    return with_added_faults(spec, given) if is_unnamed else spec
+    cluster = make_cluster(spec)
+    nemesis = expand(names, cluster.capabilities(), cluster.nodes)
+    may_leave_out = spec.cluster_choice.owned and not spec.simulated
+    unnamed = tuple(name for name in nemesis if name not in names) if may_leave_out else ()
+    return dataclasses.replace(spec, nemesis=nemesis, unnamed=unnamed)

@@ -15,16 +15,18 @@ from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec, write_spec
 from quorumquake.harness.check.whole_run import check_run
 from quorumquake.harness.config.options import RunSpec
-from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
+from quorumquake.harness.core.errors import NOT_UNDONE, EnvironmentFailure, ExitCode, describe, worst_code
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
+from quorumquake.harness.history.server_exits import read_exits
 from quorumquake.harness.run.live import LiveRun
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.harness.run.stored import check_of, write_report
 from quorumquake.harness.system.tuning import no_garbage_collection
+from quorumquake.nemesis.journal_healing import stopped_by
 
 
 class Finished(msgspec.Struct):
@@ -109,11 +111,17 @@ def _note_failure(results: Results, failure: Exception | None) -> None:
 
 
 def faults_left(spec: RunSpec, folder: RunFolder) -> EnvironmentFailure | None:
-    """An error if the cluster goes on running, and the journal has faults that may still be in force."""
-    left = open_entries(folder.journal) if spec.cluster_choice.kept or spec.is_guest else []
+    """Return an error if the journal has faults that were not seen to end."""
+    left = open_entries(folder.journal)
+    stays = spec.cluster_choice.kept or spec.is_guest
+    if not stays:  # the checker of the servers judges a server that does not start again, and --known may accept that
+        down = {each.node for each in read_exits(folder.exits) or () if each.restarted is None}
+        left = [entry for entry in left if down.isdisjoint(stopped_by(entry))]
     if not left:
         return None
     kinds = ", ".join(dict.fromkeys(entry.fault for entry in left))
+    if not stays:
+        return EnvironmentFailure(f"{NOT_UNDONE}: {kinds}. The report has what was measured at their ends")
     if spec.cluster_choice.in_kubernetes:
         return EnvironmentFailure(f"these faults were not seen to end: {kinds}. Their leases end them; check the pods")
     if spec.hosts:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorumquake.cluster.api.errors import KeyExists, WriteConflict
-from quorumquake.cluster.tikv.pipelining import FIRST_RELEASE as FIRST
+from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
 from tests.cluster.sim.clients import read_now, write
 
 WAYS = [(locks, commit) for locks in ("optimistic", "pessimistic") for commit in ("two-phase", "async", "one-phase")]
@@ -14,8 +14,10 @@ COMMITS = [commit for locks, commit in WAYS if locks == "optimistic"]
 
 
 def need(world, commit):
-    if commit == "pipelined" and min((int(each.split(".")[0]) for each in world.store_versions()), default=0) < FIRST:
-        pytest.skip(f"pipelined commits need a real TiKV {FIRST}.0 or newer")
+    if commit == "pipelined" and any(
+        is_older(each, MODES_SINCE[commit]) for each in world.store_versions() or ["0.0.0"]
+    ):
+        pytest.skip("pipelined commits need a real TiKV 8.0 or newer")
 
 
 def keys_for(world, commit):

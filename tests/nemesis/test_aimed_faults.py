@@ -57,6 +57,7 @@ class Stage:
 def hurried(monkeypatch):
     monkeypatch.setattr(aimed_faults.DeafLeader, "LATE_MS", 1)
     monkeypatch.setattr(aimed_faults, "CATCH_S", 0.05)
+    monkeypatch.setattr(aimed_faults, "AGAIN_S", 0.01)
 
 
 @pytest.mark.parametrize(
@@ -92,16 +93,29 @@ def test_a_change_after_the_end_of_the_fault_does_not_verify_it(monkeypatch):
     assert not Stage(ends_when_lifted=True).perform("open-locks", "snapshot")[1].verified
 
 
-def test_no_change_is_ordered_while_no_request_waits():
+def test_it_waits_for_a_follower_that_has_caught_up():
+    class Recovering(Stage):
+        looks = 0
+
+        async def place_of(self, key):
+            self.looks += 1
+            return None if self.looks < 3 else await super().place_of(key)
+
+    assert Recovering().perform("open-locks", "snapshot")[1].verified
+
+
+def test_no_change_is_ordered_while_no_request_waits(monkeypatch):
+    monkeypatch.setattr(aimed_faults, "SEARCH_S", 0.2)
     stage = Stage(waiting=0)
     with pytest.raises(NotApplicable):
         stage.perform("late-heir", "transfer")
     assert (stage.orders, stage.held, stage.late) == ([], [], [])
 
 
-@pytest.mark.parametrize(("pause_s", "started"), [(5, [6]), (30, [])])
-def test_it_waits_for_the_end_of_a_disruptive_fault_but_not_for_ever(pause_s, started):
-    pause = PlannedFault(1, "pause", SECOND, pause_s * SECOND, {"on": "one", "nodes": ["kv1"]})
+@pytest.mark.parametrize("kind", ["pause", "network"])
+@pytest.mark.parametrize(("other_s", "started"), [(5, [6]), (30, [])])
+def test_it_waits_for_the_end_of_a_fault_that_disrupts_or_slows_but_not_for_ever(kind, other_s, started):
+    other = PlannedFault(1, kind, SECOND, other_s * SECOND, {"on": "one", "nodes": ["kv1"]})
     aimed = PlannedFault(2, "open-locks", 2 * SECOND, 0, {"key": 0, "change": "split"})
-    done = play([pause, aimed], lambda _time, _f: False, real=True)
+    done = play([other, aimed], lambda _time, _f: False, real=True)
     assert [at for at, f in done if f == "open-locks"] == started

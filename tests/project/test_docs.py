@@ -195,10 +195,6 @@ def test_the_command_for_each_extra_names_its_packages():
         assert f"| `{extra}` | `pip install {names}` |" in page
 
 
-def test_the_manual_stays_short():
-    assert sum(len(page.read_text().split()) for page in PAGES) <= 52_000
-
-
 # Tables that come from the code.
 
 

@@ -20,7 +20,7 @@ from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, prepare_library
 from quorumquake.cluster.tikv.layout import PROGRAMS, Layout
-from quorumquake.cluster.tikv.pipelining import FIRST_RELEASE
+from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older, release_name
 from quorumquake.cluster.tikv.versions import check_tags, read_versions
 from quorumquake.harness.run.plan import make_spec
 
@@ -73,7 +73,7 @@ class Servers:
     def log_of(self, trial):
         return self.folder / trial / "output.txt"
 
-    def call(self, trial, *words, module="quorumquake", cwd=None):
+    def call(self, trial, *words, module="quorumquake", cwd=None, limit_s=LIMIT_S):
         """Run a command in the folder of a trial, and add what it prints to its log; return the code and that text."""
         log = self.log_of(trial)
         log.parent.mkdir(exist_ok=True)
@@ -92,7 +92,7 @@ class Servers:
             )
             try:
                 with contextlib.suppress(subprocess.TimeoutExpired):
-                    process.wait(LIMIT_S)
+                    process.wait(limit_s)
             finally:
                 if process.poll() is None:
                     process.send_signal(signal.SIGINT)
@@ -120,5 +120,5 @@ def second_version(servers):
 
 
 def pipelining(servers):
-    major = str(servers.found[servers.version]["tikv"]).partition(".")[0]
-    return f"needs TiKV {FIRST_RELEASE}.0" if major.isdigit() and int(major) < FIRST_RELEASE else ""
+    since = MODES_SINCE["pipelined"]
+    return f"needs TiKV {release_name(since)}" if is_older(str(servers.found[servers.version]["tikv"]), since) else ""

@@ -180,7 +180,6 @@ def test_repeated_writes_do_not_keep_the_search_from_an_anomaly_at_the_end():
         ("raw", {**AT_PD, "raw_cluster": True, "nemesis": "commit-deadline"}, "is for transactions"),
         ("raw", {**AT_PD, "raw_cluster": True, "api_version": 2}, "--api-version needs --cluster docker"),
         ("bank", {**AT_PD, "raw_cluster": True}, "only the workload raw"),
-        ("bank", {**IN_DOCKER, "api_version": 2}, "for the workload raw"),
     ],
 )
 def test_raw_keys_and_transactions_do_not_meet(workload, options, hint):

@@ -7,9 +7,10 @@ import pytest
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.run.recovery import find_slow_recovery, recovery_times
 from quorumquake.harness.core.interfaces import CheckContext
+from quorumquake.harness.core.op import AWAIT_REPLICAS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.history import History
-from quorumquake.workloads.recovery import Recovery
+from quorumquake.workloads.recovery import Recovery, RecoveryInTime
 
 SHORT = {"workload": "recovery", "nemesis": "all", "time_limit": 8, "rate": 40}
 
@@ -36,3 +37,18 @@ def test_a_run_that_ends_before_the_longest_time_is_undecided(judged):
     assert verdict.valid == "unknown"
     assert verdict.note.endswith("s after the last fault, when no operation had succeeded")
     assert judge(recovery_times(cut).observed // SECOND).valid is False
+
+
+@pytest.mark.parametrize(("excuses", "valid"), [(True, True), (False, False)])
+def test_an_unverified_fault_may_have_caused_the_outage(excuses, valid):
+    """A verified kill ends at 11 s. An unverified one lasts until 40 s, and nothing succeeds before that."""
+    entries = [(41, "nemesis", "info", AWAIT_REPLICAS, {"evidence": {"verified": True}})] * 2
+    for number, (start, stop) in enumerate([(10, 11), (12, 40)]):
+        value = {"id": number, "targets": ["kv1"], "evidence": {"verified": number == 0, "measured": {}}}
+        entries += [(at, "nemesis", "info", f, value) for at, f in ((start, "start-kill"), (stop, "stop-kill"))] * 2
+    for tenth in (*range(100), *range(405, 520)):
+        entries += [(tenth / 10, 0, "invoke", "read", None), (tenth / 10 + 0.01, 0, "ok", "read", None)]
+    entries.sort(key=lambda entry: entry[0])
+    ops = [Op(index, round(at * SECOND), *rest) for index, (at, *rest) in enumerate(entries)]
+    verdict = RecoveryInTime(5).check(History.from_ops(ops), CheckContext(unverified_faults_excuse=excuses))
+    assert verdict.valid is valid, verdict

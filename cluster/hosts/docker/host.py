@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import io
 import os
 import signal
 import socket
+import tarfile
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
@@ -28,7 +30,7 @@ from quorumquake.cluster.hosts.docker.engine import (
     remove_container,
 )
 from quorumquake.cluster.hosts.docker.helper import HelpedNamespace
-from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, tar_archive
+from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, run_once, tar_archive
 from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.tunnels import PROXY_VARIABLES
@@ -187,6 +189,20 @@ class DockerHost:
                 mounts=[docker.types.Mount(self._spec.data, str(self.disk.files.data), "bind")] if self.disk else None,
             ),
         )
+
+    async def try_server(self, *flags: str) -> str:
+        """Return the output of the server with more flags, in another container. Raises EnvironmentFailure."""
+        return await run_once(self._engine, self._cluster, self.image, [*self._spec.command, *flags], self._server)
+
+    def read_file(self, path: str) -> bytes:
+        """Return the content of a file in the server's container. Blocks, and raises EnvironmentFailure."""
+        try:
+            chunks, _ = self._engine.call_blocking(self._engine.api.get_archive, self._server, path)
+        except docker.errors.NotFound:
+            raise EnvironmentFailure(f"{self.name} has no file {path}") from None
+        with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as archive:
+            file = archive.extractfile(archive.getmembers()[0])
+            return file.read() if file else b""
 
     def _labels(self, part: str) -> dict[str, str]:
         return {CLUSTER: self._cluster, NODE: self.name, ROLE: self.role, PART: part}

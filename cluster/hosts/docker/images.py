@@ -91,21 +91,28 @@ async def image_id(engine: Engine, image: str) -> str:
     return str((await engine.call(engine.api.inspect_image, image))["Id"])
 
 
-async def run_once(engine: Engine, cluster: str, image: str, command: Sequence[str]) -> str:
+async def run_once(engine: Engine, cluster: str, image: str, command: Sequence[str], files_of: str = "") -> str:
     """Run a short program of an image without a network; return its output. The cluster's network must exist.
+
+    ``files_of`` names a container whose volumes the program sees.
 
     Raises:
         EnvironmentFailure: the engine refuses, or the program does not start.
     """
-    return await engine.call(_run_once, engine, cluster, image, command)
+    return await engine.call(_run_once, engine, cluster, image, command, files_of)
 
 
-def _run_once(engine: Engine, cluster: str, image: str, command: Sequence[str]) -> str:
+def _run_once(engine: Engine, cluster: str, image: str, command: Sequence[str], files_of: str) -> str:
     api, (program, *flags) = engine.api, command
     labels = {CLUSTER: cluster, PART: HELPER_PART}
-    container = api.create_container(image, entrypoint=[program], command=flags, labels=labels, network_disabled=True)[
-        "Id"
-    ]
+    container = api.create_container(
+        image,
+        entrypoint=[program],
+        command=flags,
+        labels=labels,
+        network_disabled=True,
+        host_config=api.create_host_config(volumes_from=[files_of] if files_of else None),
+    )["Id"]
     try:
         api.start(container)
         api.wait(container, timeout=ANSWER_S)

@@ -9,16 +9,20 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+import re
 import secrets
+import shutil
 import socket
 import struct
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.api import Capability
 from quorumquake.cluster.hosts.docker.engine import CLUSTER, HELPER_PART, PART, Engine, remove_container
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, ensure_pause_image
+from quorumquake.cluster.hosts.host import MachineLimits
 
 NEEDS_THIS_MACHINE: Final = Capability(False, "the Docker engine does not share this machine's processes and network")
 
@@ -63,19 +67,39 @@ def _listens_here(engine: Engine) -> bool:
     return False
 
 
+def limits_of_containers(engine: Engine) -> MachineLimits:
+    """Measure what an engine that shares this machine gives to its containers. Blocks.
+
+    Raises:
+        EnvironmentFailure: the engine does not answer.
+    """
+    open_files, free, size = None, None, 0
+    with _probe_container(engine) as (_, pid), contextlib.suppress(OSError):
+        hard_limit = re.search(r"^Max open files +\S+ +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
+        open_files = hard_limit and int(hard_limit[1])
+    with contextlib.suppress(OSError):
+        size, _, free = shutil.disk_usage(engine.info.get("DockerRootDir", ""))
+    return MachineLimits(open_files, free, size)
+
+
 def _starts_containers_here(engine: Engine) -> bool:
     """Start a container, and look for it among the processes of this machine."""
+    with _probe_container(engine) as (container, pid), contextlib.suppress(OSError):
+        is_ours = container in Path(f"/proc/{pid}/cgroup").read_text()
+        return is_ours and _is_beside_us(int(_status(pid, "PPid")[0]))
+    return False
+
+
+@contextlib.contextmanager
+def _probe_container(engine: Engine) -> Iterator[tuple[str, int]]:
+    """Keep an idle container running; yield its id and its process."""
     api, call = engine.api, engine.call_blocking
     call(ensure_pause_image, engine)
     labels = {CLUSTER: f"probe-{secrets.token_hex(3)}", PART: HELPER_PART}  # for `cluster clean`
     container = call(api.create_container, PAUSE_IMAGE, labels=labels, network_disabled=True)["Id"]
     try:
         call(api.start, container)
-        pid = call(api.inspect_container, container)["State"]["Pid"]
-        with contextlib.suppress(OSError):
-            is_ours = container in Path(f"/proc/{pid}/cgroup").read_text()
-            return is_ours and _is_beside_us(int(_status(pid, "PPid")[0]))
-        return False
+        yield container, call(api.inspect_container, container)["State"]["Pid"]
     finally:
         call(remove_container, engine, container)
 

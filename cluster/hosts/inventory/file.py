@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Final, TypeVar
 
 import msgspec
 
-from quorumquake.harness.config.toml_file import read_toml, toml_value
+from quorumquake.harness.config.toml_file import parse_toml, read_text, toml_value
 from quorumquake.harness.core.errors import UsageError, require_names
 
 T = TypeVar("T", bound=msgspec.Struct)
@@ -21,6 +21,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 DOCKER: Final = "docker:"
 SSH_URL: Final = re.compile(r"ssh://(?:(?P<user>[^\s@:/]+)@)?(?P<host>\w[\w.-]*)(?::(?P<port>\d{1,5}))?", re.ASCII)
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
+_YAML: Final = re.compile(r"^(?:---|[\w-]+:)[ \t]*\r?$", re.MULTILINE)  # begins a document, or a table at the top
 _SERVER: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,127}")  # no pattern, which systemctl would expand
 
 
@@ -98,13 +99,27 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
         return ""
 
 
+def _read_as_toml(path: Path) -> dict[str, Any]:
+    """Read the file. Users also try the YAML that describes their cluster to TiUP or Compose."""
+    text = read_text(path)
+    try:
+        return parse_toml(text, str(path))
+    except UsageError:
+        if path.suffix.lower() not in (".yaml", ".yml") and not _YAML.search(text):
+            raise
+    raise UsageError(
+        f"{path} looks like YAML, but a hosts file is TOML: `quorumquake hosts pd://HOST:PORT` drafts one from the "
+        "running cluster; see docs/how-to/own-cluster.md"
+    )
+
+
 def read_hosts(path: Path) -> HostsFile:
     """Read a hosts file.
 
     Raises:
         UsageError: it cannot be read, or something in it is wrong.
     """
-    content, where = read_toml(path), f"{path}: "
+    content, where = _read_as_toml(path), f"{path}: "
     listed = _tables(content, "nodes", NodeEntry, where)
     nodes = {name: msgspec.structs.replace(node, role=node.role.lower()) for name, node in listed}
     faults = dict(_tables(content, "faults", OwnFault, where))

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorumquake.cluster.tikv.versions import NUMBERS
+from quorumquake.cluster.tikv.releases import MODES_SINCE, NUMBERS, is_older, release_name
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.steps import ORDERS
 
 # A release of TiKV that has the call, as have all later ones.
-_SINCE: Final = {
-    "follower": (4, 0, 0),
-    "read-committed-follower": (4, 0, 0),
-    "async": (5, 0, 0),
-    "one-phase": (5, 0, 0),
-    "stale": (5, 1, 0),
+SINCE: Final = {
+    **MODES_SINCE,
+    "read-committed-follower": MODES_SINCE["follower"],
     "lock-if-exists": (6, 5, 0),
     "fair-lock": (7, 1, 0),
     "pipelined": (8, 1, 0),
@@ -23,12 +21,22 @@ _SINCE: Final = {
 _ONLY_OURS: Final = (*ORDERS, "open-scan", "open-reverse-scan")
 
 
-def left_out(versions: Sequence[str], *, own_cluster: bool) -> dict[str, str]:
-    """Return the kinds of steps that stores of these versions must not get, each with the reason."""
+def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[str] = ()) -> dict[str, str]:
+    """Return the kinds of steps that stores of these versions must not get, each with the reason.
+
+    The user knows that the stores have the ``vouched`` kinds. That counts where a version does not say.
+
+    Raises:
+        UsageError: a store is too old for one of those.
+    """
     reasons: dict[str, str] = {}
-    for kind, since in _SINCE.items():
-        if lacking := [version for version in versions or [""] if not _has(version, since)]:
-            reasons[kind] = f"a store has the version {lacking[0]}" if lacking[0] else "a version is unknown"
+    for kind, since in SINCE.items():
+        lacking = [version for version in versions or [""] if not _has(version, since)]
+        if kind in vouched and (older := [version for version in lacking if is_older(version, since)]):
+            raise UsageError(f"--with {kind} needs TiKV {release_name(since)} or newer, and a store has {older[0]}")
+        if lacking and kind not in vouched:
+            reason = f"a store has the version {lacking[0]}" if lacking[0] else "a version is unknown"
+            reasons[kind] = reason if is_older(lacking[0], since) else f"{reason}; try --with if it is new enough"
     if not own_cluster:
         reasons |= dict.fromkeys(_ONLY_OURS, "the cluster is not ours")
         reasons["read-committed-follower"] = "the cluster is not ours, and tikv#20000 could harm it"

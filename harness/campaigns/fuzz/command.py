@@ -17,13 +17,14 @@ from hypothesis.configuration import set_hypothesis_home_dir
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.api.errors import StoreError
+from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters, go_source
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
-from quorumquake.harness.campaigns.fuzz.calls import left_out
+from quorumquake.harness.campaigns.fuzz.calls import SINCE, left_out
 from quorumquake.harness.campaigns.fuzz.search import Search
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
@@ -54,6 +55,7 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
     """
     options = FuzzOptions(**fields_of(FUZZ, typed))
     require_names("kind of step", options.without, _OPTIONAL)
+    require_names("kind of step that depends on the version", options.vouched, SINCE)
     given = {"cluster": "docker", "time-limit": 600.0, "concurrency": 6}
     given |= {name: value for name, value in typed.items() if name in RUN or name in SERVERS}
     if parse_cluster(given["cluster"]).kind not in ("docker", "pd", "unknown"):
@@ -62,8 +64,11 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
     program = _read_program(file) if file else None
     of_cluster = {"cluster": RUN["cluster"], **ACCESS, **SERVERS}
     words = [word for name, each in of_cluster.items() if name in given for word in each.words(given[name])]
+    words += FUZZ["with"].words(options.vouched or None)
     session = _Session(spec, options, words)
     say(f"repeating {file}" if file else f"fuzzing for {length(spec.time_limit_ns)}, seed {spec.seed}")
+    for note in facilities_of(session.cluster).notes():
+        say(note)
     session.cluster.run(session.carry_out(program))
     result = session.write()
     outcomes = outcomes_of(result)
@@ -93,6 +98,7 @@ class _Session:
     def __init__(self, spec: RunSpec, options: FuzzOptions, words: list[str]) -> None:
         self._spec, self._access = spec, Access.of(spec)
         self._known = read_known(Path(spec.known)) if spec.known else ()
+        self._vouched = options.vouched
         self._is_ours = spec.cluster_choice.owned
         self._prefix = f"qq/fuzz/{time.time_ns():x}{secrets.token_hex(2)}/"
         self.cluster: Cluster = make_cluster(spec)
@@ -137,7 +143,7 @@ class _Session:
         finally:
             await api.close()
         self._result.versions = versions
-        self._result.left_out |= left_out(versions, own_cluster=self._is_ours)
+        self._result.left_out |= left_out(versions, own_cluster=self._is_ours, vouched=self._vouched)
         for kind in sorted(program.kinds.intersection(self._result.left_out)) if program else ():
             raise UsageError(f"the program needs {kind}, which is left out: {self._result.left_out[kind]}")
 

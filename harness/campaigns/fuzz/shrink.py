@@ -1,29 +1,21 @@
-"""Lets Hypothesis shrink a program that fails.
+"""Shrinks a program that fails, by delta debugging.
 
-Each trial costs a run on a real cluster, and Hypothesis needs thousands to shrink the draws behind a program. So it
-gets a shorter way down: one choice for each edit of the program, where the smallest value makes the edit.
+Each trial costs a run on a real cluster, and Hypothesis needs thousands to shrink the draws behind a program. So this
+module edits the program itself: it tries many edits at once, and halves the group if the failure goes away.
 """
 
 from __future__ import annotations
 
-import contextlib
 import functools
-import random
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-import hypothesis
-from hypothesis import strategies as st
-from hypothesis.errors import NoSuchExample
 from msgspec.structs import replace
 
-from quorumquake.harness.campaigns.fuzz.draw import SETTINGS
 from quorumquake.harness.core.steps import AIMED_FAULTS, COMMITS, LOCKS, READS, REQUESTS, WRITES, Program, Step
 
 Fails = Callable[[Program], bool]
-
-_CHOICE: Final = st.sampled_from(range(256))  # so that Hypothesis soon draws a program without any edit
 
 
 class _Edit(NamedTuple):
@@ -54,27 +46,24 @@ def shrink(program: Program, fails: Fails) -> list[Program]:
 
 def _edited(program: Program, edits: Sequence[_Edit], fails: Fails) -> Program:
     """Return the program with as many of the edits as leave it failing."""
-    has_begun = False
+    kept: list[_Edit] = []
+    groups = [edits]
+    while groups:
+        group = groups.pop()
+        edited = _apply(program, [*kept, *group])
+        if edited == _apply(program, kept) or fails(edited):
+            kept += group
+        elif len(group) > 1:
+            middle = len(group) // 2
+            groups += [group[middle:], group[:middle]]  # the earlier edits are tried first
+    return _apply(program, kept)
 
-    def apply(choices: Sequence[int]) -> Program:
-        chosen = [edit for edit, choice in zip(edits, choices[1:], strict=True) if choice == 0]
-        instead = ChainMap(*(edit.instead for edit in chosen))  # the first edit of a step is its plainest
-        steps = filter(None, (instead.get(i, step) for i, step in enumerate(program.steps)))
-        pessimistic = set(program.pessimistic) - {edit.optimistic for edit in chosen}
-        return Program(tuple(steps), tuple(pessimistic)).without(())
 
-    def still_fails(choices: Sequence[int]) -> bool:
-        nonlocal has_begun
-        if has_begun:  # the first choice tells these trials from the earlier ones, which Hypothesis remembers as passed
-            return choices[0] > 0 and (apply(choices) == program or fails(apply(choices)))
-        has_begun = all(choices)
-        return has_begun
-
-    settings = hypothesis.settings(SETTINGS, phases=[hypothesis.Phase.generate, hypothesis.Phase.shrink])
-    with contextlib.suppress(NoSuchExample):
-        choices = st.tuples(*[_CHOICE] * (1 + len(edits)))
-        program = apply(hypothesis.find(choices, still_fails, settings=settings, random=random.Random(0)))
-    return program
+def _apply(program: Program, edits: Sequence[_Edit]) -> Program:
+    instead = ChainMap(*(edit.instead for edit in edits))  # the first edit of a step is its plainest
+    steps = filter(None, (instead.get(i, step) for i, step in enumerate(program.steps)))
+    pessimistic = set(program.pessimistic) - {edit.optimistic for edit in edits}
+    return Program(tuple(steps), tuple(pessimistic)).without(())
 
 
 def _plainer(step: Step) -> Iterator[Step]:

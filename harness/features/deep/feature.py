@@ -7,10 +7,11 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, Final, cast
 
 from quorumquake.checkers.run.coverage import Coverage, modes_missed
+from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.cluster.api import COLLECT_GARBAGE, Store
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.harness.config.given_options import cluster_in
-from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.config.option_types import AUTO, MIXED
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import observed
@@ -30,6 +31,7 @@ from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 STORES: Final = 4  # one more than a region has replicas, so that replicas can move
 _MODES: Final = ("locks", "commit", "read-from")
+_LIMIT_LATENCY: Final = ("recovery",)  # these workloads hold the speed of the cluster against a limit
 # How long a leader must be away to lose its office for certain. An election ends after 4 s with the deep settings, and
 # after 20 s without them; PD's leader has a lease of 5 s.
 _QUICK: Final = Elections(region_ms=8_000, pd_ms=10_000)
@@ -60,9 +62,12 @@ class Deep(Feature):
         if not given.get("deep"):
             return {}
         traits = traits_of(workload_class(workload))
-        options = dict.fromkeys(("value-size", *_MODES) if traits.has_transactions else (), MIXED)
+        options: dict[str, Any] = dict.fromkeys(("value-size", *_MODES) if traits.has_transactions else (), MIXED)
         options |= {"value-size": MIXED} if RAW_KEYS in traits.needs else {}
-        return options | ({"kv": STORES} if cluster_in(given).new_servers else {})
+        cluster = cluster_in(given)
+        if cluster.kind == "docker" and "concurrency" not in given and workload not in _LIMIT_LATENCY:
+            options["rate"] = AUTO
+        return options | ({"kv": STORES} if cluster.new_servers else {})
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
@@ -117,8 +122,10 @@ class Deep(Feature):
         missed = modes_missed(results.details_of(Coverage.name).get("modes", {}), Modes.of(self.spec).unusual())
         if self.settings.collects_garbage and not _has_collected(case.history):
             missed.append("garbage collection")
-        seen = results.details_of(Coverage.name).get("faults", {})
-        missed += [f"fault {name}" for name in self.spec.added if not seen.get(name, {}).get("verified")]
+        coverage = results.details_of(Coverage.name)
+        in_summary = coverage.get(NEVER_VERIFIED, ())
+        added = [name for name in self.spec.added if name not in in_summary]
+        missed += [f"fault {name}" for name in added if not coverage.get("faults", {}).get(name, {}).get("verified")]
         if missed:
             results.warnings.append(f"this deep run had no {either(missed)}")
         if self._keeps_settings:

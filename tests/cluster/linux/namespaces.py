@@ -73,7 +73,7 @@ class NetworkLab:
         self.servers = {node.name: self.listen(node) for node in self.nodes}
 
     def _namespace(self):
-        child = subprocess.Popen(["unshare", "--net", "sleep", "600"])
+        child = subprocess.Popen(["unshare", "--net", "sleep", "1500"])
         self._children.append(child)
         own = Path("/proc/self/ns/net").stat().st_ino
         while Path(f"/proc/{child.pid}/ns/net").stat().st_ino == own:

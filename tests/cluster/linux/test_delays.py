@@ -157,3 +157,12 @@ def test_single_links_are_late_in_one_direction_only(lab, play):
         assert await delays.residue() == []
 
     play(body)
+
+
+def test_a_late_link_does_not_spoil_the_proofs_of_a_loss(play):
+    async def body(delays):
+        await delays.delay_links(["n2", "n3"], "n1", 1_500)
+        assert (await delays.degrade(["n1"], Degradation(loss_ppm=50_000))).verified
+        assert (await delays.degrade(["n1"], Degradation())).verified
+
+    play(body)

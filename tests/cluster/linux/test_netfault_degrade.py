@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import shutil
 import socket
 import threading
 import time
@@ -16,6 +17,7 @@ from quorumquake.cluster.linux.netns import try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
+from quorumquake.nemesis.registry import select
 from tests.cluster.linux.namespaces import inside, require
 from tests.support.properties import examples
 
@@ -114,6 +116,35 @@ def test_loss_that_was_not_removed_is_detected(lab, networks, monkeypatch):
 
     monkeypatch.setattr(NodeNetworks, "_apply", nothing)
     assert not asyncio.run(networks.degrade(["n1"], Degradation())).verified
+
+
+@pytest.mark.parametrize("has_rule", [True, False])
+def test_more_loss_than_expected_is_verified_only_if_our_rule_drops_packets(lab, networks, monkeypatch, has_rule):
+    foreign = ("INPUT", "-m", "statistic", "--mode", "random", "--probability", "0.6", "-j", "DROP")
+    if not has_rule:
+        monkeypatch.setattr(netfilter, "rules_for", lambda *_: netfilter.Rules())
+    lab.run(lab.nodes[0], "iptables", "-A", *foreign)
+    try:
+        evidence = asyncio.run(networks.degrade(["n1"], Degradation(loss_ppm=50_000)))
+        removal = asyncio.run(networks.degrade(["n1"], Degradation()))
+    finally:
+        lab.run(lab.nodes[0], "iptables", "-D", *foreign)
+    assert evidence.measured["lost"] > 3 * evidence.measured["expected"]
+    assert (evidence.verified, removal.verified) == (has_rule, False)
+
+
+def test_without_tc_the_faults_of_iptables_work_and_heal(lab, networks, monkeypatch):
+    which = shutil.which
+    monkeypatch.setattr(shutil, "which", lambda name, **where: None if name == "tc" else which(name, **where))
+    selection = select(["partition", "network"], networks.capabilities())
+    assert (selection.kinds, selection.aspects) == (("partition", "network"), ("loss",))
+    assert selection.skipped.keys() >= {f"network by {aspect}" for aspect in ASPECTS if aspect != "loss"}
+    assert asyncio.run(networks.degrade(["n1"], Degradation(loss_ppm=300_000))).verified
+    assert asyncio.run(networks.degrade(["n1"], Degradation())).verified
+    assert asyncio.run(networks.partition(Cut.between(["n1"], ["n2"]))).verified
+    assert len(asyncio.run(networks.residue())) == 2
+    asyncio.run(networks.clear())
+    assert asyncio.run(networks.residue()) == []
 
 
 def test_the_loss_of_an_isolated_node_is_not_verified(lab, networks):
@@ -215,5 +246,5 @@ def test_missing_programs_are_reported(monkeypatch):
     require()
     capabilities = NodeNetworks(list, try_commands).capabilities()
     assert "apt install iptables" in capabilities["partition"].reason
-    assert "apt install iproute2" in capabilities["rate"].reason
+    assert "apt install iproute2; RHEL: dnf install iproute-tc" in capabilities["rate"].reason
     assert not capabilities["degrade"].available

@@ -42,7 +42,6 @@ def authority(tmp_path_factory):
         ("--cacert gone.crt", "--cacert must be the path of an existing file"),
         ("--cacert ca.crt --client tikv-client", "tikv-client can use neither TLS nor keyspaces"),
         ("--keyspace pay --client tikv-client", "tikv-client can use neither TLS nor keyspaces"),
-        ("--keyspace pay --cluster docker", "--keyspace needs --cluster pd://"),
     ],
 )
 def test_wrong_options_are_refused(words, sentence, authority, monkeypatch):

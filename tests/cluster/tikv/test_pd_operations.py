@@ -87,3 +87,34 @@ class ForgetfulPd:
 @pytest.mark.parametrize(("forgets", "verified"), [(1, True), (100, False)])
 def test_a_scheduler_that_a_new_leader_has_forgotten_is_ordered_again(forgets, verified):
     assert asyncio.run(PdFaults(ForgetfulPd(forgets), str).shuffle("hot-region", on=True)).verified == verified
+
+
+class PdWithADeafStore(Pd):
+    """PD knows that store 4 lags, but not that 2 is cut off. It takes one order at a time."""
+
+    def __init__(self):
+        super().__init__(carries_out=True)
+        self.found, self.asked = [Region(1, b"", b"", (1, 2, 3, 4), 1, False, (1, 2, 3, 4), lagging=(4,))], []
+
+    async def transfer_leader(self, region, store):
+        assert not self.orders
+        self.asked.append(store)
+        if store == 2:
+            self.orders = {region}
+        else:
+            self.found = [msgspec.structs.replace(self.found[0], leader=store)]
+
+
+def test_a_leader_moves_to_another_store_if_the_first_does_not_answer(monkeypatch):
+    monkeypatch.setattr(pd_operations, "HEIR_S", 0.01)
+    pd = PdWithADeafStore()
+    assert asyncio.run(PdFaults(pd, str).transfer_region_leader(b"z")).verified
+    assert (pd.asked, pd.orders) == ([2, 3], set())
+
+
+@pytest.mark.parametrize("operation", ["merge_region", "transfer_region"])
+def test_no_order_is_left_after_a_timeout(operation):
+    pd = Pd(carries_out=False)
+    with pytest.raises(TimeoutError):
+        asyncio.run(asyncio.wait_for(getattr(PdFaults(pd, str), operation)(b"z"), 0.05))
+    assert pd.orders == set()

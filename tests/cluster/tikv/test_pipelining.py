@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorumquake.cluster.tikv.pipelining import check_stores
-from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.plan import make_spec, plan_run
 
 REAL = {"cluster": "pd://127.0.0.1:1", "client": "client-go", "seed": 1}
@@ -32,10 +31,3 @@ def test_its_transactions_are_optimistic_and_mixed_commits_leave_it_out():
 
     assert (modes("pipelined").locks, modes("pipelined").commit) == (("optimistic",), ("pipelined",))
     assert "pipelined" not in modes("mixed").commit
-
-
-def test_each_store_must_be_new_enough():
-    spec = make_spec("bank", commit="pipelined", **REAL)
-    check_stores(spec, {"stores": {"kv1": "8.5.8", "kv2": "v10.0.0-beta.1", "kv3": ""}})
-    with pytest.raises(EnvironmentFailure, match=r"the store kv2 has version 7\.5\.1"):
-        check_stores(spec, {"stores": {"kv1": "8.5.8", "kv2": "7.5.1"}})

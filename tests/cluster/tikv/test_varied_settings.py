@@ -68,3 +68,19 @@ def test_a_stored_run_and_a_scenario_repeat_them(tmp_path):
 def test_it_needs_new_servers(cluster):
     with pytest.raises(UsageError, match="--vary-settings needs --cluster docker"):
         make_spec("bank", cluster=cluster, vary_settings=True)
+
+
+@pytest.mark.parametrize(
+    ("text", "api_version"),
+    [("", 2), ("api-version = 2", None), ("enable-ttl = true", None), ('engine = "partitioned-raft-kv"', None)],
+)
+def test_titan_is_not_drawn_where_tikv_refuses_it(tmp_path, text, api_version):
+    (file := tmp_path / "tikv.toml").write_text(f"[storage]\n{text}\n")
+    for seed in range(1, 9):
+        drawn = settings_of(spec_with(seed=seed, kv_config=file if text else None, api_version=api_version))
+        assert drawn == [line for line in settings_of(spec_with(seed=seed)) if "titan" not in line]
+
+
+@pytest.mark.parametrize(("version", "is_drawn"), [("v8.1.2", False), ("v8.5.1", False), ("v8.5.2", True)])
+def test_a_setting_with_a_known_panic_is_drawn_only_for_releases_with_the_fix(version, is_drawn):
+    assert any("max-apply-unpersisted" in line for line in settings_of(spec_with(version=version))) == is_drawn

@@ -4,6 +4,7 @@ import json
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
+import hypothesis
 import pytest
 
 from quorumquake.checkers.store.programs import Violation
@@ -12,7 +13,7 @@ from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, Search
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.check.known_file import read_known
-from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.steps import FAULTS, KINDS, READS
 from quorumquake.reports.fuzz import Finding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.known import draft_entry
@@ -40,6 +41,13 @@ def test_only_stores_that_all_have_shared_locks_get_them(versions, has_shared_lo
     assert ("shared-lock" not in left_out(versions, own_cluster=True)) == has_shared_locks
 
 
+def test_the_user_can_vouch_for_a_nightly_but_not_for_an_old_release():
+    assert "--with" in left_out(["9.0.0-beta.2"], own_cluster=True)["shared-lock"]
+    assert left_out(["9.0.0-beta.2"], own_cluster=True, vouched=["shared-lock"]) == {}
+    with pytest.raises(UsageError, match=r"needs TiKV 8\.5\.6"):
+        left_out(["9.0.0-beta.2", "8.5.4"], own_cluster=True, vouched=["shared-lock"])
+
+
 def test_a_cluster_of_others_is_not_changed_or_read_beyond_our_prefix():
     risky = {"split", "merge", "change-leader", "open-scan", "open-reverse-scan", "read-committed-follower"}
     assert left_out(["9.0.0"], own_cluster=False).keys() == risky
@@ -65,6 +73,15 @@ def test_shrinking_drops_steps_and_makes_the_rest_plain():
 
     program = program_of("1 put a; 2 get c; 2 delete c; 2 hold decision; 2 commit one-phase; 0 scan ab stale", [2])
     assert shrink(program, fails)[-1] == program_of("2 put c; 2 commit")
+
+
+def test_shrinking_does_not_depend_on_how_hypothesis_searches(monkeypatch):
+    """``find`` promises only some example that satisfies its predicate, so this one returns the first."""
+    unshrunk = hypothesis.settings(database=None, phases=[hypothesis.Phase.generate])
+    find = hypothesis.find
+    monkeypatch.setattr(hypothesis, "find", lambda *given, **_: find(*given, settings=unshrunk))
+    program = program_of("1 put a; 2 get c; 2 put c; 2 commit; 0 scan ab")
+    assert shrink(program, lambda each: "scan" in each.kinds)[-1] == program_of("0 scan a")
 
 
 def test_shrinking_takes_a_key_that_exists_instead_of_one_that_a_transaction_creates():

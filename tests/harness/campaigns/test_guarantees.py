@@ -125,6 +125,7 @@ def test_a_kept_cluster_that_is_too_small_is_named_as_the_reason(planned, monkey
     options = DockerOptions(pd=1, kv=3, pd_image="", kv_image="", version="", subnet="10.9.0.0/24")
     found = FoundCluster("small", json.dumps(vars(options)), tuple(nodes))
     monkeypatch.setattr(docker_cluster, "find_cluster", lambda *_: found)
+    monkeypatch.setattr(docker_cluster.DockerHost, "read_file", lambda *_: b"")
     rows, specs, messages = planned(only=("placement",), cluster="docker:small")
     reason = "Placement needs more than 3 stores; use `quorumquake cluster up` with --kv 4."
     assert (rows["placement"]["verdict"], rows["placement"]["reason"], specs) == ("not applicable", reason, {})

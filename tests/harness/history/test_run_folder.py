@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from quorumquake.harness.cli import invoke
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.history.run_folder import Journal, JournalEntry, RunFolder, open_entries
+from quorumquake.harness.history.server_exits import ServerExit
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.run import faults_left
+from quorumquake.nemesis.effects import Dead
 
 ROOT = Path(__file__).parents[3]
 
@@ -194,7 +198,7 @@ def test_a_fault_is_not_injected_if_the_journal_cannot_be_written(tmp_path):
         Journal(tmp_path)
 
 
-def test_on_a_kept_cluster_open_faults_are_reported(tmp_path):
+def test_open_faults_are_reported_on_any_cluster(tmp_path):
     folder = RunFolder.create(tmp_path, "bank", "seed7")
     stays, goes = (make_spec("bank", cluster=cluster, nemesis="kill") for cluster in ("docker:mine", "docker"))
     journal = Journal(folder.journal)
@@ -202,7 +206,17 @@ def test_on_a_kept_cluster_open_faults_are_reported(tmp_path):
     failure = faults_left(stays, folder)
     assert failure is not None
     assert f"cluster heal {folder.path}" in str(failure)
-    assert faults_left(goes, folder) is None
+    assert "could not be undone: kill" in str(faults_left(goes, folder))
     journal.undone(kill)
     journal.close()
     assert faults_left(stays, folder) is None
+
+
+def test_a_server_that_never_starts_again_is_left_to_its_checker_if_the_cluster_is_removed(tmp_path):
+    folder = RunFolder.create(tmp_path, "bank", "seed7")
+    spec = make_spec("bank", cluster="docker", nemesis="power-loss")
+    with contextlib.closing(Journal(folder.journal)) as journal:
+        journal.begin("power-loss", {"effects": msgspec.to_builtins([Dead("pd1", power_loss=True)])})
+    for node, is_reported in (("pd1", False), ("pd2", True)):
+        folder.write_json(folder.exits, [ServerExit(1, node, 1, "other", failed_starts=5)])
+        assert (faults_left(spec, folder) is not None) == is_reported

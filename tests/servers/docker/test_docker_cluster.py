@@ -80,12 +80,12 @@ def test_replicas_stay_in_their_zones_unless_somebody_moves_them_by_hand(shell, 
     assert ("misplaced replica" in done.stdout) is (bug != "none")
 
 
-def test_a_node_that_cannot_start_is_reported_with_its_last_lines(shell):
+def test_a_node_that_cannot_start_is_reported_with_the_cause(shell):
     broken = shell.folder / "pd.toml"
     broken.write_text("this is no TOML\n")
     done = shell.run("run", "bank", "--cluster", "docker", "--pd-config", str(broken), *SMALL, *shell.images)
     assert done.returncode == ExitCode.ENVIRONMENT
-    assert re.search(r"pd\d ended with exit code \d+; its last lines:\n.+", done.stderr)
+    assert re.search(r"pd\d refuses its configuration: .+", done.stderr)
     assert "Traceback" not in done.stderr
     assert shell.clusters() == []
     [run] = (shell.folder / "runs").glob("bank/2*")

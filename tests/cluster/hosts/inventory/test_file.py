@@ -204,3 +204,17 @@ def test_a_service_can_have_nodes_of_any_role(tmp_path):
     options["mapping"] = str(Path(__file__).parents[4] / "examples/payments/payments.toml")
     faults = planned(tmp_path, text, "http", **options).schedule.faults
     assert {fault.kind for fault in faults} == {"kill", "partition", "own:failover"}
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("topology.yaml", "global: {user: tidb}\n"),
+        ("hosts", "# TiUP\r\npd_servers:\r\n  - host: 10.0.1.1\r\n"),
+        ("hosts.toml", "services:\n  pd:\n    image: pingcap/pd\n"),
+    ],
+)
+def test_yaml_gets_a_pointer_to_the_command_that_drafts_a_file(tmp_path, name, text):
+    (tmp_path / name).write_bytes(text.encode())
+    with pytest.raises(UsageError, match=r"looks like YAML.*`quorumquake hosts "):
+        read_hosts(tmp_path / name)

@@ -11,6 +11,8 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/txnkv"
+
+	"quorumquake.invalid/client-go/steps"
 )
 
 const grace = 500 * time.Millisecond // for client-go to notice that the time limit has passed
@@ -128,7 +130,7 @@ func (c *client) connect() (_ *txnkv.Client, err error) {
 
 // wrap lets all requests of the connection pass the faults.
 func (c *client) wrap() {
-	c.faulty = &faultyClient{Client: c.kv.GetTiKVClient()}
+	c.faulty = &faultyClient{Client: steps.WithKeyedRollbacks(c.kv.GetTiKVClient())}
 	c.kv.SetTiKVClient(c.faulty)
 }
 

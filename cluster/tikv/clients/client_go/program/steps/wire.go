@@ -174,7 +174,7 @@ type wire struct {
 }
 
 func newWire(inner tikv.Client) *wire {
-	w := &wire{Client: inner, began: time.Now()}
+	w := &wire{Client: WithKeyedRollbacks(inner), began: time.Now()}
 	w.traffic.Store(&traffic{})
 	return w
 }

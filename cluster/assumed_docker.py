@@ -1,0 +1,39 @@
+"""A new cluster in Docker that can only be planned, for ``--dry-run`` on a machine without an engine."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from quorumquake.cluster.hosts.host import MachineLimits
+from quorumquake.cluster.linux.network import NodeNetworks
+from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.versions import check_tags
+from quorumquake.cluster.tikv_in_docker import DockerCluster
+from quorumquake.harness.config.options import DockerOptions
+
+ASSUMED: Final = (
+    "no Docker engine answers, so this plan assumes one on this machine, with all faults of the network and enough "
+    "open files and space; on another machine, the same seed may get other faults"
+)
+
+
+class AssumedDockerCluster(DockerCluster):
+    """Has the nodes and the capabilities that ``ASSUMED`` describes. Clocks and disks depend on the user's rights.
+
+    The arguments are those of ``DockerCluster.new``.
+    """
+
+    def __init__(self, options: DockerOptions, client: str, later_releases: Sequence[str]) -> None:
+        for tag in later_releases:
+            check_tags(options.version, tag)
+        no_engine: Any = None
+        super().__init__(no_engine, Layout.of("assumed", options), "for a run", client, *later_releases)
+        self.networks = NodeNetworks(self.reachable)
+
+    def _find_limits(self) -> MachineLimits:
+        return MachineLimits()
+
+    def _disk_folder(self) -> Path:
+        return Path(self.layout.name)

@@ -1,0 +1,40 @@
+"""Reads and combines the settings in a configuration of TiKV or PD. A key is a path with dots."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from quorumquake.harness.config.toml_file import toml_value
+
+Table = Mapping[str, Any]
+
+
+def value_at(table: Any, key: str, default: Any = None) -> Any:
+    """Return the value of a key such as ``storage.api-version``."""
+    for name in key.split("."):
+        if not isinstance(table, Mapping) or name not in table:
+            return default
+        table = table[name]
+    return table
+
+
+def each_setting(table: Table, prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the key and the value of all settings, at every level."""
+    for name, value in table.items():
+        if isinstance(value, Mapping):
+            yield from each_setting(value, f"{prefix}{name}.")
+        else:
+            yield f"{prefix}{name}", value
+
+
+def laid_over(below: Any, above: Any) -> Any:
+    """Merge tables at every level; other values of ``above`` replace those of ``below``."""
+    if not isinstance(below, dict) or not isinstance(above, dict):
+        return above
+    return below | {name: laid_over(below.get(name), value) for name, value in above.items()}
+
+
+def as_lines(settings: Table) -> list[str]:
+    """Return a line of TOML for each key."""
+    return [f"{key} = {toml_value(value)}" for key, value in settings.items()]

@@ -1,0 +1,201 @@
+"""The configuration of new stores, and what the user must hear about it.
+
+The keys in a user's file stay as they are, unless an option overrides them. The harness adds only keys without which
+this machine or this run cannot work.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import re
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+from quorumquake.cluster.hosts.host import MachineLimits
+from quorumquake.cluster.tikv import leases
+from quorumquake.cluster.tikv.layout import config_of, layer_named, plain_settings
+from quorumquake.cluster.tikv.settings import Table, as_lines, each_setting, laid_over, value_at
+from quorumquake.cluster.tikv.varied_settings import draw_settings, refuses_titan, too_new_for
+from quorumquake.harness.config.options import DockerOptions
+from quorumquake.harness.config.toml_file import toml_value
+from quorumquake.harness.core.errors import UsageError
+
+ONE_REPLICA: Final = (
+    "max-replicas is 1, so each fault of a store takes its regions away: the run tests no replication, and may show "
+    "too little"
+)
+_OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
+
+# TiKV refuses to start unless it may open the files of both databases, and some more. Titan doubles the first number.
+_KV_FILES, _RAFT_FILES = "rocksdb.max-open-files", "raftdb.max-open-files"
+_TITAN: Final = "rocksdb.titan.enabled"
+_DEFAULT_FILES: Final = 40_960
+_OTHER_FILES: Final = 1_000
+_FEW_FILES: Final = 1_024
+
+# TiKV refuses writes if less than its reserve is free: by default 5 GB, or 5 % of the disk. It allocates a fifth of it.
+_DEFAULT_RESERVE: Final = 5 << 30
+_ROOM: Final = 1 << 30  # for the data of a run
+
+
+def refusal_in(output: str) -> str:
+    """Return the line of ``tikv-server --config-check`` that would also stop a store; an unknown key would not."""
+    found = re.search(r"^(?:failed to validate config|invalid .*configuration).*", output, re.MULTILINE)
+    return found[0] if found else ""
+
+
+class RunNeeds(NamedTuple):
+    """What a run needs of its stores. A cluster that stays is made for no particular run.
+
+    Attributes:
+        stale_reads: replicas must answer reads of recent snapshots.
+        drift: clocks will drift.
+        store_faults: faults will take stores away.
+        seed: the seed from which ``--vary-settings`` draws; None without that option.
+    """
+
+    stale_reads: bool = False
+    drift: bool = False
+    store_faults: bool = False
+    seed: int | None = None
+
+
+class StoreSetup:
+    """Decides the settings of the stores in a new cluster. All methods raise like ``layout.config_of``.
+
+    Args:
+        options: those of the cluster.
+        needs: those of its run.
+        find_limits: measures the machine. It is called only for a user's file that lacks the keys in question.
+
+    Attributes:
+        version: that of TiKV: at first the tag of its image, which need not be one.
+    """
+
+    def __init__(
+        self, options: DockerOptions, needs: RunNeeds, find_limits: Callable[[], MachineLimits] = MachineLimits
+    ) -> None:
+        self._options, self._needs = options, needs
+        self._find_limits = functools.cache(find_limits)
+        self.version = options.version
+
+    @functools.cached_property
+    def _given(self) -> Table:
+        """The user's settings; none without a file."""
+        return plain_settings(self._options, "tikv") if self._options.kv_config else {}
+
+    @functools.cached_property
+    def _chosen(self) -> Table:
+        """The user's or our settings, with the layers of the options."""
+        layers = map(layer_named, self._options.kv_layers)
+        return functools.reduce(laid_over, layers, plain_settings(self._options, "tikv"))
+
+    def config(self, role: str) -> bytes:
+        """Return the configuration file of a server."""
+        return config_of(self._options, role, [*self.added(), *self.varied()])
+
+    def serves_only_raw_keys(self) -> bool:
+        """Return whether the stores refuse transactions."""
+        return bool(value_at(self._chosen, "storage.enable-ttl")) and value_at(self._chosen, "storage.api-version") != 2
+
+    def why_no_drift(self) -> str:
+        """Return why clocks must not drift; empty if they may. A run gets a short lease unless the file has one."""
+        return "" if self._lacks(leases.LEASE) else leases.why_no_drift(self._chosen)
+
+    def why_too_many_files(self) -> str:
+        """Return a sentence if a store certainly wants more open files than it may have; else nothing."""
+        added = {key: value for settings in self._additions.values() for key, value in settings.items()}
+        needed = self._files_needed(added, has_titan=value_at(self._chosen, _TITAN, default=False))
+        limit = self._find_limits().open_files
+        if limit is None or needed <= limit:
+            return ""
+        return f"{_KV_FILES} and {_RAFT_FILES} need {needed:,} open files, and a container may have {limit:,} here"
+
+    def varied(self) -> list[str]:
+        """Return the lines of TOML that ``--vary-settings`` draws."""
+        if self._needs.seed is None:
+            return []
+        given = laid_over(self._given, {"storage": self._chosen.get("storage", {})})
+        unsafe = too_new_for(self.version)
+        return as_lines(
+            {key: each for key, each in draw_settings(self._needs.seed, given).items() if key not in unsafe}
+        )
+
+    def added(self) -> list[str]:
+        """Return the lines of TOML that are added to the user's file."""
+        return [line for settings in self._additions.values() for line in as_lines(settings)]
+
+    def overridden(self) -> dict[str, list[str]]:
+        """Return for each option the user's keys that it changes, with both values."""
+        found: dict[str, list[str]] = {}
+        for layer in self._options.kv_layers:
+            for key, value in each_setting(layer_named(layer)):
+                if (own := value_at(self._given, key, value)) != value:
+                    change = f"{key} = {toml_value(value)} instead of {toml_value(own)}"
+                    found.setdefault(_OPTION_OF_LAYER[layer], []).append(change)
+        return found
+
+    def notes(self) -> list[str]:
+        """Return the sentences for the user before the cluster starts."""
+        file = self._options.kv_config
+        notes = [
+            f"added to {file}, because {why}: {', '.join(as_lines(each))}" for why, each in self._additions.items()
+        ]
+        notes += [f"{option} changes keys of {file}: {', '.join(each)}" for option, each in self.overridden().items()]
+        if self._needs.seed is not None and (unsafe := too_new_for(self.version)):
+            notes.append(f"not varied, because of a known panic in TiKV {self.version}: {', '.join(unsafe)}")
+        with contextlib.suppress(UsageError):  # PD says what is wrong with its file
+            replicas = value_at(plain_settings(self._options, "pd"), "replication.max-replicas")
+            if replicas == 1 and self._needs.store_faults:
+                notes.append(f"warning: {ONE_REPLICA}")
+        return notes
+
+    def describe(self) -> dict[str, list[str]]:
+        """Return the settings that differ from the user's file or ours, for the run folder."""
+        overridden = [change for changes in self.overridden().values() for change in changes]
+        found = {"added_settings": self.added(), "overridden_settings": overridden, "varied_settings": self.varied()}
+        return {name: lines for name, lines in found.items() if lines}
+
+    def _lacks(self, key: str) -> bool:
+        return value_at(self._chosen, key) is None
+
+    @functools.cached_property
+    def _additions(self) -> dict[str, dict[str, Any]]:
+        """The settings to add, by their reason. Our own file has all of them."""
+        if not self._options.kv_config:
+            return {}
+        found = self._for_open_files() | self._for_free_space()
+        if value_at(self._chosen, "storage.api-version") == 2 and self._lacks("storage.enable-ttl"):
+            found["API version 2 requires it"] = {"storage.enable-ttl": True}
+        if self._needs.stale_reads and self._lacks("resolved-ts.advance-ts-interval"):
+            found["replicas could not answer stale reads"] = {"resolved-ts.advance-ts-interval": "1s"}
+        if self._needs.drift and self._lacks(leases.LEASE) and leases.why_no_drift(self._chosen):
+            lease = f"{leases.longest_safe_lease_ms(self._chosen)}ms"
+            found["a longer lease is not safe while clocks drift"] = {leases.LEASE: lease}
+        return found
+
+    def _for_open_files(self) -> dict[str, dict[str, Any]]:
+        open_keys = [key for key in (_KV_FILES, _RAFT_FILES) if self._lacks(key)]
+        if not open_keys or (limit := self._find_limits().open_files) is None:
+            return {}
+        may_have_titan = value_at(self._chosen, _TITAN, not refuses_titan(self._chosen))
+        added: dict[str, Any] = {}
+        for key in open_keys:
+            if self._files_needed(added, has_titan=may_have_titan) > limit:
+                added[key] = _FEW_FILES
+        return {f"a container may open only {limit:,} files here": added} if added else {}
+
+    def _files_needed(self, added: Table, *, has_titan: bool) -> int:
+        numbers = [value_at(self._chosen, key, added.get(key, _DEFAULT_FILES)) for key in (_KV_FILES, _RAFT_FILES)]
+        kv_files, raft_files = (each if isinstance(each, int) else 0 for each in numbers)  # TiKV refuses another type
+        return kv_files * (2 if has_titan else 1) + raft_files + _OTHER_FILES
+
+    def _for_free_space(self) -> dict[str, dict[str, Any]]:
+        if self._options.disks or not self._lacks("storage.reserve-space"):  # such disks are as large as needed
+            return {}
+        limits = self._find_limits()
+        reserve = max(_DEFAULT_RESERVE, limits.disk_size // 20)
+        if limits.free_space is None or limits.free_space > reserve + self._options.kv * reserve // 5 + _ROOM:
+            return {}
+        return {f"Docker's disk has only {limits.free_space / 1e9:.1f} GB free": {"storage.reserve-space": "0MB"}}

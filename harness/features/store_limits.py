@@ -1,0 +1,51 @@
+"""Says what the stores of a real TiKV cannot do, and leaves out the defaults that need it."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Mapping
+from typing import Any
+
+import msgspec
+
+from quorumquake.cluster.tikv import releases
+from quorumquake.cluster.tikv.store_setup import ONE_REPLICA
+from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.core.interfaces import HasModes
+from quorumquake.harness.core.text import listed
+from quorumquake.harness.feature import Feature
+from quorumquake.nemesis.registry import FAILPOINTS, takes_stores_away
+
+
+class StoreLimits(Feature):
+    """Warns of stores that are old, or have the only replica of their regions."""
+
+    @staticmethod
+    def applies(spec: RunSpec) -> bool:
+        return spec.uses_library
+
+    @contextlib.asynccontextmanager
+    async def beside(self) -> AsyncIterator[None]:
+        described, warnings = self.run.cluster.describe(), self.run.warnings
+        if store := releases.older_store(described, releases.OLDEST):
+            oldest = releases.release_name(releases.OLDEST)
+            left_out = self._leave_out_modes(described)
+            without = f"; the run leaves out {listed(left_out)}" if left_out else ""
+            warnings.append(f"{store}, and quorumquake supports TiKV {oldest} and newer{without}")
+        points = releases.lacking(described, releases.FAILPOINTS_SINCE, releases.FAILPOINTS_SINCE)
+        if points and FAILPOINTS in self.spec.nemesis:
+            warnings.append(f"these failpoints never fire, because this release lacks them: {', '.join(points)}")
+        if described.get("max_replicas") == 1 and takes_stores_away(self.spec.nemesis):
+            warnings.append(ONE_REPLICA)
+        yield
+
+    def _leave_out_modes(self, described: Mapping[str, Any]) -> list[str]:
+        """Take the optional ways to commit and to read that a store lacks from the workload, and return them."""
+        workload = self.run.workload
+        if not isinstance(workload, HasModes) or not workload.has_transactions:
+            return []
+        missing = releases.lacking(described, self.settings.optional_modes, releases.MODES_SINCE)
+        commit = tuple(mode for mode in workload.modes.commit if mode not in missing)
+        read_from = tuple(mode for mode in workload.modes.read_from if mode not in missing)
+        workload.modes = msgspec.structs.replace(workload.modes, commit=commit, read_from=read_from)
+        return missing

@@ -1,0 +1,56 @@
+"""``--rate auto``: as much load as the cluster can serve, and as check and report can handle afterwards.
+
+Each client starts its next operation as soon as the last one has ended, so the cluster sets the pace. This module
+chooses enough clients to keep the cluster busy, and a ceiling for the rate. The spec records both as fixed numbers, so
+a replay or a scenario has the same load on every machine.
+"""
+
+from __future__ import annotations
+
+import bisect
+import dataclasses
+import os
+from typing import Final
+
+from quorumquake.harness.check.memory_estimate import REPORT, profile_of
+from quorumquake.harness.config.options import RUN, RunSpec
+from quorumquake.harness.core.planned import LONG_RUN
+from quorumquake.harness.system.memory import GB
+from quorumquake.workloads.parts.epochs import InEpochs
+from quorumquake.workloads.parts.registry import make_workload
+
+CLIENTS_PER_CORE: Final = 8  # clients mostly wait, for locks and for faults
+MOST_CLIENTS: Final = 40  # more would mostly wait for each other: the workloads have few keys
+
+# Check and report may take a minute and 2 GB. docs/reference/performance.md has the measurements.
+CHECK_S: Final = 60
+CHECK_BYTES: Final = 2 * GB
+SECONDS_PER_OPERATION: Final = 100e-6
+SECONDS_PER_NUMBER: Final = 1e-6
+
+
+def choose_load(spec: RunSpec, *, keeps_concurrency: bool) -> RunSpec:
+    """Return the spec with the load of ``--rate auto``. It is never below the usual one."""
+    concurrency = spec.concurrency
+    if not keeps_concurrency and not spec.simulated:  # a simulated run must not depend on the machine
+        concurrency = max(concurrency, min(CLIENTS_PER_CORE * _cores(), MOST_CLIENTS))
+    rate = max(most_operations(spec) // spec.time_limit_s, RUN["rate"].default)
+    return dataclasses.replace(spec, rate=float(rate), concurrency=concurrency, has_auto_rate=True)
+
+
+def most_operations(spec: RunSpec) -> int:
+    """Estimate how many operations of a run's workload check and report can handle in their time and memory."""
+    profile, workload = profile_of(spec.workload), make_workload(spec.workload, spec.workload_options, "check")
+    weight = workload.weight() if isinstance(workload, InEpochs) else 1
+
+    def is_too_many(operations: int) -> bool:
+        extent = profile.extent(operations)
+        extent = extent._replace(numbers=extent.numbers * weight)
+        seconds = operations * SECONDS_PER_OPERATION + extent.numbers * SECONDS_PER_NUMBER
+        return seconds > CHECK_S or profile.cost.of(extent) + REPORT > CHECK_BYTES
+
+    return bisect.bisect_left(range(LONG_RUN), True, key=is_too_many) - 1
+
+
+def _cores() -> int:
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
