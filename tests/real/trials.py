@@ -1,5 +1,6 @@
 """The trials of ``make test-real``. Each names what it expects, and none is repeated."""
 
+import json
 import os
 import re
 import shlex
@@ -10,11 +11,13 @@ import msgspec
 
 from quorumquake.cluster.tikv.layout import Layout
 from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import Results
 from tests.real.own_cluster import compose, own_cluster
 from tests.real.servers import ROOT, USUAL, clocks, disks, local_engine, pipelining, second_version
 from tests.real.table import FAILED, GONE, NOT_RUN, PASSED, Row
 
+LONG_LIMIT_S = 1200  # for a command with several runs, or one that shrinks programs
 _WORDS = {ExitCode.VALID: "valid", ExitCode.UNKNOWN: "unknown", ExitCode.INTERRUPTED: "no end"}
 
 
@@ -89,6 +92,48 @@ class Contract:
             servers.call(name, "cluster", "down", cluster)
 
 
+class WithFile(Run):
+    """The same with a file for ``--kv-config`` that has nothing but API version 2."""
+
+    def carry_out(self, name, servers):
+        file = servers.folder / f"{name}.toml"
+        file.write_text("[storage]\napi-version = 2\nenable-ttl = true\n")
+        return self.run(name, servers, *servers.options, "--kv-config", file)
+
+
+class Fuzz:
+    """A short search, which may find nothing but the bugs that we know."""
+
+    needs, upgrades = (), False
+
+    def carry_out(self, name, servers):
+        known = servers.folder / "fuzz-known.toml"  # its dates remind users, and must not fail this trial
+        known.write_text(re.sub(r"until = .*", "until = 2999-01-01", (ROOT / "examples/fuzz-known.toml").read_text()))
+        options = ("--seed", "1", "--time-limit", "60", "--known", known, *servers.options)
+        code, output = servers.call(name, "fuzz", "--cluster", "docker", *options, limit_s=LONG_LIMIT_S)
+        files = list((servers.folder / name).glob("runs/fuzz/2*/fuzz.json"))
+        if code or not files:
+            return failed(name, code, output)
+        result = json.loads(files[0].read_text())
+        return Row(name, PASSED, f"{count(len(result['findings']), 'known bug')} ({code})", result["judged"])
+
+
+class Guarantees:
+    """The promises of a payment system, each of which must hold."""
+
+    needs, upgrades = (), False
+
+    def carry_out(self, name, servers):
+        options = (*shlex.split(_IN_DOCKER), "--only", _PROMISES, "--time-limit", "40", *servers.options)
+        code, output = servers.call(name, "guarantees", *options, limit_s=LONG_LIMIT_S)
+        files = list((servers.folder / name).glob("runs/guarantees/2*/guarantees.json"))
+        if not files:
+            return failed(name, code, output)
+        rows = json.loads(files[0].read_text())
+        others = [f"{row['name']} is {row['verdict']}" for row in rows if row["verdict"] != "holds"]
+        return Row(name, FAILED if code or others else PASSED, f"{', '.join(others) or f'{len(rows)} hold'} ({code})")
+
+
 def failed(name, code, output):
     return Row(name, FAILED, f"{(output.strip().splitlines() or ['no output'])[-1][:200]} ({code})")
 
@@ -114,6 +159,7 @@ def several_epochs(results):
 
 
 _IN_DOCKER = "--cluster docker --seed 1"
+_PROMISES = "audit-log,old-snapshots,replicas"  # the workloads ledger, time-travel and replicas
 _RAW = (
     f"quorumquake run raw {_IN_DOCKER} --deep --nemesis partition,kill,schedule,requests --time-limit 50 "
     "--client-anomalies ignore"
@@ -153,6 +199,10 @@ TRIALS = {
         f"quorumquake run append {_IN_DOCKER} --deep --epoch-size 250 --nemesis partition,kill --time-limit 50",
         also=several_epochs,
     ),
+    "api-v2": WithFile(f"quorumquake run bank {_IN_DOCKER} --nemesis partition,kill,schedule --time-limit 60"),
+    "keyspace": Run(f"quorumquake run bank {_IN_DOCKER} --deep --keyspace shop --vary-settings --time-limit 60"),
+    "guarantees": Guarantees(),
+    "fuzz": Fuzz(),
     "raw": Run(_RAW),
     "raw-v2": Run(f"{_RAW} --api-version 2"),
     "pd-power-loss": Run(
