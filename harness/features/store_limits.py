@@ -8,8 +8,6 @@ from typing import Any
 
 import msgspec
 
-from quorumquake.cluster.tikv import releases
-from quorumquake.cluster.tikv.store_setup import ONE_REPLICA
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import HasModes
 from quorumquake.harness.core.text import listed
@@ -26,6 +24,9 @@ class StoreLimits(Feature):
 
     @contextlib.asynccontextmanager
     async def beside(self) -> AsyncIterator[None]:
+        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
+        from quorumquake.cluster.tikv.store_setup import ONE_REPLICA  # noqa: PLC0415
+
         described, warnings = self.run.cluster.describe(), self.run.warnings
         if store := releases.older_store(described, releases.OLDEST):
             oldest = releases.release_name(releases.OLDEST)
@@ -41,6 +42,8 @@ class StoreLimits(Feature):
 
     def _leave_out_modes(self, described: Mapping[str, Any]) -> list[str]:
         """Take the optional ways to commit and to read that a store lacks from the workload, and return them."""
+        from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
+
         workload = self.run.workload
         if not isinstance(workload, HasModes) or not workload.has_transactions:
             return []
