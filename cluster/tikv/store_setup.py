@@ -1,4 +1,4 @@
-"""The configuration of new stores, and what the user must hear about it.
+"""Builds the configuration of new stores, and reports how it differs from the user's file.
 
 The keys in a user's file stay as they are, unless an option overrides them. The harness adds only keys without which
 this machine or this run cannot work.

@@ -101,7 +101,7 @@ def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, A
     if typed.get("trace-url") and not chosen.get("target"):
         raise UsageError("--trace-url needs --target: only requests to a service have traces")
     if cluster.kind == "docker" and "cluster" in typed and "keyspace" not in typed:
-        chosen.pop("keyspace", None)  # the file names that of another cluster
+        chosen.pop("keyspace", None)  # the keyspace in the file belongs to another cluster
     if cluster.new_servers:
         chosen |= _api_version_options(chosen)
     fields = fields_of(RUN, chosen, cluster)

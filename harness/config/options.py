@@ -175,7 +175,7 @@ class DockerOptions:
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
     deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
     api_v2: bool = False  # the same for those of API version 2
-    api_v1: bool = False  # and of version 1, if the user's file asks for 2
+    api_v1: bool = False  # forces API version 1 if the user's file asks for 2
     keyspace: str = ""  # one that PD creates besides DEFAULT
     disks: bool = docker_option(False, FLAG, "A disk for each node, as the faults of disks need it.", off=False)
 

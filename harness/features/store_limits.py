@@ -1,4 +1,4 @@
-"""Says what the stores of a real TiKV cannot do, and leaves out the defaults that need it."""
+"""Warns about the limits of real stores, and leaves out the defaults that they do not support."""
 
 from __future__ import annotations
 

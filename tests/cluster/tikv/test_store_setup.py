@@ -1,4 +1,4 @@
-"""What new stores get besides the user's file, and what the user is told."""
+"""The harness adds settings to the user's file for new stores, and prints them."""
 
 import tomllib
 
