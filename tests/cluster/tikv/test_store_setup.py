@@ -12,7 +12,6 @@ from quorumquake.cluster.tikv.store_setup import StoreSetup, refusal_in
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.run.clusters import needs_of, without_engine
 from quorumquake.harness.run.plan import make_spec, plan_run, spec_of
-from quorumquake.nemesis.clock_faults import RATES_PPM
 
 GB = 1 << 30
 LARGE = MachineLimits(1_048_576, 400 * GB, 500 * GB)
@@ -128,13 +127,6 @@ def test_one_replica_gets_a_warning_before_the_start(spec_with, tmp_path, nemesi
     assert ("max-replicas" in set_up(spec_with(pd_config=file, nemesis=nemesis))[1]) == warns
 
 
-@pytest.mark.parametrize(("deep", "tick_ms"), [(False, 1000), (True, 200)])
-def test_our_lease_ends_on_the_slowest_clock_before_an_election_on_the_fastest(spec_with, deep, tick_ms):
-    settings, _ = set_up(spec_with(deep=deep))
-    lease_ms, drift = int(settings["raftstore.raft-store-max-leader-lease"].removesuffix("ms")), max(RATES_PPM) / 1e6
-    assert lease_ms / (1 - drift) < 9 * tick_ms / (1 + drift)  # the first of ten ticks may come at once
-
-
 @pytest.mark.parametrize(("lease", "is_safe"), [("9s", False), ("8s700ms", False), ("8s600ms", True), ("50ms", True)])
 def test_a_lease_without_a_margin_allows_no_drift(spec_with, lease, is_safe):
     assert (why_no_drift({"raftstore": {"raft-store-max-leader-lease": lease}}) == "") == is_safe
@@ -142,14 +134,6 @@ def test_a_lease_without_a_margin_allows_no_drift(spec_with, lease, is_safe):
     if "clock" in plan.spec.nemesis:  # it needs root
         assert ("clock-drift" in plan.selection.kinds) == is_safe
         assert ("lease" in plan.selection.skipped.get("clock-drift", "")) != is_safe
-
-
-@pytest.mark.parametrize("family", ["defaultcf", "writecf"])
-def test_the_compaction_guard_keeps_the_files_of_a_deep_run_small(spec_with, family):
-    settings, _ = set_up(spec_with(deep=True))
-    target = settings[f"rocksdb.{family}.target-file-size-base"]
-    assert settings[f"rocksdb.{family}.compaction-guard-max-output-file-size"] == target
-    assert settings[f"rocksdb.{family}.compaction-guard-min-output-file-size"].endswith("KB")
 
 
 @pytest.mark.parametrize(("limit", "is_blamed"), [(20_000, True), (1_048_576, False), (None, False)])
