@@ -169,7 +169,7 @@ class DockerOptions:
     kv: int = docker_option(3, whole_number(1, 50), "TiKV stores of a cluster in Docker.")
     pd_image: str = docker_option("pingcap/pd", text("IMAGE"), "Image of PD, without a tag.")
     kv_image: str = docker_option("pingcap/tikv", text("IMAGE"), "Image of TiKV, without a tag.")
-    version: str = docker_option("v8.5.4", text("TAG"), "Tag of both images.")
+    version: str = docker_option("v8.5.4", text("TAG"), "Release in Docker: the tag of the images of PD and TiKV.")
     subnet: str = docker_option("198.18.0.0/24", SUBNET, "Network of the cluster in Docker.")
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
@@ -177,7 +177,7 @@ class DockerOptions:
     api_v2: bool = False  # the same for those of API version 2
     api_v1: bool = False  # forces API version 1 if the user's file asks for 2
     keyspace: str = ""  # one that PD creates besides DEFAULT
-    disks: bool = docker_option(False, FLAG, "A disk for each node, as the faults of disks need it.", off=False)
+    disks: bool = docker_option(False, FLAG, "Give each node its own disk, which the faults of disks need.", off=False)
 
     @property
     def stops_quickly(self) -> bool:
@@ -221,17 +221,20 @@ class RunSpec:
 
     workload: str
     cluster: str = cluster_option(
-        SIMULATED, CLUSTER, "The cluster: simulated, in Docker, or running at pd://, k8s://, postgresql:// or mysql://."
+        SIMULATED,
+        CLUSTER,
+        "The cluster to test: simulated, in Docker, or running at a URL (pd://, k8s://, postgresql:// or mysql://).",
     )
     nemesis: tuple[str, ...] = fault_option(
         None,
         NAMES,
-        "Faults to inject, or all, or none. [default: all, with --deep more; at a URL none; with --bug its needs]",
+        "Faults to inject: all, none, or names from `quorumquake list faults`. Without this option, --deep adds "
+        "further faults, and --bug injects those that the bug needs. [default: all; none for a cluster at a URL]",
     )
     hosts: str = fault_option(
         "",
         FILE,
-        "Nodes of a running cluster that faults may touch; see docs/how-to/own-cluster.md.",
+        "TOML file with the nodes of a running cluster that faults may touch; `quorumquake hosts` drafts it.",
         needs=RUNNING,
         off="",
     )
@@ -239,12 +242,12 @@ class RunSpec:
     lease_step_s: float = fault_option(
         "60s", DURATION, "How far stale-lease sets the clock of a leader back.", off=60.0
     )
-    time_limit_s: float = load_option("60s", DURATION, "Length of the main phase, by the cluster's clock.")
+    time_limit_s: float = load_option("60s", DURATION, "How long load and faults last, by the cluster's clock.")
     concurrency: int = load_option(10, whole_number(1, 10_000), "Number of concurrent clients.")
     rate: float = load_option(
         75,
         RATE,
-        "Operations per second of all clients together; 0: no limit; auto: what the cluster can serve."
+        "Operations per second of all clients together. 0 means no limit, and auto as many as the cluster can serve."
         " [default: 75; auto with --deep in Docker]",
     )
     seed: int = option(None, whole_number(0), "Seed of all randomness. [default: drawn, and printed]")
@@ -256,9 +259,12 @@ class RunSpec:
         1, whole_number(1, 100), "Latency of the simulated network, as a multiple of 0.3 ms.", needs=SIM, off=1
     )
     zones: str = cluster_option(
-        "", ZONES, "Zones for the nodes, simulated or in Docker; see docs/how-to/zones.md.", off=""
+        "",
+        ZONES,
+        "Spread the nodes over zones with these names; see 'Put nodes in distant zones' in the manual.",
+        off="",
     )
-    round_trips: str = cluster_option("", ROUND_TRIPS, "Round trips between the zones. [default: 60ms]", off="")
+    round_trips: str = cluster_option("", ROUND_TRIPS, "Round-trip times between the zones. [default: 60ms]", off="")
     client_zone: str = cluster_option("", text("ZONE"), "Zone of the clients. [default: the first]", off="")
     bug: str | None = fault_option(
         None,
@@ -294,13 +300,17 @@ class RunSpec:
         "", text("IMAGE"), "Image of quorumquake for Kubernetes. [default: quorumquake:VERSION]", needs=K8S, off=""
     )
     isolation: str | None = cluster_option(
-        None, choice(*ISOLATION_LEVELS), "Level of an SQL database. [default: the server's]", needs=SQL, off=None
+        None,
+        choice(*ISOLATION_LEVELS),
+        "Isolation level of an SQL database. [default: the server's]",
+        needs=SQL,
+        off=None,
     )
     reader: str = cluster_option(
         "", READER, "Replicas of an SQL database, for transactions that only read.", needs=SQL, off=""
     )
     model: tuple[str, ...] | None = check_option(
-        None, NAMES, "Consistency models that the run must satisfy. [default: its claim]", off=None
+        None, NAMES, "Consistency models that the run must satisfy. [default: the workload's claim]", off=None
     )
     locks: str | None = load_option(
         None,
@@ -322,17 +332,22 @@ class RunSpec:
     deep: bool = load_option(
         False,
         FLAG,
-        "Make minutes look like weeks: tiny buffers, long values, garbage collection, all modes.",
+        "Reach compactions, snapshots and garbage collection within minutes: use tiny buffers, long values, and mixed "
+        "ways to lock, commit and read.",
         off=False,
     )
     vary_settings: bool = cluster_option(
-        False, FLAG, "Draw settings of TiKV from the seed; see docs/how-to/deep.md.", needs=DOCKER, off=False
+        False,
+        FLAG,
+        "Draw settings of TiKV from the seed; see 'Make a run deep' in the manual.",
+        needs=DOCKER,
+        off=False,
     )
     value_size: str = load_option(
-        "", VALUE_SIZE, "Pad values to this size; mixed: around 255 bytes, and up to 100 KB.", off=""
+        "", VALUE_SIZE, "Pad values to this size. With mixed, many have about 255 bytes, and some up to 100 KB.", off=""
     )
     steady: bool = load_option(
-        False, FLAG, "No pauses and no short-lived keys in append and rw-register on SQL.", needs=SQL, off=False
+        False, FLAG, "Run append and rw-register on SQL without pauses and short-lived keys.", needs=SQL, off=False
     )
     readback: float = check_option(
         0.1, number("SHARE", 0, 1), "Share of the commits on a real TiKV to verify at the end.", needs=REAL, off=0.0
@@ -345,22 +360,33 @@ class RunSpec:
         off="unknown",
     )
     target: str = cluster_option("", TARGET, "Service to test with the workload http.", off="")
-    mapping: str = cluster_option("", FILE, "How to use that service; see docs/how-to/services.md.", off="")
+    mapping: str = cluster_option(
+        "",
+        FILE,
+        "TOML file that describes the requests of that service; see 'Test an HTTP service' in the manual.",
+        off="",
+    )
     upgrade_to: str = fault_option(
-        "", text("TAG"), "Replace the nodes one by one by images with this tag.", needs=DOCKER, off=""
+        "",
+        text("TAG"),
+        "Upgrade the nodes during the run, one by one, to the images with this tag.",
+        needs=DOCKER,
+        off="",
     )
     fail_fast: bool = check_option(False, FLAG, "Stop the run at the first anomaly; for bank and register.", off=False)
     epoch_size: int | None = check_option(
         None,
         whole_number(10),
-        "Operations after which a run goes on with fresh keys; see docs/how-to/long-runs.md."
+        "Operations after which a run goes on with fresh keys; see 'Run for a day' in the manual."
         " [default: 1000000, then fewer]",
         off=None,
     )
     known: str = check_option(
-        "", FILE, "TOML file with anomalies that do not fail the run; see docs/how-to/known.md.", off=""
+        "", FILE, "TOML file with anomalies that do not fail the run; `quorumquake known` drafts it.", off=""
     )
-    workload_options: dict[str, Any] = load_option({}, PAIRS, "Option of the workload.", name="workload-opt")  # noqa: RUF009
+    workload_options: dict[str, Any] = load_option(
+        {}, PAIRS, "Set an option of the workload; may be repeated.", name="workload-opt"
+    )  # noqa: RUF009
     out: str = output_option("runs", text("DIR"), "Folder for the run folders.")
     trace_url: str = output_option(
         "", TRACE_URL, "Link to the traces of a service, such as http://jaeger:16686/trace/{trace_id}.", off=""
@@ -488,19 +514,23 @@ class HistoryOptions:
     )
     model: tuple[str, ...] = option("none", NAMES, "Consistency models to check. [default: depends on the kind]")
     key_order: str | None = option(
-        None, choice("sequential", "linearizable"), "What each key of an rw-register history is known to be by itself."
+        None,
+        choice("sequential", "linearizable"),
+        "Assume that each single key of an rw-register history satisfies this model.",
     )
-    total: int | None = option(None, whole_number(0), "Money in a bank, all accounts. [default: what most reads show]")
+    total: int | None = option(None, whole_number(0), "Sum of all accounts of a bank. [default: what most reads show]")
     initial: tuple[Any, ...] = option(
         "", VALUE, "Value of registers before the first write. [default: as the reads show]"
     )
     columns: dict[str, str] | None = option(  # noqa: RUF009 (``option`` returns a field)
         None,
         COLUMNS,
-        "What columns, fields and operations mean, such as key=doc_id; see docs/reference/history-formats.md.",
+        "What columns, fields and operations mean, such as key=doc_id; see 'Histories of other tools' in the manual.",
     )
     order: str | None = option(
-        None, choice("lines", "times"), "What says which operation came first. [default: both must agree]"
+        None,
+        choice("lines", "times"),
+        "Order the operations by their lines or by their times. [default: both must agree]",
     )
     ignore_fields: tuple[str, ...] = option("none", NAMES, "Fields or columns that mean nothing for the verdict.")
     check_timeout_s: float = option("10m", DURATION, "CPU time for each history.")
@@ -521,7 +551,7 @@ class GuaranteeOptions(Output):
     """What ``quorumquake guarantees`` tests."""
 
     only: tuple[str, ...] = check_option(
-        "none", NAMES, "Promises to test; see docs/how-to/guarantees.md. [default: all]"
+        "none", NAMES, "Promises to test; see 'Test the promises of a payment system' in the manual. [default: all]"
     )
     max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
 
@@ -548,7 +578,9 @@ class ExploreOptions(Output):
 class FuzzOptions(Output):
     """What ``quorumquake fuzz`` has besides the options of a run."""
 
-    without: tuple[str, ...] = load_option("none", NAMES, "Kinds of steps to leave out; see docs/how-to/fuzz.md.")
+    without: tuple[str, ...] = load_option(
+        "none", NAMES, "Kinds of steps to leave out; see 'Search for short programs that break TiKV' in the manual."
+    )
     vouched: tuple[str, ...] = load_option(
         "none", NAMES, "Kinds of steps that a nightly TiKV has, although its version does not say so.", name="with"
     )
