@@ -96,7 +96,8 @@ class DroppedWrites:
         broken = [op for op in readbacks if op.value["missing"]]
 
         def explain(op: Op) -> Explained:
-            of, readback = op.value["of"], int(history.pair[op.index])
+            of = op.value["of"]
+            readback = int(history.pair[op.index])
             commit = history.op(of)
             keys = ", ".join(map(str, op.value["missing"]))
             text = f"the {commit.f} by process {commit.process} (index {of}) was acknowledged as committed"
@@ -104,7 +105,8 @@ class DroppedWrites:
 
         evidence = FoundAnomalies()
         evidence.add_all(HALF_COMMIT, broken, explain)
-        acknowledged, read = len(acknowledged_writes(history)), len(readbacks)
+        acknowledged = len(acknowledged_writes(history))
+        read = len(readbacks)
         verdict = judge_half_commits(evidence, context, acknowledged=acknowledged, read=read, whole=read - len(broken))
         if broken:
             verdict.details["because_of_client"] = bool(blame_client(context)[1])
@@ -114,7 +116,9 @@ class DroppedWrites:
 def excuse(verdicts: Sequence[Verdict]) -> None:
     """Make other verdicts unknown if writes that the client dropped may be the reason for their anomalies."""
     own = next(verdict for verdict in verdicts if verdict.checker == CLIENT_ANOMALY)
-    for verdict in verdicts if own.details.get("because_of_client") else ():
+    if not own.details.get("because_of_client"):
+        return
+    for verdict in verdicts:
         if verdict.valid is False and verdict.checker != CLIENT_ANOMALY:
             verdict.valid = "unknown"
             verdict.models = {model: valid or "unknown" for model, valid in verdict.models.items()}
@@ -152,12 +156,15 @@ class FalseFailures:
         """Look for the writes of the denied transactions in all reads."""
         shown: dict[Writer, tuple[Op, str]] = {}
         for op in history.ops():
-            for writer, what in self._read_by(op) if op.type != INVOKE else ():
+            if op.type == INVOKE:
+                continue
+            for writer, what in self._read_by(op):
                 if writer in self.denials:
                     shown.setdefault(writer, (op, what))
 
         def explain(writer: Writer) -> Explained:
-            (op, library, error), (reader, what) = self.denials[writer], shown[writer]
+            op, library, error = self.denials[writer]
+            reader, what = shown[writer]
             denied, read = (int(history.pair[each.index]) for each in (op, reader))
             return [denied, read], (
                 f"the {op.f} by process {op.process} (index {denied}) failed, according to {library}, but the "
@@ -165,7 +172,8 @@ class FalseFailures:
                 f"retries does the work twice. Instead of ErrResultUndetermined, Commit returned: {error}"
             )
 
-        evidence, details = FoundAnomalies(), {"denied": len(self.denials), "shown": len(shown)}
+        evidence = FoundAnomalies()
+        details = {"denied": len(self.denials), "shown": len(shown)}
         evidence.add_all(FALSE_FAILURE, list(shown), explain)
         if not shown:
             return evidence.verdict(self.name, details=details)

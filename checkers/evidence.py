@@ -61,7 +61,10 @@ class FoundAnomalies:
     def verdict(self, checker: str, doubt: str = "", **fields: Any) -> Verdict:
         """Return the verdict of a checker that counts each anomaly by itself: invalid if there is one.
 
-        Without one it is valid, unless there is a ``doubt``. ``fields`` add to those of the verdict, or replace them.
+        Args:
+            checker: the name of the checker.
+            doubt: a reason why the verdict is unknown, and not valid, if there is no anomaly.
+            **fields: values that override the fields of the ``Verdict``.
         """
         rest = "unknown" if doubt else True
         fields = {"valid": False if self.counts else rest, "note": doubt, "rest": rest, **fields}

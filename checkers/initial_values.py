@@ -115,12 +115,15 @@ def code_of(value: Any, observed: Integers, read: Callable[[int], Any]) -> int:
 def derive_beginning(history: HistoryLike, observed: Observed) -> Beginning:
     """Derive the initial value from the reads."""
     evidence = _Evidence(history, observed)
-    shown, garbage = evidence.starts(evidence.shows), evidence.starts(evidence.garbage)
+    shown = evidence.starts(evidence.shows)
+    garbage = evidence.starts(evidence.garbage)
     if len(shown) == 1 and shown[0].read is not None and not evidence.objection(shown[0].read):
         other = Start() if Start() in garbage else None
         return Beginning(shown[0], [f"initial value {shown[0].text} assumed"], other, is_garbage=True)
     odd = [start.text for start in evidence.starts(evidence.untried) if start.read is not None]
-    several = f"{', '.join(odd[:_SHOWN])}{', ...' * (len(odd) > _SHOWN)}"
+    several = ", ".join(odd[:_SHOWN])
+    if len(odd) > _SHOWN:
+        several += ", ..."
     assumed = [f"initial value nil assumed, although {several} was read before any write of it"] if odd else []
     # No initial value explains two values that nobody wrote.
     others = garbage or evidence.starts(evidence.doubtful)[:1]
@@ -161,7 +164,8 @@ class _Evidence:
     """
 
     def __init__(self, history: HistoryLike, observed: Observed) -> None:
-        self._history, self._observed = history, observed
+        self._history = history
+        self._observed = observed
         reads, writes = observed.reads, observed.writes
         order = np.argsort(writes.slot)
         groups = np.flatnonzero(first_of_each(writes.slot[order]))

@@ -46,7 +46,8 @@ class Invariant:
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Judge a history."""
         del context
-        evidence, note = FoundAnomalies(), ""
+        evidence = FoundAnomalies()
+        note = ""
         try:
             for anomaly, ops, text in self._find(history):
                 evidence.add(

@@ -34,9 +34,13 @@ class UnknownKind(UsageError):
 def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
     """Detect the kind of a history from its first operations.
 
-    Fewer operations than for any other kind may contradict it. These few are reported with their line when the history
-    is read as that kind. If several kinds are possible, an operation must prove one of them. Until one does, each later
-    operation of a new shape counts, too. Those of the nemesis never do.
+    The kind that the fewest operations contradict wins. The reader later reports these operations with their lines.
+    If several kinds fit, later operations of a new shape are examined until one proves a kind. Nemesis operations are
+    ignored.
+
+    Args:
+        ops: the entries of the history.
+        name: what error messages call the history.
 
     Raises:
         UsageError: no kind fits, or several do.
@@ -47,8 +51,8 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
     if not clients:
         raise UsageError(f"{name} has no operations of clients: name its kind with --kind")
     found = _fitting(clients, name)
-    shapes = {_shape(op) for op in clients} if found[1:] else set()
-    while found[1:] and len(clients) < SAMPLE + _SHAPES:
+    shapes = {_shape(op) for op in clients} if len(found) > 1 else set()
+    while len(found) > 1 and len(clients) < SAMPLE + _SHAPES:
         op = next((op for op in rest if _shape(op) not in shapes), None)
         if op is None:
             break
@@ -57,7 +61,7 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
         found = _fitting(clients, name)
     if found == [SET.name, COUNTER.name] and _finds_nothing(clients):
         return COUNTER
-    if found[1:]:
+    if len(found) > 1:
         raise UsageError(f"{name} could be of several kinds ({', '.join(found)}): choose one with --kind")
     return KINDS[found[0]]
 

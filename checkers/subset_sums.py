@@ -51,7 +51,9 @@ class Sums:
         low, high = [0] * len(rank), [0] * len(rank)
         self._levels: list[tuple[int, ...]] = []
         for move in reversed(ordered):
-            source, target, times = rank[move.source], rank[move.target], moves[move]
+            source = rank[move.source]
+            target = rank[move.target]
+            times = moves[move]
             later = low[source], high[source], low[target], high[target]
             self._levels.append((source, target, move.amount, times, *later))
             low[source] -= move.amount * times

@@ -89,7 +89,9 @@ class TotalBalance:
         worst = int(np.argmax(np.abs(sums - expected[wrong])))
 
         def explain(read: int) -> Explained:
-            total, right, position = int(reads.sum[read]), int(expected[read]), int(reads.at[read])
+            total = int(reads.sum[read])
+            right = int(expected[read])
+            position = int(reads.at[read])
             half = "" if right == self._total else f", with the half commits that it saw {right}"
             return [position], (
                 f"a read saw {total} in all accounts together, {total - right:+d} against the total of {self._total}"
@@ -130,7 +132,9 @@ class _Reads:
     """
 
     def __init__(self, history: HistoryLike) -> None:
-        self._history, self._rows, self._row_start = history, history.rows, history.row_start
+        self._history = history
+        self._rows = history.rows
+        self._row_start = history.row_start
         self.at = np.flatnonzero((history.type == OK_CODE) & (history.f == f_code(history, "read")))
         self.count = self._row_start[self.at + 1] - self._row_start[self.at]
         self.sum = self.sum_up(self._rows["balance"])
@@ -160,7 +164,8 @@ class _Reads:
         No version shows whether such a read saw the half commit, so the order in time decides. If both ran at the same
         time, the sum of the read decides.
         """
-        change, undecided = np.zeros(len(self.at), np.int64), np.zeros(len(self.at), bool)
+        change = np.zeros(len(self.at), np.int64)
+        undecided = np.zeros(len(self.at), bool)
         possible: list[tuple[int, Mask]] = []
         for row in (row for each in half for row in each.present if self._rows["account"][row] in temporary):
             closed = self.sum_up((self._rows["account"] == self._rows["account"][row]).astype(np.int64)) == 0
@@ -179,8 +184,10 @@ class _Reads:
     def _order(self, row: int) -> tuple[Mask, Mask]:
         """Return which reads came before the transfer that wrote this row, and which after it."""
         completed = int(np.searchsorted(self._history.row_start, row, side="right")) - 1
-        ts, commit_ts = self._history.fields["ts"][self.at], self._history.fields["commit_ts"][completed]
-        before, after = self.at < self._history.pair[completed], self._history.pair[self.at] > completed
+        ts = self._history.fields["ts"][self.at]
+        commit_ts = self._history.fields["commit_ts"][completed]
+        before = self.at < self._history.pair[completed]
+        after = self._history.pair[self.at] > completed
         return np.where(ts < 0, before, ts < commit_ts), np.where(ts < 0, after, ts >= commit_ts)
 
     def change(self, written: int) -> int:
@@ -214,7 +221,8 @@ def _wrong_transfers(history: HistoryLike) -> tuple[Longs, Longs]:
         fits &= account[read] == account[written]
         fits &= version[written] == version[read] + 1
         fits &= columns["previous"][written] == columns["writer"][read]
-    fields, invoked = history.fields, history.pair[at]
+    fields = history.fields
+    invoked = history.pair[at]
     amount = fields["amount"][invoked]
     requested = balance[one] - balance[first] == np.where(account[first] == fields["from"][invoked], -amount, amount)
     for name in ("from", "to", "amount"):

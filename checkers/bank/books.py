@@ -109,7 +109,8 @@ class Books:
     def __init__(self, history: HistoryLike, reads: Calls, *, from_one: bool = False) -> None:
         self.history = history
         self.transfers = transfers = calls_of(history, "transfer")
-        is_ok, tried = transfers.outcome == OK_CODE, transfers.outcome != FAIL_CODE
+        is_ok = transfers.outcome == OK_CODE
+        tried = transfers.outcome != FAIL_CODE
         self.acknowledged = np.where(is_ok, transfers.completed, history.n)
         # A completion that has the three fields says what the service really did.
         told = is_ok & (history.fields["amount"][transfers.completed] != NIL)
@@ -119,7 +120,8 @@ class Books:
         self.unreadable = transfers.invoked[tried & ((amount == NIL) | (size > 2.0**60))]
 
         owner, self._rows = rows_of(history, reads.completed)
-        shown, named = history.rows["account"][self._rows], np.concatenate((source[tried], target[tried]))
+        shown = history.rows["account"][self._rows]
+        named = np.concatenate((source[tried], target[tried]))
         is_list = isinstance(history.op(int(reads.completed[0])).value, list)
         self.may_count_from_one = is_list and bool(((named >= 1) & (named <= shown.max(initial=-1) + 1)).all())
         codes, numbers = np.unique(np.concatenate((source, target, shown + from_one)), return_inverse=True)
@@ -174,5 +176,6 @@ def describe_read(history: HistoryLike, completed: int) -> str:
 def account_of_row(history: HistoryLike, row: int) -> tuple[int, str]:
     """Return the completion that a row belongs to, and the name of the row's account."""
     completed = int(np.searchsorted(history.row_start, row, side="right")) - 1
-    value, place = history.op(completed).value, row - int(history.row_start[completed])
+    value = history.op(completed).value
+    place = row - int(history.row_start[completed])
     return completed, str(place) if isinstance(value, list) else f"{list(value)[place]!s:.60}"

@@ -86,7 +86,8 @@ class BankNarrator(Narrator):
         """Explain that several transfers wrote the same version of an account; ``edges`` explains the rw edges."""
         facts = self.facts
         slot = int(facts.version_slot[versions[0]])
-        account, number = facts.slots.name_of(slot), facts.slots.version_of(slot)
+        account = facts.slots.name_of(slot)
+        number = facts.slots.version_of(slot)
         writers = [int(facts.versions.writer[version]) for version in versions]
         wrote = ", ".join(
             f"{self.name(txn)} wrote it{self._balance(version)}" for txn, version in zip(writers, versions, strict=True)
@@ -101,7 +102,8 @@ class BankNarrator(Narrator):
     def contradiction(self, case: Sequence[int]) -> Explained:
         """Explain what is wrong with a row of ``Contradictions``, and name the transactions concerned."""
         row, by_previous = case
-        rows, facts = self.history.rows, self.facts
+        rows = self.history.rows
+        facts = self.facts
         reader = int(facts.row_txn[row])
         account, balance, number = (int(rows[name][row]) for name in ("account", "balance", "version"))
         seen_id = int(rows["previous" if by_previous else "writer"][row])

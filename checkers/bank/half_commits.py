@@ -79,7 +79,8 @@ class HalfCommits:
         acknowledged, read, whole, half = read_back(history)
         evidence = FoundAnomalies()
         if half:
-            narrator, why = BankNarrator(history, bank_facts(history)), _WHY if blame_client(context)[1] else _OTHERS
+            narrator = BankNarrator(history, bank_facts(history))
+            why = _WHY if blame_client(context)[1] else _OTHERS
             evidence.add_all(HALF_COMMIT, half, partial(_explain, narrator, why))
         verdict = judge_half_commits(evidence, context, acknowledged=acknowledged, read=read, whole=whole)
         if len(half) == 1:
@@ -88,7 +89,8 @@ class HalfCommits:
 
 
 def _explain(narrator: BankNarrator, why: str, half: HalfCommit) -> Explained:
-    history, txns = narrator.history, narrator.facts.txns
+    history = narrator.history
+    txns = narrator.facts.txns
     commit_ts = int(history.fields["commit_ts"][txns.completion[half.txn]])
     present = " and ".join(_version(history, row) for row in half.present)
     instead = ", ".join(

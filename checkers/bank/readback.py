@@ -142,7 +142,8 @@ def _valid_readbacks(history: HistoryLike, txns: Transactions) -> _Readbacks:
 
 def _marked(history: HistoryLike, txns: Transactions, wrote: _Written, flag: int, side: str) -> Mask:
     """Mark the writes by transfers with this flag to the account on this side, ``from`` or ``to``."""
-    completed, fields = txns.completion[wrote.txn], history.fields
+    completed = txns.completion[wrote.txn]
+    fields = history.fields
     return ((fields["flags"][completed] & flag) != 0) & (history.rows["account"][wrote.row] == fields[side][completed])
 
 
@@ -156,8 +157,11 @@ def _look_up(history: HistoryLike, txns: Transactions, back: _Readbacks, wrote: 
     order = np.argsort(written)
     at = places_in(written[order], wanted)
     known = at >= 0
-    place, read, txn = order[at[known]], read[known], txn[known]
-    looked, present = np.zeros(len(written), bool), np.zeros(len(written), bool)
+    place = order[at[known]]
+    read = read[known]
+    txn = txn[known]
+    looked = np.zeros(len(written), bool)
+    present = np.zeros(len(written), bool)
     looked[place] = True
     present[place[writer[read] == txn]] = True
     instead = np.full(len(written), NO_ROW, np.int64)

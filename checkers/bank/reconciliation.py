@@ -51,16 +51,20 @@ class Reconciliation:
     """
 
     def __init__(self, books: Books, since: Longs, until: Longs) -> None:
-        self._books, self._since, self._until = books, since, until
+        self._books = books
+        self._since = since
+        self._until = until
         counts = (books.transfers.outcome != FAIL_CODE) & (books.amount > 0)
         self._moves = np.stack((books.source, books.target, books.amount), axis=1)[counts]
-        self._invoked, self._acknowledged = books.transfers.invoked[counts], books.acknowledged[counts]
+        self._invoked = books.transfers.invoked[counts]
+        self._acknowledged = books.acknowledged[counts]
         self._begun = np.searchsorted(self._invoked, until)
         self._open = self._begun - np.searchsorted(np.sort(self._acknowledged), since)
         owed_out, owed_in = self._flows(self._acknowledged, since)
         all_out, all_in = self._flows(self._invoked, until)
         self._rest = books.balances + owed_out - owed_in  # the starting state plus open transfers
-        self._low, self._high = self._rest - (all_in - owed_in), self._rest + (all_out - owed_out)
+        self._low = self._rest - (all_in - owed_in)
+        self._high = self._rest + (all_out - owed_out)
         self._anchor = int(np.argmin(self._open))
         self.unsearched = 0
         self.conflicts = self._compare_ranges() or self._search()
@@ -77,13 +81,17 @@ class Reconciliation:
         return flows
 
     def _compare_ranges(self) -> list[Conflict]:
-        low, high, anchor = self._low, self._high, self._anchor
+        low = self._low
+        high = self._high
+        anchor = self._anchor
         apart = (low > high[anchor]) | (high < low[anchor])
         if apart.any():
             reads = np.flatnonzero(apart.any(axis=1))
             accounts = apart[reads].argmax(axis=1)
             return [Conflict(read, [anchor], at) for read, at in zip(reads.tolist(), accounts.tolist(), strict=True)]
-        for account in np.flatnonzero(low.max(axis=0) > high.min(axis=0)).tolist():
+        disjoint = np.flatnonzero(low.max(axis=0) > high.min(axis=0))
+        if len(disjoint):
+            account = int(disjoint[0])
             early, late = sorted((int(low[:, account].argmax()), int(high[:, account].argmin())))
             return [Conflict(late, [early], account)]
         return []
@@ -95,15 +103,20 @@ class Reconciliation:
         return Counter({Move(*move): times for move, times in Counter(map(tuple, moves.tolist())).items()})
 
     def _search(self) -> list[Conflict]:
-        anchor, final, budget = self._anchor, self._books.final, Budget(_STEPS)
+        anchor = self._anchor
+        final = self._books.final
+        budget = Budget(_STEPS)
         of_anchor = self._open_moves(anchor, budget)
         starts = _starting_states(self._rest[anchor], of_anchor)
         back: Counter[Move] = Counter()
         if starts is None:  # each read gets its own choice of the anchor's open transfers
-            starts, back = [self._rest[anchor]], Counter({move.back(): times for move, times in of_anchor.items()})
+            starts = [self._rest[anchor]]
+            back = Counter({move.back(): times for move, times in of_anchor.items()})
         reads = np.lexsort((self._open, ~final))
         reads = reads[(self._open[reads] > 0) & (reads != anchor)].tolist()
-        conflicts, others, failures = [], [anchor], 0
+        conflicts = []
+        others = [anchor]
+        failures = 0
         fitting: set[tuple[int, int, bytes]] = set()
         self.unsearched = len(reads)
         for read in reads:
@@ -115,7 +128,8 @@ class Reconciliation:
                 continue
             moves = self._open_moves(read, budget) + back
             budget.steps -= 3 * min(len(moves), MOST_MOVES)
-            sums, steps = Sums(moves), _STEPS_OF_FINAL_READ if final[read] else _STEPS_OF_READ
+            sums = Sums(moves)
+            steps = _STEPS_OF_FINAL_READ if final[read] else _STEPS_OF_READ
             answers = [sums.contains(_by_account(self._rest[read] - start), budget, steps) for start in starts]
             left = [start for start, answer in zip(starts, answers, strict=True) if answer is not False]
             if None in answers:
@@ -126,14 +140,16 @@ class Reconciliation:
                 conflicts.append(Conflict(read, others[: _NAMED + 1]))
                 continue
             if len(left) < len(starts):
-                starts, others = left, [*others, read]
+                starts = left
+                others = [*others, read]
             if None not in answers:
                 fitting.add(state)
         return sorted(conflicts)
 
     def explain(self, conflict: Conflict) -> Explained:
         """Say what a read found, and what the other reads and the transfers allow."""
-        books, (read, others, account) = self._books, conflict
+        books = self._books
+        read, others, account = conflict
         ops = [int(books.reads.invoked[each]) for each in (read, *others)]
         other = others[0]
         if account is None:
@@ -154,7 +170,8 @@ class Reconciliation:
 
     def _causes(self, read: int, other: int) -> dict[int, str]:
         """Return transfers that would each explain the whole difference between two reads, with the words."""
-        books, excess = self._books, self._rest[read] - self._rest[other]
+        books = self._books
+        excess = self._rest[read] - self._rest[other]
         if self._open[read] or self._open[other] or np.count_nonzero(excess) != 2:
             return {}
         source, target = excess.argmin(), excess.argmax()

@@ -117,7 +117,8 @@ def _misordered_commits(facts: BankFacts, times: _CommitTimes) -> dict[str, list
     found: dict[str, list[WrongCommit]] = {"duplicate-commit-ts": [], "commit-order": []}
     parent = facts.versions.parent
     witness = times.latest_before[parent]
-    own, other = times.of_version, times.of_version[witness]
+    own = times.of_version
+    other = times.of_version[witness]
     for version in np.flatnonzero((parent >= 0) & (own >= 0) & (other >= own)).tolist():
         name = "duplicate-commit-ts" if own[version] == other[version] else "commit-order"
         writer = int(facts.versions.writer[version])

@@ -47,11 +47,14 @@ class SameTotal:
         missing = balance == NIL
         running = running_total(np.where(missing, 0, balance))
         sums = running[history.row_start[at + 1]] - running[history.row_start[at]]
-        total, source, examples = context.options.get("total"), "that --total says", []
+        total = context.options.get("total")
+        source = "that --total says"
+        examples = []
         if total is None:
             totals, first, times = np.unique(sums, return_index=True, return_counts=True)
             most = np.lexsort((first, -times))[0]
-            total, example = int(totals[most]), int(at[first[most]])
+            total = int(totals[most])
+            example = int(at[first[most]])
             source = f"that {times[most]} of {len(at)} reads found, {describe_read(history, example)} first of all"
             examples = [int(history.pair[example])]
 
@@ -151,7 +154,8 @@ def _reconcile(books: Books, models: Sequence[str]) -> _Outcome:
 def _rules(books: Books, models: Sequence[str]) -> Iterator[tuple[str, Longs, Longs]]:
     """Yield the rules from weak to strong: the anomaly, and ``since`` and ``until`` of a ``Reconciliation``."""
     reads = books.reads
-    never, until = np.full(len(reads.invoked), -1), reads.completed
+    never = np.full(len(reads.invoked), -1)
+    until = reads.completed
     if is_untimed(books.history):  # any transfer may have begun before any read ended
         end = np.full(len(until), books.history.n)
         yield "impossible-balances", never, end
@@ -183,7 +187,9 @@ def _named(books: Books) -> Longs:
 def _unseen_account(books: Books) -> str:
     """Return a sentence if no read has one of these accounts."""
     named = _named(books)
-    for account in named[~books.shown[named]].tolist():
+    unseen = named[~books.shown[named]]
+    if len(unseen):
+        account = int(unseen[0])
         return f"no read has the account {books.account_name(account)}: reads must name all accounts as transfers do"
     return ""
 

@@ -40,9 +40,13 @@ class KeyEncoder:
     cumulative = True  # names are numbered as they appear
 
     def __init__(self, inner: RowEncoder, lists: Sequence[str] = (), singles: Sequence[str] = ()) -> None:
-        self.name, self.version = inner.name, inner.version + 1
-        self.fields, self.row_fields = (KEY, *inner.fields), inner.row_fields
-        self._inner, self._lists, self._returning = inner, lists, (*lists, *singles)
+        self.name = inner.name
+        self.version = inner.version + 1
+        self.fields = (KEY, *inner.fields)
+        self.row_fields = inner.row_fields
+        self._inner = inner
+        self._lists = lists
+        self._returning = (*lists, *singles)
         self._code = Interner().key
         self._keyed: bool | None = None
 
@@ -54,7 +58,8 @@ class KeyEncoder:
         """
         key = NIL
         if op.is_regular and self._has_key(op):
-            key, op = self._code(op.value[0]), op.replace(value=op.value[1])
+            key = self._code(op.value[0])
+            op = op.replace(value=op.value[1])
         fields, rows = self._inner.encode(op)
         return (key, *fields), rows
 
@@ -124,10 +129,13 @@ class _OneKey:
     """The operations on one key, as a ``HistoryLike`` whose values have no key."""
 
     def __init__(self, history: HistoryLike, places: Longs) -> None:
-        self.whole, self._places = history, places
+        self.whole = history
+        self._places = places
         self.n = len(places)
         self.time, self.process = history.time[places], history.process[places]
-        self.type, self.f, self.f_names = history.type[places], history.f[places], history.f_names
+        self.type = history.type[places]
+        self.f = history.f[places]
+        self.f_names = history.f_names
         pair = history.pair[places]
         self.pair = np.where(pair >= 0, np.searchsorted(places, pair), pair)
         self.fields = {name: column[places] for name, column in history.fields.items()}

@@ -59,7 +59,9 @@ class Counter:
         sums = _Sums(history, adds, reads, since)
 
         def explain(at: int) -> Explained:
-            read, low, high = int(reads.invoked[at]), sums.low[at], sums.high[at]
+            read = int(reads.invoked[at])
+            low = sums.low[at]
+            high = sums.high[at]
             allowed = f"only {low}" if low == high else f"{low} to {high}"
             if low < value[at] < high:
                 allowed = f"only some values from {allowed}, and not this one"
@@ -78,7 +80,8 @@ class Counter:
 
 def _check_direction(history: HistoryLike, adds: Calls, reads: Calls, evidence: FoundAnomalies) -> str:
     """Add the reads that go back within a process. Return a note if a read goes back behind that of another one."""
-    amounts, value = history.fields["amount"][adds.invoked], history.fields["amount"][reads.completed]
+    amounts = history.fields["amount"][adds.invoked]
+    value = history.fields["amount"][reads.completed]
     if (amounts > 0).any() and (amounts < 0).any():
         return ""
     rank = np.unique(value, return_inverse=True)[1] * (-1 if (amounts < 0).any() else 1)
@@ -114,7 +117,10 @@ class _Sums:
         amount: NDArray[Any] = history.fields["amount"][adds.invoked]
         if np.abs(amount.astype(float)).sum() > 2.0**62:
             amount = amount.astype(object)  # the sums need more than 64 bits
-        self._amount, self._adds, self._reads, self._since = amount, adds, reads, since
+        self._amount = amount
+        self._adds = adds
+        self._reads = reads
+        self._since = since
         self._value = history.fields["amount"][reads.completed]
         self._acknowledged = np.where(adds.outcome == OK_CODE, adds.completed, history.n)
         order = np.argsort(self._acknowledged)

@@ -41,7 +41,8 @@ def final_reads(history: HistoryLike, adds: Calls, reads: Calls) -> FinalReads:
     late = np.flatnonzero(reads.invoked > adds.completed[adds.outcome == OK_CODE].max(initial=-1))
     certain = np.zeros(len(reads.invoked), bool)
     certain[late] = [is_marked_final(history, reads, at) for at in late.tolist()]
-    likely, whole = certain.copy(), whole_history(history)
+    likely = certain.copy()
+    whole = whole_history(history)
     if not certain.any() and (healed := end_of_faults(whole)) is not None:
         if healed >= 0:
             late = late[history.time[reads.invoked[late]] >= whole.time[healed]]

@@ -85,8 +85,10 @@ def _first_conflict(calls: Calls, acquires: list[bool]) -> _Conflict | None:
     events = [(at, call) for call, at in enumerate(calls.invoked.tolist())]
     events += [(at, call) for call, at in enumerate(ends) if at < never]
     waiting: tuple[list[tuple[int, int]], list[tuple[int, int]]] = ([], [])  # open releases, open acquires
-    has_begun, is_done = [False] * len(ends), [False] * len(ends)
-    is_held, last = False, -1
+    has_begun = [False] * len(ends)
+    is_done = [False] * len(ends)
+    is_held = False
+    last = -1
     for _, call in sorted(events):
         acquired = acquires[call]
         if not has_begun[call]:
@@ -103,7 +105,8 @@ def _first_conflict(calls: Calls, acquires: list[bool]) -> _Conflict | None:
                 return _Conflict(call, last)
             is_done[heappop(others)[1]] = True
         is_done[call] = True
-        is_held, last = acquired, call
+        is_held = acquired
+        last = call
     return None
 
 

@@ -100,10 +100,13 @@ class _Elements:
     """
 
     def __init__(self, history: HistoryLike, adds: Calls, took: Calls) -> None:
-        self._history, self.adds, self._took = history, adds, took
+        self._history = history
+        self.adds = adds
+        self._took = took
         self._owner, rows = rows_of(history, took.completed)
         total, self._added, self.taken = number_elements(history, adds, rows)
-        tried, ok = adds.outcome != FAIL_CODE, adds.outcome == OK_CODE
+        tried = adds.outcome != FAIL_CODE
+        ok = adds.outcome == OK_CODE
         self.tries = np.bincount(self._added[tried], minlength=total)
         self.takes = np.bincount(self.taken, minlength=total)
         self._begun, self.acknowledged, self._dequeued = (np.full(total, _NEVER) for _ in range(3))
@@ -175,7 +178,8 @@ class _Elements:
         return [invoked], f"{text}, and a later drain ended."
 
     def _describe_missing(self, add: int) -> tuple[int, str]:
-        invoked, takes = int(self.adds.invoked[add]), int(self.takes[self._added[add]])
+        invoked = int(self.adds.invoked[add])
+        takes = int(self.takes[self._added[add]])
         at = self._history.number(int(self.adds.completed[add]))
         text = f"{describe(self._history, invoked)} was acknowledged at index {at}"
         if not takes:
@@ -198,7 +202,8 @@ class _Elements:
         return [invoked, *tries], f"{describe(self._history, invoked)} returned {shorten(value)}, {reason}"
 
     def _explain_duplicated(self, element: int) -> Explained:
-        adds, takes = self._enqueues(element), self._dequeues(element)
+        adds = self._enqueues(element)
+        takes = self._dequeues(element)
         tries = int(self.tries[element])
         times = "once" if tries == 1 else f"{tries} times"
         where = ", ".join(f"index {self._history.number(take)}" for take in takes[:5])

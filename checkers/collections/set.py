@@ -22,7 +22,14 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, none_follows, rows_of
-from quorumquake.checkers.collections.final_reads import MAY_LAG, NO_FINAL_READ, NOT_READ, final_reads, unread_adds
+from quorumquake.checkers.collections.final_reads import (
+    MAY_LAG,
+    NO_FINAL_READ,
+    NOT_READ,
+    FinalReads,
+    final_reads,
+    unread_adds,
+)
 from quorumquake.checkers.collections.operations import describe, describe_absence, number_elements, shorten
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.models import EVENTUAL, LINEARIZABLE
@@ -43,54 +50,32 @@ class SetElements:
         """Judge a ``harness.history.history.History`` with the columns of ``SetEncoder``."""
         adds, reads = calls_of(history, "add"), calls_of(history, "read")
         reads = reads.where(reads.outcome == OK_CODE)
-        ok = adds.outcome == OK_CODE
         owner, rows = rows_of(history, reads.completed)
         total, added, read = number_elements(history, adds, rows)
         total = max(total, 1)
-        details = {"elements": total, "acknowledged": int(ok.sum()), "reads": len(reads.invoked)}
+        details = {"elements": total, "acknowledged": int((adds.outcome == OK_CODE).sum()), "reads": len(reads.invoked)}
         if not len(reads.invoked):
             return Verdict(self.name, "unknown", details=details, note="no read of the set succeeded")
-        evidence, explain = FoundAnomalies(), _Explanations(history, adds, added, reads)
 
-        pairs, first, count = np.unique(owner * total + read, return_index=True, return_counts=True)
-        twice = first[count > 1]
-        evidence.add_all("duplicated", np.stack((owner[twice], rows[twice]), axis=1), explain.duplicated)
-        owner, rows, read = owner[first], rows[first], pairs % total
+        evidence = FoundAnomalies()
+        explain = _Explanations(history, adds, added, reads)
+        found, duplicates = _split_duplicates(_Found(owner, read, rows), total)
+        del owner, read, rows  # the largest arrays of the check; ``found`` replaces them
+        evidence.add_all("duplicated", duplicates, explain.duplicated)
+        elements = _ElementTimes(history, adds, added, reads, found, total=total)
+        evidence.add_all("unexpected", elements.unexpected(), explain.unexpected)
+        evidence.add_all("lost", np.flatnonzero(elements.lost), partial(explain.lost, elements.last_read))
 
-        never = int(history.n)
-        tried = adds.outcome != FAIL_CODE
-        attempted = _earliest(added[tried], adds.invoked[tried], total, never)
-        wrong = attempted[read] > reads.completed[owner]
-        evidence.add_all("unexpected", np.stack((owner, rows, read), axis=1)[wrong], explain.unexpected)
-
-        acknowledged = _earliest(added[ok], adds.completed[ok], total, never)
-        known = acknowledged.copy()
-        np.minimum.at(known, read, reads.completed[owner])
-        last = int(np.argmax(reads.invoked))
-        in_last = np.zeros(total, bool)
-        in_last[read[owner == last]] = True
-        lost = (known < reads.invoked[last]) & ~in_last & (attempted < never)
-        evidence.add_all("lost", np.flatnonzero(lost), partial(explain.lost, last))
-        note = NOT_READ if none_follows(adds, reads) and not len(read) else ""
+        note = NOT_READ if none_follows(adds, reads) and not len(found.element) else ""
         models: dict[str, Validity] = {}
         if EVENTUAL in context.asked:
-            final = final_reads(history, adds, reads)
-            owed = (acknowledged < never) & ~lost
-            lacks = np.bincount(owner[owed[read]], minlength=len(reads.invoked)) < owed.sum()
-            for at in np.flatnonzero(lacks & final.certain).tolist():
-                missing = np.setdiff1d(np.flatnonzero(owed), read[owner == at])
-                evidence.add_all("lost", missing, partial(explain.lost, at))
-                owed[missing], lost[missing] = False, True
-            note = MAY_LAG if (lacks & final.likely).any() else "" if final.certain.any() else NO_FINAL_READ
+            note = elements.check_final_reads(final_reads(history, adds, reads), evidence, explain)
             models[EVENTUAL] = False if evidence.counts else "unknown" if note else True
+        details |= elements.count_stale_and_unread()
 
-        later_reads = len(reads.invoked) - np.searchsorted(reads.invoked, known, side="right")
-        found = np.bincount(read[reads.invoked[owner] > known[read]], minlength=total)
-        details["stale"] = int(((found < later_reads) & ~lost).sum())
-        details["never_read"] = int(((later_reads == 0) & (known < never)).sum())
         linearizable = not evidence.counts
         if linearizable:
-            disorder = _find_disorder(history, reads, _Found(owner, read, rows), attempted, acknowledged)
+            disorder = _find_disorder(history, reads, found, elements.attempted, elements.acknowledged)
             linearizable = not disorder.counts
             if LINEARIZABLE in context.asked:
                 evidence = disorder
@@ -104,6 +89,87 @@ class SetElements:
             rest="unknown" if note or LINEARIZABLE in context.asked else True,
             assumed=unread_adds(adds, reads),
         )
+
+
+class _Found(NamedTuple):
+    """What the reads found, each element once in each read: the numbers of the read, the element and the row."""
+
+    read: Longs
+    element: Longs
+    row: Longs
+
+
+def _split_duplicates(returned: _Found, total: int) -> tuple[_Found, Longs]:
+    """Keep each of the ``total`` elements once per read. Also return the read and the row of each repeated element."""
+    pairs, first, count = np.unique(returned.read * total + returned.element, return_index=True, return_counts=True)
+    twice = first[count > 1]
+    duplicates = np.stack((returned.read[twice], returned.row[twice]), axis=1)
+    return _Found(returned.read[first], pairs % total, returned.row[first]), duplicates
+
+
+class _ElementTimes:
+    """When each element of a set was added and read, as positions in the history; ``history.n`` stands for never.
+
+    Attributes:
+        attempted: for each element, where its first add began that did not fail.
+        acknowledged: for each element, where an add of it was first acknowledged.
+        last_read: the number of the read that began last.
+        lost: marks the known elements that the last read lacks. ``check_final_reads`` marks more.
+    """
+
+    def __init__(
+        self, history: HistoryLike, adds: Calls, added: Longs, reads: Calls, found: _Found, *, total: int
+    ) -> None:
+        self._reads = reads
+        self._found = found
+        self._never = int(history.n)
+        tried = adds.outcome != FAIL_CODE
+        self.attempted = _earliest(added[tried], adds.invoked[tried], total, self._never)
+        ok = adds.outcome == OK_CODE
+        self.acknowledged = _earliest(added[ok], adds.completed[ok], total, self._never)
+        self._known = self.acknowledged.copy()
+        np.minimum.at(self._known, found.element, reads.completed[found.read])
+
+        self.last_read = int(np.argmax(reads.invoked))
+        in_last = np.zeros(total, bool)
+        in_last[found.element[found.read == self.last_read]] = True
+        self.lost = (self._known < reads.invoked[self.last_read]) & ~in_last & (self.attempted < self._never)
+
+    def unexpected(self) -> Longs:
+        """Return the read, the row and the element wherever a read returned an element that no add had attempted."""
+        found = self._found
+        wrong = self.attempted[found.element] > self._reads.completed[found.read]
+        return np.stack((found.read, found.row, found.element), axis=1)[wrong]
+
+    def check_final_reads(self, final: FinalReads, evidence: FoundAnomalies, explain: _Explanations) -> str:
+        """Report acknowledged elements that a final read lacks as lost.
+
+        Returns:
+            Why the final reads do not prove eventual consistency; empty if they can.
+        """
+        found = self._found
+        owed = (self.acknowledged < self._never) & ~self.lost
+        lacks = np.bincount(found.read[owed[found.element]], minlength=len(self._reads.invoked)) < owed.sum()
+        for read in np.flatnonzero(lacks & final.certain).tolist():
+            missing = np.setdiff1d(np.flatnonzero(owed), found.element[found.read == read])
+            evidence.add_all("lost", missing, partial(explain.lost, read))
+            owed[missing] = False
+            self.lost[missing] = True
+        if (lacks & final.likely).any():
+            return MAY_LAG
+        return "" if final.certain.any() else NO_FINAL_READ
+
+    def count_stale_and_unread(self) -> dict[str, int]:
+        """Count the known elements that a read missed but that are not lost, and those that no read followed."""
+        found = self._found
+        invoked = self._reads.invoked
+        later_reads = len(invoked) - np.searchsorted(invoked, self._known, side="right")
+        is_later = invoked[found.read] > self._known[found.element]
+        times_found = np.bincount(found.element[is_later], minlength=len(self._known))
+        return {
+            "stale": int(((times_found < later_reads) & ~self.lost).sum()),
+            "never_read": int(((later_reads == 0) & (self._known < self._never)).sum()),
+        }
 
 
 def _earliest(elements: Longs, positions: Longs, total: int, never: int) -> Longs:
@@ -121,7 +187,10 @@ def _element(history: HistoryLike, reads: Calls, read: int, row: int) -> Any:
 
 class _Explanations:
     def __init__(self, history: HistoryLike, adds: Calls, added: Longs, reads: Calls) -> None:
-        self._history, self._adds, self._added, self._reads = history, adds, added, reads
+        self._history = history
+        self._adds = adds
+        self._added = added
+        self._reads = reads
 
     def _read(self, read: int, row: int) -> tuple[int, str]:
         """Return where a read began, and that it returned the element of this row."""
@@ -146,18 +215,11 @@ class _Explanations:
             add = int(acknowledged.invoked[0])
             known = f"was acknowledged at index {self._history.number(int(acknowledged.completed[0]))}"
         else:
-            add, known = int(tries.invoked[0]), "was returned by a read"
+            add = int(tries.invoked[0])
+            known = "was returned by a read"
         which = "the last" if last == len(self._reads.invoked) - 1 else "a final"
         text = f"{describe(self._history, add)} {known}, but {which} read, which began at index "
         return [add, read], f"{text}{self._history.number(read)}, did not return the element."
-
-
-class _Found(NamedTuple):
-    """What the reads found, each element once in each read: the numbers of the read, the element and the row."""
-
-    read: Longs
-    element: Longs
-    row: Longs
 
 
 def _find_disorder(history: HistoryLike, reads: Calls, found: _Found, tried: Longs, known: Longs) -> FoundAnomalies:
@@ -170,7 +232,8 @@ def _find_disorder(history: HistoryLike, reads: Calls, found: _Found, tried: Lon
         tried: for each element, the position where an add of it first began; ``history.n`` if there is none.
         known: for each element, the position where an add of it was first acknowledged; ``history.n`` if there is none.
     """
-    evidence, explain = FoundAnomalies(), _Disorders(history, reads, found)
+    evidence = FoundAnomalies()
+    explain = _Disorders(history, reads, found)
     size = np.bincount(found.read, minlength=len(reads.invoked))
     sizes, rank = np.unique(size, return_inverse=True)
     level = np.full(len(tried), len(sizes))  # the smallest reads that found the element
@@ -180,7 +243,8 @@ def _find_disorder(history: HistoryLike, reads: Calls, found: _Found, tried: Lon
     if evidence.counts:
         return evidence
     layer = np.concatenate((2 * rank + 1, 2 * level))
-    began, ended = np.concatenate((reads.invoked, tried)), np.concatenate((reads.completed, known))
+    began = np.concatenate((reads.invoked, tried))
+    ended = np.concatenate((reads.completed, known))
     soonest = np.full(2 * len(sizes) + 2, history.n)  # where the first operation of a layer completed
     np.minimum.at(soonest, layer, ended)
     later = np.append(np.minimum.accumulate(soonest[::-1])[::-1][1:], history.n)[layer]  # the same of all later ones
@@ -193,7 +257,9 @@ class _Disorders:
     """Explains why a set is not linearizable."""
 
     def __init__(self, history: HistoryLike, reads: Calls, found: _Found) -> None:
-        self._history, self._reads, self._found = history, reads, found
+        self._history = history
+        self._reads = reads
+        self._found = found
 
     def torn(self, read: int) -> Explained:
         """Another read found something that this one did not, and did not find something that this one found."""

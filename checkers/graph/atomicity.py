@@ -120,17 +120,21 @@ class MissedWrite:
     """Explains a broken model by one write that a transaction missed."""
 
     def __init__(self, broken: Broken, narrator: Narrator) -> None:
-        self._broken, self._scope, self._found = broken, broken.scope, broken.found
+        self._broken = broken
+        self._scope = broken.scope
+        self._found = broken.found
         self._narrator = narrator
 
     def explained(self) -> Explained:
         """Explain how the reader saw the writer, what it read instead, and why that was older."""
-        scope, narrator = self._scope, self._narrator
+        scope = self._scope
+        narrator = self._narrator
         at, before = self._shortest()
         writer, version = int(self._found.missed.writer[at]), int(self._found.missed.version[at])
         sight = self._sight(at)
         mine = np.flatnonzero((scope.writer == writer) & (scope.key == scope.key[version]))
-        reader, written = self._member(sight[-1]), int(scope.versions[mine[-1]])
+        reader = self._member(sight[-1])
+        written = int(scope.versions[mine[-1]])
         why = narrator.missed(reader, int(scope.versions[version]), written)
         edges = [self._seen(a, b) for a, b in pairwise(sight)]
         edges.append(narrator.edge(reader, self._member(writer), RW, why))
@@ -147,7 +151,8 @@ class MissedWrite:
 
     def _shortest(self) -> tuple[int, list[int]]:
         """Choose a missed write. Return its place, and why the writer of what was read came before: a path."""
-        scope, (missed, given, size, component, _) = self._scope, self._found
+        scope = self._scope
+        missed, given, size, component, _ = self._found
         instead = scope.writer[missed.version]
         inside = np.flatnonzero(component[missed.writer] == component[instead])
         inside = inside[np.argsort(missed.writer[inside], kind="stable")]
@@ -173,14 +178,17 @@ class MissedWrite:
 
     def _seen(self, source: int, target: int) -> Edge:
         """Return the reason why a transaction saw another one."""
-        narrator, a, b = self._narrator, self._member(source), self._member(target)
+        narrator = self._narrator
+        a = self._member(source)
+        b = self._member(target)
         if _has(self._scope.seen, source, target):
             return narrator.edge(a, b, WR)
         shown = f"{narrator.name(b)} read a list that shows what {narrator.name(a)} appended."
         return self._ordered(source, target) or narrator.edge(a, b, WR, shown)
 
     def _ordered(self, source: int, target: int) -> Edge | None:
-        order, intervals = ORDERS[self._broken.order], self._scope.intervals
+        order = ORDERS[self._broken.order]
+        intervals = self._scope.intervals
         is_same = self._scope.process[source] == self._scope.process[target]
         if not order or not (is_same or order == "realtime"):
             return None
@@ -190,7 +198,8 @@ class MissedWrite:
 
     def _came_before(self, source: int, target: int) -> str:
         """Say why a transaction must have come before another one."""
-        scope, narrator = self._scope, self._narrator
+        scope = self._scope
+        narrator = self._narrator
         a, b = self._member(source), self._member(target)
         for label, edges in ((WR, scope.seen), (WW, scope.written)):
             if _has(edges, source, target):

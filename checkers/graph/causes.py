@@ -83,19 +83,23 @@ class _Search:
     """
 
     def __init__(self, scope: Scope, line: Longs, version: Longs, reads: Longs) -> None:
-        n, writer = scope.n, scope.writer[version]
-        self.reader, self.instead = scope.reader[reads], scope.writer[scope.read[reads]]
+        n = scope.n
+        writer = scope.writer[version]
+        self.reader = scope.reader[reads]
+        self.instead = scope.writer[scope.read[reads]]
         used = distinct(line[writer])
         line = np.where(np.isin(line, used), np.searchsorted(used, line), -1)
         marked = distinct(line[writer] * n + writer)
         earlier = np.searchsorted(marked, line * n + np.arange(n)) - np.searchsorted(marked, line * n)  # in its line
         self.marks = Marks(marked % n, marked // n, earlier[marked % n] + 1)
-        self._own_line, self._earlier = line[self.reader], earlier[self.reader]
+        self._own_line = line[self.reader]
+        self._earlier = earlier[self.reader]
         self._key = scope.key[scope.read[reads]] * len(used)
         by_writer = stable_order(writer)
         group, order = sorted_with_order((scope.key[version] * len(used) + line[writer])[by_writer])
         first = first_of_each(group)
-        self._groups, self._line = group[first], group[first] % len(used)
+        self._groups = group[first]
+        self._line = group[first] % len(used)
         self._writer = writer[by_writer[order]]
         self._span = n
         self._code = (np.cumsum(first) - 1) * n + earlier[self._writer]
@@ -105,7 +109,8 @@ class _Search:
         read = clocks.pairs[part]
         begin = np.searchsorted(self._groups, self._key[read] + clocks.lines.start)
         count = np.searchsorted(self._groups, self._key[read] + clocks.lines.stop) - begin
-        group, read = ranges(begin, count), np.repeat(read, count)
+        group = ranges(begin, count)
+        read = np.repeat(read, count)
         line = self._line[group]
         seen = clocks.table[np.repeat(clocks.one[part], count) + line]
         own = np.flatnonzero(line == self._own_line[read])
@@ -154,7 +159,9 @@ class Clocks(NamedTuple):
 def clocks_of(size: int, parts: Sequence[Edges], marks: Marks, pairs: tuple[Longs, Longs]) -> Iterator[Clocks]:
     """Yield the clocks of each pair of vertices for each line, once. ``marks`` must not be empty."""
     rank, source, target = _in_order(size, parts)
-    marked, one, other = rank[marks.vertex], rank[pairs[0]], rank[pairs[1]]
+    marked = rank[marks.vertex]
+    one = rank[pairs[0]]
+    other = rank[pairs[1]]
     has_row = np.zeros(size, bool)  # all other clocks are zero
     has_row[target] = has_row[marked] = True
     source, target = source[has_row[source]], target[has_row[source]]
@@ -164,10 +171,13 @@ def clocks_of(size: int, parts: Sequence[Edges], marks: Marks, pairs: tuple[Long
         np.maximum.at(needed, vertex, until)
     blocks = size // BLOCK + 1
     row = _rows(np.flatnonzero(has_row), needed, blocks)
-    lines, rows = int(marks.line.max()) + 1, int(row.max()) + 1
+    lines = int(marks.line.max()) + 1
+    rows = int(row.max()) + 1
     width = min(max(CELLS // rows, 1), lines)
     table = np.zeros((rows, width), np.int16 if marks.turn.max() <= np.iinfo(np.int16).max else np.int32)
-    clock, flat, maximum = list(table), table.reshape(-1), np.maximum
+    clock = list(table)
+    flat = table.reshape(-1)
+    maximum = np.maximum
     steps = list(zip(*(_by_block(each, blocks) for each in (marked, target, asked)), strict=True))
     for low in range(0, lines, width):
         for block, (all_own, edges, ready) in enumerate(steps):

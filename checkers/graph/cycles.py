@@ -147,7 +147,9 @@ class _Walks:
 
     def shortest(self, fewest: Longs) -> list[_Found]:
         """Find the shortest cycle of each component that has one with less than ``fewest`` transactions."""
-        n, component, begun = self._n, self._component, self._begun
+        n = self._n
+        component = self._component
+        begun = self._begun
         states = np.flatnonzero(np.bincount(component)[component] > 1)
         bound = np.full(component.max() + 1, _UNBOUNDED)  # of each component
         np.minimum.at(bound, component[states], fewest[states % n])
@@ -188,8 +190,10 @@ class _Walks:
         Returns:
             Of each state reached, the place in ``at`` that the edge leaves, and the state.
         """
-        n, latest = self._n, self._begun[start % self._n]
-        begin, count = self._steps.indptr[at], np.diff(self._steps.indptr)[at]
+        n = self._n
+        latest = self._begun[start % self._n]
+        begin = self._steps.indptr[at]
+        count = np.diff(self._steps.indptr)[at]
         # The order of a process is transitive: it leads to each later transaction, not to the next alone.
         place = self._line_start[at % n]
         later = np.searchsorted(self._line_place, place + self._ended[at % n])
@@ -224,7 +228,8 @@ class _Walks:
         """The steps of a cycle, the last one leading back to the first."""
         import networkx as nx  # noqa: PLC0415 (slow, and a large valid history never needs it)
 
-        n, start = self._n, found.start
+        n = self._n
+        start = found.start
         near = np.array([start]) if found.near is None else found.near
         reached = near
         for _ in range(found.edges):

@@ -169,7 +169,8 @@ def judge_graph(name: str, case: Case, found: FoundAnomalies, narrator: Narrator
 
     ``found`` has the anomalies without a cycle. The cycles are added to them.
     """
-    counts, anomalies = found.counts, found.anomalies
+    counts = found.counts
+    anomalies = found.anomalies
 
     def report(decided: dict[str, Validity]) -> None:
         models = _models(decided, anomalies)

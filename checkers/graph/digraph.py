@@ -162,7 +162,8 @@ class Reachability:
         """Build the graph with vertices from 0 to ``size``."""
         self._size = size
         graph = Digraph.of(size, parts)
-        degree, target = np.diff(graph.indptr), graph.indices
+        degree = np.diff(graph.indptr)
+        target = graph.indices
         # A vertex with many edges passes them on: it has an edge to a helper, which has the next ones, and so on.
         helpers = np.maximum(degree - 1, 0) // _WIDEST
         self._vertices = size + int(helpers.sum())
@@ -176,7 +177,8 @@ class Reachability:
             before = np.where(block[begins] > 1, moved[begins] - 1, source[begins])
             links = Edges(before.astype(np.int32), moved[begins].astype(np.int32))
             graph = Digraph.of(self._vertices, [Edges(moved.astype(np.int32), target.astype(np.int32)), links])
-        self._begin, self._target = graph.indptr, graph.indices
+        self._begin = graph.indptr
+        self._target = graph.indices
 
     def first(self, sources: Integers) -> Longs:
         """Return for each vertex the place of the first of these sources that is or reaches it; -1 if none does."""
@@ -206,7 +208,8 @@ class Reachability:
         by_line = by_line[line[by_line] >= 0]
         line = line.copy()
         begins = first_of_each(line[by_line])
-        head, tail = by_line[begins], by_line[last_of_each(line[by_line])]
+        head = by_line[begins]
+        tail = by_line[last_of_each(line[by_line])]
         before = np.arange(len(head))  # the line that each line follows, or itself
         is_free = np.ones(len(head), bool)  # no line follows it
         while True:

@@ -237,7 +237,8 @@ class Case(NamedTuple):
 
 def lost_updates(case: Case) -> Edges:
     """Return the ``rw`` edges that ``dependencies`` omits: between readers that replaced the same version."""
-    versions, children = case.versions, children_of(case.versions)
+    versions = case.versions
+    children = children_of(case.versions)
     own = _replaced_by_reader(versions, children, case.read_txn, case.read_version)
     txn, version = case.read_txn[own], case.read_version[own]
     first = _proper(txn, versions.writer[children.first[version]])

@@ -42,7 +42,9 @@ class Narrator(ABC):
     """
 
     def __init__(self, history: HistoryLike, invocation: Integers, completion: Integers) -> None:
-        self.history, self.invocation, self.completion = history, invocation, completion
+        self.history = history
+        self.invocation = invocation
+        self.completion = completion
 
     @abstractmethod
     def name(self, txn: int) -> str:
@@ -77,7 +79,9 @@ class Narrator(ABC):
 
     def _order(self, source: int, target: int, label: str) -> str:
         """Explain a ``process`` or ``realtime`` edge, with the times of its entries if they differ."""
-        history, done, begun = self.history, int(self.completion[source]), int(self.invocation[target])
+        history = self.history
+        done = int(self.completion[source])
+        begun = int(self.invocation[target])
 
         def when(position: int) -> str:
             at = f" at {seconds(int(history.time[position]))}" if history.time[done] < history.time[begun] else ""

@@ -124,7 +124,8 @@ class _Ends:
 
     def _find(self, chain: int) -> tuple[int, int]:
         """The writer and the readers of the last version of a chain, as bits."""
-        place, copies = self._place, self._copies
+        place = self._place
+        copies = self._copies
         tail = place.get(int(self._touching.tail_writer[chain]))
         wrote = 0 if tail is None else 1 << tail
         if copies is not None:
@@ -188,7 +189,8 @@ class SmallOrders:
         ends = _Ends(self._touching, place, graph.n + graph.nodes if self._level == NONADJACENT else None)
         pairs: list[Pair] = []
         choices = []
-        rank, is_first = self._touching.rank, self._touching.chains.is_first
+        rank = self._touching.rank
+        is_first = self._touching.chains.is_first
         for chains in self._touching.whole(place):
             for chain in chains:
                 if not is_first[chain]:
@@ -212,9 +214,10 @@ class SmallOrders:
             for a, b in zip(edges.source.tolist(), edges.target.tolist(), strict=True)
         ]
         invoked, completed = self._intervals.invoked.tolist(), self._intervals.completed.tolist()
-        for a, b in permutations(range(len(own)), 2) if self._order else ():
-            if 0 <= completed[a] < invoked[b] and (self._order == REALTIME or self._process[a] == self._process[b]):
-                found.append((own[a], own[b], ORDERS[self._order]))
+        if self._order:
+            for a, b in permutations(range(len(own)), 2):
+                if 0 <= completed[a] < invoked[b] and (self._order == REALTIME or self._process[a] == self._process[b]):
+                    found.append((own[a], own[b], ORDERS[self._order]))
         touching = self._touching
         for chains in touching.whole(own):
             for place, chain in enumerate(chains):
@@ -241,7 +244,8 @@ class SmallOrders:
 
     def _labelled(self, earlier: int, later: int) -> list[Dependency]:
         own = set(self.members.tolist())
-        head, tail = int(self._touching.head_writer[later]), int(self._touching.tail_writer[earlier])
+        head = int(self._touching.head_writer[later])
+        tail = int(self._touching.tail_writer[earlier])
         edges = [(tail, head, WW)] if tail in own else []
         return edges + [(txn, head, RW) for txn in self._touching.readers(earlier) if txn in own and txn != head]
 
@@ -383,7 +387,8 @@ class Orders:
         group = np.full(len(self._case.process), -1, np.int64)
         for number, members in enumerate(groups):
             group[members] = number
-        chains, touching = self._chains, self._touching
+        chains = self._chains
+        touching = self._touching
         before, after = neighbours(chains, in_order(chains, rank))
         of_pair = group[touching.head_writer[after]]
         possible = (of_pair >= 0) & ~chains.is_first[before] & (self._zones.first[before] > self._zones.last[after])

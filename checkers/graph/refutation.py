@@ -71,7 +71,8 @@ def argue(edges: Sequence[Dependency], alternatives: Sequence[Alternative], leve
 def _argue(
     edges: Sequence[Dependency], alternatives: Sequence[Alternative], level: int, supposed: int
 ) -> Argument | None:
-    edges, left = list(edges), list(alternatives)
+    edges = list(edges)
+    left = list(alternatives)
     steps: list[Step] = []
     while True:
         before = len(left)

@@ -51,21 +51,25 @@ class Scope:
         self.members = np.arange(count) if members is None else members
         self.n = n = len(self.members) + 1
         number = np.full(count + 1, -1, np.int64)  # the last entry is for initial versions, whose writer is below 0
-        number[self.members], number[-1] = np.arange(n - 1), n - 1
+        number[self.members] = np.arange(n - 1)
+        number[-1] = n - 1
         invoked, completed, length = case.intervals
         self.intervals = Intervals(_with(invoked[self.members], NEVER), _with(completed[self.members], NEVER), length)
         self.process = _with(case.process[self.members], int(case.process.min(initial=0)) - 1)
         key = _lines(case.versions.parent) if case.key is None else case.key
         writer = number.take(np.maximum(case.versions.writer, -1))
         if members is None:
-            self.versions, self.writer = np.arange(len(writer)), writer
+            self.versions = np.arange(len(writer))
+            self.writer = writer
             reader, read = case.read_txn.astype(np.int64), case.read_version.astype(np.int64)
         else:
             self.versions = np.flatnonzero(writer >= 0)
-            self.writer, key = writer[self.versions], key[self.versions]
+            self.writer = writer[self.versions]
+            key = key[self.versions]
             version = np.full(len(writer), -1, np.int64)
             version[self.versions] = np.arange(len(self.versions))
-            reader, read = number[case.read_txn], version[case.read_version]
+            reader = number[case.read_txn]
+            read = version[case.read_version]
             kept = np.flatnonzero((reader >= 0) & (read >= 0))
             reader, read = reader[kept], read[kept]
         self.key = key.astype(np.int64)
@@ -81,7 +85,8 @@ class Scope:
         source = self.writer[self.read]
         proper = (source != self.reader) & (source != n - 1)
         self.seen = Edges(source.astype(np.int32)[proper], self.reader.astype(np.int32)[proper])
-        self.shown, self._helpers = self.seen, 0
+        self.shown = self.seen
+        self._helpers = 0
         if case.prefix:
             self.shown, self._helpers = self._all_shown(case.versions.parent[self.versions] >= 0, proper)
         self.size = n + self._helpers
@@ -126,9 +131,11 @@ class Scope:
             seen = seen[is_reader[seen]]
             if len(seen):
                 return [writer, int(seen[0])]
-            shown, helpers = NOTHING, 0
+            shown = NOTHING
+            helpers = 0
         else:
-            shown, helpers = self.shown, self._helpers
+            shown = self.shown
+            helpers = self._helpers
         moved = (np.where(part >= self.n, part + helpers, part) for part in edges)
         graph = Digraph.of(self.n + helpers + nodes, [shown, Edges(*moved)])
         path = graph.shortest_path(writer, np.append(is_reader, np.zeros(helpers + nodes, bool)))
@@ -138,7 +145,8 @@ class Scope:
     def _missed(self, pairs: Iterable[tuple[Longs, Longs]]) -> Missed:
         """Given writers and their readers in parts, return what the readers missed: reads of another version."""
         writer, reader = self._with_common_keys(pairs)
-        begin, wrote = starts_of(self.reader, self.n), starts_of(self.writer, self.n)
+        begin = starts_of(self.reader, self.n)
+        wrote = starts_of(self.writer, self.n)
         reads = np.diff(begin)[reader]
         writes = np.diff(wrote)[writer]
         # The shorter list is looked up in the other one.

@@ -151,7 +151,8 @@ class Windows:
 
     def zones(self) -> Zones:
         """Compute the zones of the chains."""
-        chains, writer = self._chains, self._head_writer
+        chains = self._chains
+        writer = self._head_writer
         first = np.full(len(chains.key), self._length, np.int64)
         last = np.full(len(chains.key), -1, np.int64)
         written = writer >= 0
@@ -171,11 +172,13 @@ class Windows:
 
     def _stale_reads(self) -> Edges:
         """Edges from transactions that read an old version to the writer of the next version, which had completed."""
-        chains, (chain, reader) = self._chains, self._tail_readers
+        chains = self._chains
+        chain, reader = self._tail_readers
         there = ~chains.is_first
         begun = np.full(len(chains.key), -1, np.int64)
         done = np.full(len(chains.key), self._length, np.int64)
-        begun[there], done[there] = self.earliest[self._head_writer[there]], self.latest[self._head_writer[there]]
+        begun[there] = self.earliest[self._head_writer[there]]
+        done[there] = self.latest[self._head_writer[there]]
         ended = np.where(self._tail_writer >= 0, self.latest[self._tail_writer], -1)
         done = -_best_of_others(chains.key, -begun, -done, -ended - 1)
         writer = np.full(self._length + 1, NONE, np.int32)
@@ -197,7 +200,8 @@ class Windows:
             np.minimum.at(self.latest, source, self.latest[target])
 
     def _between_chains(self) -> None:
-        zones, chains = self.zones(), self._chains
+        zones = self.zones()
+        chains = self._chains
         # For each chain B: the last zone that must come before its writer.
         before = _best_of_others(chains.key, zones.first, zones.last, zones.last)
         settled = ~chains.is_first & (before >= 0)
@@ -260,7 +264,8 @@ def chains_of(case: Case) -> Chains | None:
         return None
     children = children_of(case.versions)
     roots = np.flatnonzero(case.versions.parent < 0)
-    key, unplaced = case.key[roots], case.versions.writer[roots] >= 0
+    key = case.key[roots]
+    unplaced = case.versions.writer[roots] >= 0
     is_open = np.zeros(_keys(case), bool)
     is_open[key[unplaced]] = True
     is_open[case.key[children.extra_parent]] = False
@@ -379,7 +384,9 @@ class Touching:
 
     def whole(self, own: Collection[int]) -> list[list[int]]:
         """Return by key the chains whose ends these transactions wrote, the initial chain first."""
-        is_first, head, tail = self.chains.is_first, self.head_writer, self.tail_writer
+        is_first = self.chains.is_first
+        head = self.head_writer
+        tail = self.tail_writer
         return [
             sorted(chain for chain in chains if is_first[chain] or (head[chain] in own and tail[chain] in own))
             for chains in self.chains_of(own).values()

@@ -70,7 +70,8 @@ class Visibility(Scope):
             OutOfTime: the deadline has passed.
         """
         in_order, nodes = edges_of_order(self.intervals, self.process, order)
-        late, size = NOTHING, self.n + nodes
+        late = NOTHING
+        size = self.n + nodes
         reads = np.ones(len(self.read), bool) if within is None else within.is_cyclic[self.writer[self.read]]
         if order == REALTIME:
             begun, ended = self._spread() if causal else (self._begun, self._ended)
@@ -117,7 +118,8 @@ class Visibility(Scope):
         before = last_where(is_write[order])
         at = np.flatnonzero(~is_write[order] & (before >= 0))
         at = at[line[order[before[at]]] == line[order[at]]]
-        writer, version = txn[order[before[at]]], self.read[asked[order[at] - len(certain)]]
+        writer = txn[order[before[at]]]
+        version = self.read[asked[order[at] - len(certain)]]
         other = self.writer[version] != writer
         return Missed(writer[other], version[other])
 
@@ -138,7 +140,8 @@ class Visibility(Scope):
         source, target = (part.astype(np.int64) for part in self.shown)
         near = np.flatnonzero(ended[source] >= begun[target])
         edges = distinct(target[near] << bits | source[near])
-        source, begin = edges & low, starts_of(edges >> bits, self.size)
+        source = edges & low
+        begin = starts_of(edges >> bits, self.size)
         degree = np.diff(begin)
         readers = self.reader[first_of_each(self.reader)]
         readers = readers[degree[readers] > 0]
@@ -147,7 +150,8 @@ class Visibility(Scope):
             passed = np.zeros(0, np.int64)
             while len(at):
                 count = degree[at]
-                seen, reader = source[ranges(begin[at], count)], np.repeat(reader, count)
+                seen = source[ranges(begin[at], count)]
+                reader = np.repeat(reader, count)
                 near = np.flatnonzero(ended[seen] >= begun[reader])
                 new = distinct(reader[near] << bits | seen[near])
                 new = new[places_in(passed, new) < 0]
@@ -169,7 +173,8 @@ class Visibility(Scope):
             Writers that overlap with that of the version, and for overwritten versions the first one that came later.
             For the latter also edges from all writers that were seen, and the number of helping vertices in these.
         """
-        key, writer = self.key, self.writer
+        key = self.key
+        writer = self.writer
         line = key * (self.intervals.length + 4) + 1
         seen_by = np.full(len(key), -1, np.int64)
         np.maximum.at(seen_by, self.read, begun[self.reader])
@@ -181,7 +186,8 @@ class Visibility(Scope):
         ends = ends[by_end]
         asked = np.flatnonzero(seen_by >= 0)
         line = line[asked]
-        first, last = np.searchsorted(ends, begins[asked]), np.searchsorted(ends, line + seen_by[asked])
+        first = np.searchsorted(ends, begins[asked])
+        last = np.searchsorted(ends, line + seen_by[asked])
         there = line + there[asked]
         # Of the writers that a reader had seen, one began when the version was already there.
         is_old = np.append(-1, np.maximum.accumulate(begins[by_end]))[last] > there
@@ -190,9 +196,11 @@ class Visibility(Scope):
         version = np.repeat(asked, count)
         overlapping = by_end[ranges(first, count)]
         kept = np.flatnonzero(overlapping != version)
-        overlapping, version = writer[overlapping[kept]], version[kept]
+        overlapping = writer[overlapping[kept]]
+        version = version[kept]
         other = overlapping != writer[version]
-        missed, old = [Missed(overlapping[other], version[other])], asked[is_old]
+        missed = [Missed(overlapping[other], version[other])]
+        old = asked[is_old]
         if not len(old):
             return missed, NOTHING, 0
         by_begin = np.argsort(begins[by_end])

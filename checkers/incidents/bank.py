@@ -30,7 +30,8 @@ def read_bank(history: History, calls: Sequence[Call]) -> Versions:
     """Return the transactions of these operations. What the final reads hold follows from the whole history."""
     made = [(_new_txn(call), call[1].value) for call in calls if call[1].f in ("transfer", "read", READBACK)]
     writers = defaultdict(Txn, {0: NOTHING, **{value["id"]: txn for txn, value in made}})
-    flags, fields = history.fields["flags"], history.fields
+    flags = history.fields["flags"]
+    fields = history.fields
     temporary = {*fields["to"][flags & OPENS > 0].tolist(), *fields["from"][flags & CLOSES > 0].tolist()}
     for txn, value in made:
         txn.writes = {account: writers[previous] for account, previous in accounts_written(value)}
@@ -62,7 +63,9 @@ def _add_missed_openings(history: History, txns: Sequence[Txn], writers: Mapping
             account = int(history.fields["to"][txn.end])
             openings[account][txn.writes[account]] = txn
     for txn in txns:
-        for account in openings.keys() - txn.reads.keys() if txn.f == "read" and txn.outcome == OK else ():
+        if txn.f != "read" or txn.outcome != OK:
+            continue
+        for account in openings.keys() - txn.reads.keys():
             place = bisect_left(closings[account], txn.end)
             last = writers.get(int(history.fields["id"][closings[account][place - 1]])) if place else NOTHING
             if last and last in openings[account] and txn.must_see(openings[account][last]):
@@ -88,7 +91,8 @@ def _new_txn(call: Call) -> Txn:
 
 def _kept(history: History, writers: Mapping[int, Txn], temporary: set[int]) -> dict[Key, Kept]:
     """Follow the records of each account back from the final reads. A closed account holds what any closing held."""
-    flags, rows = history.fields["flags"], history.rows
+    flags = history.fields["flags"]
+    rows = history.rows
     is_final = (flags & FINAL > 0) & (history.type == OK_CODE)
     limits = {"writer": _ID_BITS, "previous": _ID_BITS, "account": 63 - _ID_BITS}
     if not is_final.any() or any(rows[name].max(initial=0) >> bits for name, bits in limits.items()):

@@ -96,7 +96,8 @@ def _sentence(fault: InjectedFault) -> str:
     template = _SENTENCES.get(_variant(fault), "")
     if not fault.verified or not template or ("{nodes}" in template and not nodes):
         named = f"fault {printable(fault.kind.removeprefix('own:'), 40)}{f' on {nodes}' if nodes else ''}"
-        return f"The {named} {'lasted' if fault.lasting else 'happened'} {when}{_UNPROVED * (not fault.verified)}."
+        caveat = "" if fault.verified else _UNPROVED
+        return f"The {named} {'lasted' if fault.lasting else 'happened'} {when}{caveat}."
     role = _ROLES.get(str(fault.plan.get("on")), "") if is_one else ""
     was, its = ("was", "its") if is_one else ("were", "their")
     return template.format(nodes=nodes + role, was=was, its=its, when=when, start=start, span=span) + "."

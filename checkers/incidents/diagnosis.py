@@ -83,16 +83,19 @@ def node_names(description: Any, history: History) -> dict[str, str]:
 
 class _Diagnosis:
     def __init__(self, results: Results, history: History, kind: str) -> None:
-        self._results, self._history, self._kind = results, history, kind
+        self._results = results
+        self._history = history
+        self._kind = kind
         self._anomalies = results.anomalies()
         self._faults = faults_of(history) if has_times(history.time) else []
         self._places = {at: self._invocations(self._anomalies[at]) for at in _counting(results)}
 
     def incidents(self, names: Mapping[str, str]) -> list[Incident]:
         versions, whole = self._read()
-        for txn in versions.txns if names else ():
-            txn.stores = tuple(dict.fromkeys(names.get(store, store) for store in txn.stores))
-            txn.store_of = {key: names.get(store, store) for key, store in txn.store_of.items()}
+        if names:
+            for txn in versions.txns:
+                txn.stores = tuple(dict.fromkeys(names.get(store, store) for store in txn.stores))
+                txn.store_of = {key: names.get(store, store) for key, store in txn.store_of.items()}
         groups = self._proved(find_groups(versions, self._history.time))
         scans = list(scan_incidents(self._history, {at: self._anomalies[at] for at in self._places}, self._faults))
         if scans:  # these say more exactly what the reads got wrong
@@ -123,7 +126,8 @@ class _Diagnosis:
 
     def _read(self) -> tuple[Versions, bool]:
         """Read the transactions, and say whether these are all."""
-        history, is_run = self._history, bool(self._results.workload)
+        history = self._history
+        is_run = bool(self._results.workload)
         if history.implied.any() or history.times is not None:  # the order of the entries may not be that of time
             return Versions([], {}), True
         begins = np.flatnonzero((history.type == INVOKE_CODE) & (history.process >= 0))
@@ -132,7 +136,8 @@ class _Diagnosis:
         if not whole:  # the end with the final reads, and the times around the first anomalies
             firsts = np.searchsorted(begins, [min(places) for places in self._places.values() if places])
             centres = list(dict.fromkeys(weights[np.minimum(firsts, len(begins) - 1)].tolist()))
-            reach, near = MOST_WEIGHT // (2 * _WINDOWS + 1) // 2, []
+            reach = MOST_WEIGHT // (2 * _WINDOWS + 1) // 2
+            near = []
             for centre in centres:
                 if len(near) < _WINDOWS and all(abs(centre - other) > reach for other in near):
                     near.append(centre)
@@ -152,7 +157,8 @@ class _Diagnosis:
 
     def _is_near(self, at: int, group: Group) -> bool:
         """Whether an anomaly contradicts a model at the time of the group. A wrong total stays after a loss."""
-        anomaly, time = self._anomalies[at], self._history.time
+        anomaly = self._anomalies[at]
+        time = self._history.time
         if not anomaly.rules_out or anomaly.name == "G2-item" or anomaly.start_ns is None or anomaly.end_ns is None:
             return False
         lasts = anomaly.name == "wrong-total" and bool(group.led_to or group.cases[0].lost)
@@ -172,7 +178,8 @@ class _Diagnosis:
         return [group for group in groups if group.kind in kinds]
 
     def _incident(self, group: Group, proof: list[int], narrator: Narrator) -> Incident:
-        history, cases = self._history, [*group.cases, *group.led_to]
+        history = self._history
+        cases = [*group.cases, *group.led_to]
         sentence, *details = narrator.sentences(group)
         if not (is_bank(history) and any(case.lost for case in cases)):  # there the sentences have the amounts
             of_money = [self._anomalies[at] for at in proof if _is_about_money(self._anomalies[at].name)]
@@ -242,13 +249,16 @@ def _kind_of(name: str, history_kind: str) -> str:
 
 def _general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[str]:
     """Return a sentence for anomalies of one name, and those that add to it."""
-    name, own = anomalies[0].name, _as_sentence(anomalies[0])
+    name = anomalies[0].name
+    own = _as_sentence(anomalies[0])
     entry = ANOMALIES.get(name)
     number = results.counts().get(name, 0)
     found = [f"The checkers found {count(number, 'such anomaly', 'such anomalies')} in all."] if number > 1 else []
     if entry is None or name == "slow-recovery":
         return [own, *found]
-    return [entry.sentence, *found, *[own] * _is_about_money(name)]
+    if _is_about_money(name):
+        return [entry.sentence, *found, own]
+    return [entry.sentence, *found]
 
 
 def _is_about_money(name: str) -> bool:

@@ -26,9 +26,13 @@ def scan_incidents(
 ) -> Iterator[Incident]:
     """Yield the incidents, the largest first. ``anomalies`` has those that count, by their positions in the results."""
     names = _KINDS.keys() & {anomaly.name for anomaly in anomalies.values()}
-    for reads in sorted(_groups(history, names), key=len, reverse=True) if names else ():
-        name, ops = reads[0][0].anomaly, [history.number(cases[0].read.begin) for cases in reads]
-        begin, end = int(history.time[min(cases[0].read.begin for cases in reads)]), reads[-1][0].read.op.time
+    if not names:
+        return
+    for reads in sorted(_groups(history, names), key=len, reverse=True):
+        name = reads[0][0].anomaly
+        ops = [history.number(cases[0].read.begin) for cases in reads]
+        begin = int(history.time[min(cases[0].read.begin for cases in reads)])
+        end = reads[-1][0].read.op.time
         keys = sorted({case.key for cases in reads for case in cases})
         shown = set(ops)
         proof = [at for at, anomaly in anomalies.items() if not shown.isdisjoint(anomaly.ops)]
@@ -54,7 +58,8 @@ def _groups(history: History, names: set[str]) -> list[Reads]:
     groups: list[Reads] = []
     last: dict[str, tuple[Reads, set[int]]] = {}
     for cases in find_cases(history):
-        name, own = cases[0].anomaly, {case.key for case in cases}
+        name = cases[0].anomaly
+        own = {case.key for case in cases}
         if name not in names:
             continue
         reads, keys = last.get(name, ([], set()))
@@ -94,5 +99,8 @@ def _when(reads: Reads) -> str:
 
 
 def _name_keys(keys: Sequence[int]) -> str:
-    names = [str(key) for key in keys[:_NAMED]] + [f"{len(keys) - _NAMED:,} more"] * (len(keys) > _NAMED)
-    return f"key{'s' * (len(keys) > 1)} {listed(names)}"
+    names = [str(key) for key in keys[:_NAMED]]
+    if len(keys) > _NAMED:
+        names.append(f"{len(keys) - _NAMED:,} more")
+    noun = "keys" if len(keys) > 1 else "key"
+    return f"{noun} {listed(names)}"

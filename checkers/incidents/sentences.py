@@ -54,7 +54,9 @@ class Narrator:
     """Writes the sentences of incidents. ``whole`` says that all operations were looked at, so counts are exact."""
 
     def __init__(self, versions: Versions, time: Longs, faults: Sequence[InjectedFault], *, whole: bool) -> None:
-        self._versions, self._time, self._faults = versions, time, faults
+        self._versions = versions
+        self._time = time
+        self._faults = faults
         self._at_least = "" if whole else "at least "
         self._is_whole = whole
         self._undecided = list(versions.undecided())
@@ -77,7 +79,9 @@ class Narrator:
         partly = " in part" if all(map(self._is_partial, cases)) else ", wholly or in part"
         how = "" if whole == len(cases) else partly
         is_open = any(cases[0].txn.end <= txn.end <= cases[-1].txn.end for txn in self._undecided)
-        many = "at least " * (is_open and self._is_whole) + self._count(cases, "acknowledged")
+        many = self._count(cases, "acknowledged")
+        if is_open and self._is_whole:
+            many = f"at least {many}"
         main = f"{many}{self._when(cases)} {'is' if len(cases) == 1 else 'are'} lost{how}"
         mixed = f"; {whole:,} of the {len(cases):,} left no write at all" if 0 < whole < len(cases) else ""
         lack = f"The final reads lack {_their(cases)} writes{self._keys(' to', cases)}{mixed}"
@@ -114,8 +118,10 @@ class Narrator:
         return f"values up to {duration(age)} out of date" if age >= MILLISECOND else "outdated values"
 
     def _stale(self, cases: Sequence[Case]) -> list[str]:
-        reads, values = f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}", self._outdated(cases)
-        stores, keys = stores_of(cases), self._keys("This concerns", cases)
+        reads = f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}"
+        values = self._outdated(cases)
+        stores = stores_of(cases)
+        keys = self._keys("This concerns", cases)
         if len(stores) <= _STORES and all(map(_answered, cases)):
             who = listed([printable(store, 40) for store in sorted(stores)])
             cut = " while it was cut off" if len(stores) == 1 and self._was_cut_off(*stores, cases=cases) else ""
@@ -183,8 +189,12 @@ class Narrator:
     def _keys(self, before: str, cases: Sequence[Case]) -> str:
         """``before`` and ``accounts 1 and 4``; empty if the history has no keys."""
         keys = keys_of(cases)
-        names = [printable(key, 40) for key in keys[:_NAMED]] + [f"{len(keys) - _NAMED:,} more"] * (len(keys) > _NAMED)
-        noun = ("account" if self._is_bank else "key") + "s" * (len(keys) > 1)
+        names = [printable(key, 40) for key in keys[:_NAMED]]
+        if len(keys) > _NAMED:
+            names.append(f"{len(keys) - _NAMED:,} more")
+        noun = "account" if self._is_bank else "key"
+        if len(keys) > 1:
+            noun += "s"
         return f"{before} {noun} {listed(names)}" if keys else ""
 
 

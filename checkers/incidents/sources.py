@@ -36,7 +36,9 @@ def new_txn(call: Call, notes: Mapping[str, Any]) -> Txn:
     txn = Txn(begin, op.index, INFO if op.type == INVOKE else op.type, op.f)
     txn.fresh = op.f != STALE_READ and notes.get("read_from") != "stale"
     txn.final = op.type == OK and txn.fresh and (op.is_final or (op.ext or {}).get("final?") is True)
-    txn.start_ts, txn.read_ts, txn.commit_ts = notes.get("start_ts"), read_timestamp(notes), notes.get("commit_ts")
+    txn.start_ts = notes.get("start_ts")
+    txn.read_ts = read_timestamp(notes)
+    txn.commit_ts = notes.get("commit_ts")
     if "for_update_ts" in notes:  # it read by locking, and the history does not say which stores answered that
         return txn
     if sources := [store for store, _ in notes.get("read_sources", ())]:
@@ -71,7 +73,8 @@ def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn,
     for call in calls:
         op = call[1]
         for notes in transactions_in(op) or ({},):
-            txn, seen = new_txn(call, notes), SeenTxn.of(op.index, notes)
+            txn = new_txn(call, notes)
+            seen = SeenTxn.of(op.index, notes)
             if notes is not op.ext or not (is_plain or txn.commit_ts or op.type != OK):
                 txn.outcome = OK if op.type == OK and (txn.commit_ts or not seen.written) else INFO
             txn.fresh &= is_plain or txn.start_ts is None
@@ -111,10 +114,13 @@ def _add_lists(history: History, made: Sequence[tuple[Txn, Op]]) -> None:
         if key not in ambiguous:
             txn.writes.setdefault(key, None)
     for txn, own in steps.items():
-        for f, key, value in own if txn.outcome == OK else ():
+        if txn.outcome != OK:
+            continue
+        for f, key, value in own:
             if f == "r" and key not in ambiguous and key not in txn.lists:
                 line = [writer for each in value or () if (writer := writers[key, repr(each)]) is not txn]
-                txn.lists[key], txn.reads[key] = line, line[-1] if line else NOTHING
+                txn.lists[key] = line
+                txn.reads[key] = line[-1] if line else NOTHING
                 if key in txn.writes and txn.writes[key] is None:
                     txn.writes[key] = txn.reads[key]
 

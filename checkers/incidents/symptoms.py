@@ -116,7 +116,9 @@ def _failed_writes(versions: Versions) -> Iterable[Case]:
     """Find failed operations whose writes a successful one read."""
     found: dict[Txn, Case] = {}
     for txn in versions.txns:
-        for key, version in txn.reads.items() if txn.outcome == OK else ():
+        if txn.outcome != OK:
+            continue
+        for key, version in txn.reads.items():
             for writer in txn.lists.get(key, (version,)):
                 if writer.outcome == FAIL and key in writer.writes:
                     case = found.setdefault(writer, Case(writer))
@@ -130,14 +132,15 @@ def _stale_reads(versions: Versions) -> Iterator[Case]:
     """Find successful operations that missed a write which is not lost."""
     for txn in versions.txns:
         case = Case(txn)
-        for key, version in txn.reads.items() if txn.outcome == OK else ():
-            missed = [each for each in versions.successors(key, version) if txn.must_see(each)]
-            missed = [each for each in missed if each not in txn.lists.get(key, ())]
-            if key in versions.kept and not versions.kept[key].certain:
-                missed = [each for each in missed if (key, each) in versions.readers]
-            if missed and (key, txn) not in versions.lost and version.outcome != FAIL:
-                case.keys.append(key)
-                case.others.append(min(missed, key=lambda write: write.end))
+        if txn.outcome == OK:
+            for key, version in txn.reads.items():
+                missed = [each for each in versions.successors(key, version) if txn.must_see(each)]
+                missed = [each for each in missed if each not in txn.lists.get(key, ())]
+                if key in versions.kept and not versions.kept[key].certain:
+                    missed = [each for each in missed if (key, each) in versions.readers]
+                if missed and (key, txn) not in versions.lost and version.outcome != FAIL:
+                    case.keys.append(key)
+                    case.others.append(min(missed, key=lambda write: write.end))
         if case.keys:
             yield case
 
@@ -147,7 +150,8 @@ def _losses(versions: Versions) -> Iterable[Case]:
     found: dict[Txn, Case] = {}
     for (key, write), root in versions.lost.items():
         case = found.setdefault(write, Case(write, lost=True, raced=True))
-        parent, kept = root.writes[key], versions.kept[key].writers
+        parent = root.writes[key]
+        kept = versions.kept[key].writers
         rivals = [each for each in versions.children.get((key, parent), ()) if each in kept] if parent else []
         case.keys.append(key)
         case.others += rivals
@@ -222,5 +226,6 @@ def _explains(cause: Group, losses: Group, time: Longs) -> bool:
     """Whether the operations that overwrote the lost writes read during these stale reads or wrong timestamps."""
     if cause.kind not in (STALE_READS, TIMESTAMPS):
         return False
-    begin, end = int(time[cause.cases[0].txn.begin]) - NEAR_NS, int(time[cause.cases[-1].txn.end]) + NEAR_NS
+    begin = int(time[cause.cases[0].txn.begin]) - NEAR_NS
+    end = int(time[cause.cases[-1].txn.end]) + NEAR_NS
     return all(any(begin <= time[rival.begin] <= end for rival in case.others) for case in losses.cases)

@@ -69,12 +69,16 @@ def places(ops: Operations, found: Sources) -> Place:
     stays = np.ones(n, bool)
     stays[:-1] = (line[1:] != line[:-1]) | (ops.completed[order[:-1]] < ops.invoked[order[1:]])
     before = np.cumsum(stays) - stays
-    earlier, previous = np.empty(n, np.int64), np.full(n, -1, np.int64)
+    earlier = np.empty(n, np.int64)
+    previous = np.full(n, -1, np.int64)
     earlier[order] = before - before[np.searchsorted(line, np.arange(len(names)))][line]
     previous[order[1:]] = order[last_where(stays)[:-1]]
     previous[earlier == 0] = -1
-    process, turn, branches = session.astype(np.int64), earlier + 1, order[~stays]
-    process[branches], turn[branches] = len(names) + np.arange(len(branches)), 1
+    process = session.astype(np.int64)
+    turn = earlier + 1
+    branches = order[~stays]
+    process[branches] = len(names) + np.arange(len(branches))
+    turn[branches] = 1
     writer = np.where(found.writer < n, found.writer, NO_WRITER)
     return Place(process, turn, previous, writer, len(names) + len(branches), session.astype(np.int64), earlier)
 
@@ -87,7 +91,8 @@ def in_order(place: Place) -> tuple[list[int], list[int]]:
     branches = np.flatnonzero(place.branches)
     roots = dict(zip(branches.tolist(), place.previous[branches].tolist(), strict=True))
     following[place.previous[has]] = np.flatnonzero(has)
-    after, writer = following.tolist(), place.writer.tolist()
+    after = following.tolist()
+    writer = place.writer.tolist()
     ready = np.flatnonzero(~has).tolist()[::-1]
     done = bytearray(n)
     waiting: dict[int, list[int]] = {}
@@ -135,7 +140,8 @@ class Clocks:
             OutOfTime: the deadline has passed, or the table would be too large.
         """
         self.place = place
-        process, writer = place.process, place.writer
+        process = place.process
+        writer = place.writer
         merges = (writer >= 0) & (process[np.maximum(writer, 0)] != process)
         merges |= place.branches & (place.previous >= 0)
         by_process = np.lexsort((place.turn, process))
@@ -162,7 +168,8 @@ class Clocks:
             self._row[taken], own_before, self._row[source], place.process[source], place.turn[source],
             np.where(place.branches[taken], taken, -1),
         )  # fmt: skip
-        table, maximum = self._table, np.maximum
+        table = self._table
+        maximum = np.maximum
         steps = zip(*(column.tolist() for column in columns), strict=True)
         for step, (row, left, right, process, index, branch) in enumerate(steps):
             if step % _STEPS_BETWEEN_CLOCK_READS == 0:
@@ -180,7 +187,8 @@ class Clocks:
 
     def before(self, first: Any, second: Any) -> Mask:
         """Whether each operation of ``first`` comes before the one of ``second`` at the same position."""
-        index, process = self.place.turn[first], self.place.process[first]
+        index = self.place.turn[first]
+        process = self.place.process[first]
         return (self.at(second, process) >= index) & (first != second)
 
 

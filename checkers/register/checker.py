@@ -128,7 +128,8 @@ class ReadLevel(RegisterConsistency):
         """Judge a ``harness.history.history.History``. Its models go to the details: not all reads have them."""
         asked = () if self._claim is None else (self._claim,)
         verdict = super().check(history, replace(context, models=asked))
-        verdict.details, verdict.models = {MODELS: verdict.models}, {}
+        verdict.details = {MODELS: verdict.models}
+        verdict.models = {}
         if self._claim is None:
             verdict.valid = True
         if verdict.valid is True:
@@ -150,8 +151,11 @@ class _WeakerModels:
         decided: dict[str, Validity],
         notes: dict[str, str],
     ) -> None:
-        self._history, self._ops = history, ops
-        self._evidence, self._decided, self._notes = evidence, decided, notes
+        self._history = history
+        self._ops = ops
+        self._evidence = evidence
+        self._decided = decided
+        self._notes = notes
         self._explain = CausalNarrator(history, ops)
 
     def decide(self, context: CheckContext) -> None:
@@ -236,7 +240,8 @@ def _beginning_of(history: HistoryLike, ops: Operations, possible: Operations, f
         invoked = invoked[(outcome != OK_CODE) & np.isin(history.fields["key"][invoked], codes)]
         return ops.key[first[np.searchsorted(codes, history.fields["key"][invoked])]], invoked
 
-    reads, tried = ops.where(ops.access != WRITE), possible.where(possible.access != READ)
+    reads = ops.where(ops.access != WRITE)
+    tried = possible.where(possible.access != READ)
     writes = Accesses._make(map(np.concatenate, zip(*(accesses(of, of.slot) for of in (tried, failed)), strict=True)))
     is_failed = np.arange(len(writes.key)) >= len(tried.key)
     text = Narrator(history, reads).expected

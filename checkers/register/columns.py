@@ -82,7 +82,8 @@ class RegisterEncoder:
             return list(map(list, zip(*[self.encode(op)[0] for op in ops], strict=True))), [0] * len(ops), []
         if any(pair is not _IGNORED for pair in pairs):
             self._keyed = True
-        number, code = self._names.key, self._names.code
+        number = self._names.key
+        code = self._names.code
         keys = [pair[0] for pair in pairs]
         values: list[Any] = [pair[1] for pair in pairs]
         olds: dict[int, Any] = {}
@@ -102,7 +103,8 @@ class RegisterEncoder:
         code = self._names.code
         key = NIL
         if self._has_key(f, value):
-            key, value = self._names.key(value[0]), value[1]
+            key = self._names.key(value[0])
+            value = value[1]
         if f != "cas":
             return key, code(value), NIL
         if not _is_pair(value):
@@ -142,7 +144,8 @@ class KvEncoder:
             return _NOTHING, ()
         if op.f not in KV_F:
             raise ValueError(f"an operation on a key-value store is get, put or append, not {op.f!r}")
-        invoked, returned = op.type == INVOKE, op.type == OK and op.f == "get"
+        invoked = op.type == INVOKE
+        returned = op.type == OK and op.f == "get"
         if not invoked and not returned:
             return _NOTHING, ()
         if not _is_pair(op.value):
@@ -294,7 +297,8 @@ class Sources(NamedTuple):
 
 def sources(ops: Operations) -> Sources:
     """Find the writer of each observed value, in O(n log n)."""
-    n, keys = len(ops.access), len(ops.initial)
+    n = len(ops.access)
+    keys = len(ops.initial)
     writers = np.concatenate((np.flatnonzero(ops.access != READ), n + np.arange(keys)))
     slots = np.concatenate((ops.slot[ops.access != READ], ops.initial))
     order = np.argsort(slots)

@@ -34,7 +34,8 @@ def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) ->
     healed = end_of_faults(history)
     if healed is None:
         return "unknown", "a fault was not healed, so there are no final reads"
-    keys, n = len(ops.initial), history.n
+    keys = len(ops.initial)
+    n = history.n
     writes = np.flatnonzero(ops.access != READ)
     acknowledged = writes[ops.completed[writes] < n]
     settled = np.full(keys, healed)

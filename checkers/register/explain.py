@@ -135,7 +135,8 @@ class CausalNarrator(Narrator):
         if cycle:
             steps = [self._step(*step) for step in cycle[:_STEPS]]
             more = len(cycle) - len(steps)
-            steps += [f"{more} more steps lead back to the first"] if more else []
+            if more:
+                steps.append(f"{more} more steps lead back to the first")
             text += ", because each of these must come before the next: "
             return self.indices([source for source, _, _ in cycle[:_STEPS]]), f"{text}{'; '.join(steps)}."
         if members:
@@ -166,7 +167,8 @@ class CausalNarrator(Narrator):
                 if before >= 0 and before not in came:
                     came[before] = at
                     rim.append(before)
-        path, at = [first], first
+        path = [first]
+        at = first
         while at in came and came[at] >= 0:
             at = came[at]
             path.append(at)

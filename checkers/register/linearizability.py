@@ -148,12 +148,14 @@ def _blocks(ops: Operations, found: Sources) -> Blocks:
 
     # Follow the chains of cas to their heads, doubling the step each time. The rest is in cycles.
     number = np.arange(total + len(ops.initial))
-    jump, depth = number.copy(), np.zeros(len(number), np.int64)
+    jump = number.copy()
+    depth = np.zeros(len(number), np.int64)
     jump[cas] = before
     depth[cas] = 1
     inner = np.zeros(len(number), bool)
     inner[cas] = True
-    moving, reach = cas, 1
+    moving = cas
+    reach = 1
     while len(moving) and reach <= 2 * len(cas):
         further = jump[moving]
         going = inner[further]
@@ -161,9 +163,11 @@ def _blocks(ops: Operations, found: Sources) -> Blocks:
         depth[moving], jump[moving] = depth[moving] + depth[further], jump[further]
         reach *= 2
     circular = np.sort(np.concatenate((moving, alone)))
-    head, part = jump[:total].copy(), 2 * depth[:total]
+    head = jump[:total].copy()
+    part = 2 * depth[:total]
     reads = np.flatnonzero(plain & (ops.access == READ) & (found.writer != NO_WRITER))
-    head[reads], part[reads] = jump[found.writer[reads]], 2 * depth[found.writer[reads]] + 1
+    head[reads] = jump[found.writer[reads]]
+    part[reads] = 2 * depth[found.writer[reads]] + 1
     out = ~plain
     out[thin_air[ops.access[thin_air] == READ]] = True
     if len(rivals) or len(circular):
@@ -345,7 +349,8 @@ class _Explanations:
         return indices, f"{text}{self._failed.listed(culprits)}."
 
     def rivals(self, pair: list[int]) -> Explained:
-        say, (first, second) = self.narrator, pair
+        say = self.narrator
+        first, second = pair
         text = f"{say.op(first)} and {say.op(second)} both succeeded, but {say.expected(first)} was written once."
         return say.indices(pair), f"{text} After the first one, the second one had to fail."
 
@@ -355,8 +360,10 @@ class _Explanations:
         return say.indices(numbers[:SHOWN_OF_EACH]), text
 
     def disorder(self, disorder: Disorder) -> Explained:
-        say, (later, earlier) = self.narrator, disorder
-        part, ops = self._found.blocks.part, say.ops
+        say = self.narrator
+        later, earlier = disorder
+        part = self._found.blocks.part
+        ops = say.ops
         if part[earlier] + 1 == part[later] and part[later] % 2:
             why = f"it saw the value of {say.op(earlier)}, which {say.begun(earlier)}"
         else:
@@ -375,7 +382,8 @@ class _Explanations:
         return sorted({*forward.indices, *other.indices}), text
 
     def _block(self, head: int) -> _Block:
-        say, ops = self.narrator, self.narrator.ops
+        say = self.narrator
+        ops = self.narrator.ops
         members = np.flatnonzero(self._found.blocks.head == head)
         total = len(ops.access)
         at_done = int(members[np.argmin(ops.completed[members])])

@@ -54,7 +54,8 @@ class RepeatedWrites:
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Look for swaps that the library denied, and judge the history in which each write happens at most once."""
         once = _Registers(history, with_repeats=False)
-        say, evidence = Narrator(once.history, once.ops), FoundAnomalies()
+        say = Narrator(once.history, once.ops)
+        evidence = FoundAnomalies()
 
         def explain(number: int) -> Explained:
             reader = int(np.argmax(once.ops.observed == once.ops.slot[number]))
@@ -99,12 +100,14 @@ class _Registers:
             for f, value, outcome in _by_key(call, end, with_repeats=with_repeats):
                 process = len(entries)  # one process cannot have several open operations
                 entries.append(Op(call.index, call.time, process, INVOKE, f, value))
-                entries += [Op(end.index, end.time, process, outcome, f, value)] if outcome != INFO else []
+                if outcome != INFO:
+                    entries.append(Op(end.index, end.time, process, outcome, f, value))
         entries.sort(key=lambda op: op.index)
         self.origin = [op.index for op in entries]
         self.history = History.from_ops(entries or [Op(0, 0, NEMESIS, INFO, "none")], RegisterEncoder())
         if entries:  # explanations name the processes and the indices of the raw history
-            self.history.process, self.history.source.numbers = raw.process[self.origin], np.array(self.origin)
+            self.history.process = raw.process[self.origin]
+            self.history.source.numbers = np.array(self.origin)
         possible, self._failed = operations_of(self.history)
         self.ops = possible.where(seen(possible, self.history.n))
 
@@ -138,10 +141,12 @@ def _is_well_formed(op: Op) -> bool:
 def _by_key(call: Op, end: Op, *, with_repeats: bool) -> Iterator[tuple[str, Any, OpType]]:
     """Yield name, value and outcome of the operations on single registers that an operation consists of."""
     if call.f in READS:
-        for pair in end.value if end.type == OK else ():
-            yield READ, pair, OK
+        if end.type == OK:
+            for pair in end.value:
+                yield READ, pair, OK
         return
-    f, notes = "cas" if call.f == "cas" else "write", end.ext or {}
+    f = "cas" if call.f == "cas" else "write"
+    notes = end.ext or {}
     if FOUND in notes:
         key, (expected, _) = call.value[0]
         found = notes[FOUND]  # a refusal that returns the expected value contradicts itself: nothing wrote this text

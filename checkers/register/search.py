@@ -223,7 +223,8 @@ class _Search:
 
     def _open_writes(self) -> list[int]:
         """For each event, the bits of the open writes that will complete."""
-        found, writes = [], 0
+        found = []
+        writes = 0
         for at, _ in self._events:
             call = self._calls[at]
             found.append(writes)
@@ -234,7 +235,8 @@ class _Search:
     def run(self, deadline: float) -> Found:
         """Search until the question is decided or the deadline has passed."""
         self._open_at: dict[int, tuple[tuple[int, ...], tuple[int, ...]]] = {}
-        self._furthest, self._states = -1, []
+        self._furthest = -1
+        self._states = []
         self._best: _Config | None = None
         memo = _Memo()
         start = self._forward(_Config(0, 0, 0, self._machine.initial, None))
@@ -261,7 +263,9 @@ class _Search:
 
     def _note(self, config: _Config) -> None:
         if config.event > self._furthest:
-            self._furthest, self._states, self._best = config.event, [], config
+            self._furthest = config.event
+            self._states = []
+            self._best = config
         if config.event == self._furthest and len(self._states) < _STATES_KEPT and config.state not in self._states:
             self._states.append(config.state)
 
@@ -295,7 +299,8 @@ class _Search:
             return
         tried: set[Action] = set()  # of the calls of unknown outcome
         for at, action in zip(waiting, actions, strict=True):
-            access, after = action[0], self._step(state, action)
+            access = action[0]
+            after = self._step(state, action)
             if after is IMPOSSIBLE or (access == WRITE and at != must and not self._machine.shows(after, actions)):
                 continue
             if self._calls[at].completed is None:
@@ -321,7 +326,9 @@ class _Search:
     def _forward(self, config: _Config) -> _Config:
         """Advance to the next completion of a call that has not taken effect."""
         event, mask, covered, state, path = config
-        calls, bits, events = self._calls, self._bit, self._events
+        calls = self._calls
+        bits = self._bit
+        events = self._events
         while event < len(events):
             at, begins = events[event]
             if begins:

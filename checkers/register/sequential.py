@@ -49,7 +49,8 @@ def interleave(
         OutOfTime: the deadline has passed, or there are too many states.
     """
     start = _with_reads(processes, (0,) * len(processes), tuple(initial))
-    stack, seen = [start], {start}
+    stack = [start]
+    seen = {start}
     rounds = 0
     while stack:
         rounds += 1

@@ -32,7 +32,9 @@ class SessionCheck:
     """Finds the operations that break each guarantee. It raises ``OutOfTime`` after the deadline."""
 
     def __init__(self, ops: Operations, found: Sources, clocks: Clocks, deadline: float) -> None:
-        self._ops, self._clocks, self._deadline = ops, clocks, deadline
+        self._ops = ops
+        self._clocks = clocks
+        self._deadline = deadline
         self._place = place = clocks.place
         self._reads = Latest(ops, place, observers(ops, found))
         self._writes = Latest(ops, place, np.flatnonzero(ops.access != READ))
@@ -47,7 +49,8 @@ class SessionCheck:
         For monotonic reads and writes follow reads, ``missed`` is not the write that had to be reflected but an
         operation that observed it.
         """
-        session, earlier = self._place.session[self._observers], self._place.earlier[self._observers]
+        session = self._place.session[self._observers]
+        earlier = self._place.earlier[self._observers]
         return {
             READ_YOUR_WRITES: self._misses(*self._writes_before(session, earlier)),
             MONOTONIC_READS: self._misses(*self._reads_before(session, earlier)),
@@ -64,7 +67,8 @@ class SessionCheck:
         "So far" includes the observer and the earlier operations of its process on the key. The last column says
         whether any write was observed.
         """
-        place, own = self._place, self._observers
+        place = self._place
+        own = self._observers
         written = np.maximum(self._writer, 0)
         real = self._writer >= 0
         group = place.process[own] * len(self._ops.initial) + self._ops.key[own]
@@ -88,13 +92,16 @@ class SessionCheck:
 
         ``missed_by`` gets the number of its operations before such a write, or ``with_writer`` up to it.
         """
-        place, own = self._place, self._observers
+        place = self._place
+        own = self._observers
         by_session = np.lexsort((own, place.session[own]))
         groups = place.session[own[by_session]]
         written = np.maximum(self._writer, 0)
         counts = (self._writer >= 0) & ~place.branches[own]  # what a branch has read binds no later operation
-        session, earlier = np.where(counts, place.session[written], -1), place.earlier[written]
-        line, turn = np.where(counts, place.process[written], -1), place.turn[written]
+        session = np.where(counts, place.session[written], -1)
+        earlier = place.earlier[written]
+        line = np.where(counts, place.process[written], -1)
+        turn = place.turn[written]
         missed = np.full(len(own), -1, np.int64)
         for process in range(place.processes):
             check_deadline(self._deadline)

@@ -64,7 +64,8 @@ class Shown(msgspec.Struct):
 
     def __add__(self, later: Shown) -> Shown:
         """Add an epoch. Whether it has finished is not the question here, but that of the checker ``epochs``."""
-        times, modes = [*self.span, *later.span], Counter(self.modes) + Counter(later.modes)
+        times = [*self.span, *later.span]
+        modes = Counter(self.modes) + Counter(later.modes)
         return Shown(
             self.main + later.main,
             self.final + later.final,
@@ -113,7 +114,8 @@ class Coverage:
         self._main = main
         self._final = final
         self._faults = faults or {}
-        self._optional, self._named = optional, named
+        self._optional = optional
+        self._named = named
         self._modes = modes
         self._counts_modes = counts_modes or bool(modes)
         self._limit_ns = limit_ns
@@ -129,7 +131,9 @@ class Coverage:
         work = clients_work(history)
         ok = work & (history.type == OK_CODE)
         begin = _begin_of_final_phase(history)
-        main, final, counts = int(ok[:begin].sum()), int(ok[begin:].sum()), outcomes(history)
+        main = int(ok[:begin].sum())
+        final = int(ok[begin:].sum())
+        counts = outcomes(history)
         times = history.time[:begin][work[:begin]]
         return Shown(
             main,
@@ -146,7 +150,10 @@ class Coverage:
 
     def judge(self, shown: Shown, injected: Sequence[InjectedFault]) -> Verdict:
         """Judge what the clients did, and the faults."""
-        main, final, modes, mistake = shown.main, shown.final, shown.modes, shown.mistake
+        main = shown.main
+        final = shown.final
+        modes = shown.modes
+        mistake = shown.mistake
         length_ns = min(shown.span[1] - shown.span[0], self._limit_ns) if shown.span else 0
         least_main = max(self._main, int(length_ns) * LEAST_PER_S // SECOND) if self._main else 0
         share = round(shown.info / shown.operations, 6) if shown.operations else 0.0
@@ -156,7 +163,8 @@ class Coverage:
             for phase, count, least in (("main", main, least_main), ("final", final, self._final))
             if count < least
         ]
-        reasons += [shown.unfinished] if shown.unfinished else []
+        if shown.unfinished:
+            reasons.append(shown.unfinished)
         reasons += proofs.missing()
         if missing := modes_missed(modes, self._modes):
             reasons.append(f"requested, but never happened: {', '.join(missing)}")
@@ -234,7 +242,8 @@ def _unfinished(history: HistoryLike, begin_of_final: int) -> str:
     """
     calls = calls_of(history)
     calls = calls.where(clients_work(history)[calls.invoked] & (calls.invoked >= begin_of_final))
-    ops, is_ok = [history.op(at) for at in calls.invoked.tolist()], (calls.outcome == OK_CODE).tolist()
+    ops = [history.op(at) for at in calls.invoked.tolist()]
+    is_ok = (calls.outcome == OK_CODE).tolist()
     reads = [ok for op, ok in zip(ops, is_ok, strict=True) if op.f == READ]
     if reads and not any(reads):
         return "no read succeeded in the final phase"

@@ -35,7 +35,9 @@ class FaultProofs:
         optional: Collection[str],
         named: Collection[str] | None,
     ) -> None:
-        self._injected, self._kinds, self._named = injected, kinds, named
+        self._injected = injected
+        self._kinds = kinds
+        self._named = named
         self._counts: dict[str, dict[str, int]] = {}
         for name, of_name in kinds.items():
             verified = [fault.verified for fault in injected if fault.kind in of_name]

@@ -60,8 +60,10 @@ class ServerExits:
         notes += [_describe(each, "" if each in expected else _unexpected(each)) for each in others]
         notes += [_describe(each, ", after a fault that TiKV does not promise to survive") for each in excused]
         notes += [_describe(each) for each in expected if each not in others]
-        notes += [f"failed starts, after which the servers started: {failed_starts}"] if failed_starts else []
-        notes += [f"panics at the failpoints of this run: {len(ordered)}"] if ordered else []
+        if failed_starts:
+            notes.append(f"failed starts, after which the servers started: {failed_starts}")
+        if ordered:
+            notes.append(f"panics at the failpoints of this run: {len(ordered)}")
         anomalies = [_anomaly(CRASH, each, each.time) for each in crashes]
         anomalies += [_anomaly(UNREADABLE, each, disks.last_fault_before(each)) for each in unreadable]
         return Verdict(

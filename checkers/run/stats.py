@@ -186,12 +186,15 @@ def measure_recovery(faults: Sequence[InjectedFault], history: HistoryLike, thre
     ended = [fault for fault in faults if fault.healed and fault.error is None and fault.kind != REQUEST_ROUND]
     ends = np.array([fault.end_ns for fault in ended], np.int64)
     times: list[list[tuple[int, int | None]]] = [[] for _ in ended]  # for each fault: (thread, time until its success)
-    for thread, invoked, succeeded in _by_thread(history, threads) if ended else ():
-        earliest = np.minimum.accumulate(succeeded[::-1])[::-1]  # success of the operations invoked at or after each
-        for number, place in enumerate(np.searchsorted(invoked, ends).tolist()):
-            if place < len(invoked):
-                at = int(earliest[place])
-                times[number].append((thread, at - int(ends[number]) if at < _NEVER else None))
+    if ended:
+        for thread, invoked, succeeded in _by_thread(history, threads):
+            earliest = np.minimum.accumulate(succeeded[::-1])[
+                ::-1
+            ]  # success of the operations invoked at or after each
+            for number, place in enumerate(np.searchsorted(invoked, ends).tolist()):
+                if place < len(invoked):
+                    at = int(earliest[place])
+                    times[number].append((thread, at - int(ends[number]) if at < _NEVER else None))
     for fault, found in zip(ended, times, strict=True):
         fault.recovery = _recovery(found)
 

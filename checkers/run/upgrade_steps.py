@@ -141,7 +141,8 @@ def _between(spans: Sequence[Span], end: int) -> list[Span]:
 
 def _load(begun: Longs, ended: Longs, spans: Sequence[Span], *, whole: bool = False) -> Load | None:
     """Measure the operations that were under way in these times, or the ``whole`` of which lies in one of them."""
-    chosen, completed = np.zeros(len(begun), np.bool_), 0
+    chosen = np.zeros(len(begun), np.bool_)
+    completed = 0
     for begin, end in spans:
         chosen |= (begun >= begin) & (ended <= end) if whole else (begun <= end) & (ended >= begin)
         completed += int(((ended >= begin) & (ended <= end)).sum())

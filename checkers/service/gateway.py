@@ -24,7 +24,8 @@ def find_forged(history: History, *, may_decline_later: bool = False) -> Iterato
     Raises:
         Undecided: the only answer to one was 202, which promises nothing if the service ``may_decline_later``.
     """
-    later, unclear = outcomes(history), []
+    later = outcomes(history)
+    unclear = []
     for op in history.ops():
         if op.f != "forged" or op.type == INVOKE:
             continue
@@ -61,7 +62,8 @@ def find_overload(history: History, limit: int) -> Iterator[Finding]:
     lowest = min([limit, *(change.limit for change in changes)])
     worst: tuple[int, int, int] | None = None  # by how much, the place of the first request, the limit
     for place, end in enumerate(last.tolist()):
-        start, count = int(began[place]), int(np.count_nonzero(ended[place:end] <= began[place] + SECOND))
+        start = int(began[place])
+        count = int(np.count_nonzero(ended[place:end] <= began[place] + SECOND))
         if count <= lowest or any(first <= start + SECOND and start <= then for first, then in kills):
             continue
         in_force = _largest_limit(limit, changes, start, was_killed=any(first < start for first, _ in kills))

@@ -96,10 +96,11 @@ def find_wrong_balances(
     reads = [read for read in reads if None not in read.value.values()]
     settled = [read for read, later in pairwise(reads) if read.is_final and read.value == later.value]
     yield from _wrong_totals(history, reads[0], reads if snapshot else settled)
-    for read in reads if not overdraft else ():
-        for account, balance in read.value.items():
-            if balance < 0:
-                yield "negative-balance", [read.index], f"{account} had {balance}"
+    if not overdraft:
+        for read in reads:
+            for account, balance in read.value.items():
+                if balance < 0:
+                    yield "negative-balance", [read.index], f"{account} had {balance}"
     last = [read for read in reads if read.is_final] if snapshot else settled
     if not last:
         raise Undecided("no two final reads in a row returned the same balances" if reads else "")
@@ -114,7 +115,8 @@ def find_wrong_balances(
 
 def _wrong_totals(history: History, first: Op, reads: Iterable[Op]) -> Iterator[Finding]:
     """Report the reads whose total is not that of the first read."""
-    total, right = sum(first.value.values()), first
+    total = sum(first.value.values())
+    right = first
     for read in reads:
         if (found := sum(read.value.values())) == total:
             right = read
@@ -125,7 +127,9 @@ def _wrong_totals(history: History, first: Op, reads: Iterable[Op]) -> Iterator[
 
 def _transfers_of(history: History, *, may_decline_later: bool) -> _Transfers:
     """Sort the transfers by their outcome."""
-    found, running, later = _Transfers([], [], [], [], []), {}, outcomes(history)
+    found = _Transfers([], [], [], [], [])
+    running = {}
+    later = outcomes(history)
     for op in history.ops():
         if op.f not in ("transfer", "forged"):
             continue

@@ -46,7 +46,8 @@ def is_only_accepted(op: Op) -> bool:
 
 def describe(history: HistoryLike, op: Op) -> str:
     """Return a transfer and its answers in words, given its completion."""
-    value, other = op.value, int(history.pair[op.index])
+    value = op.value
+    other = int(history.pair[op.index])
     index = history.number(min(op.index, other) if other >= 0 else op.index)
     statuses = [str(status or "no answer") for status in answers(op)]
     answered = f"answers: {', '.join(statuses)}" if statuses else "no answer"
@@ -92,7 +93,8 @@ def _split(history: History, right: Op, wrong: Op) -> tuple[list[Op], list[Op]]:
     for op in history.ops():
         if op.f != "transfer" or op.type in (INVOKE, FAIL):
             continue
-        start, is_ok = int(history.pair[op.index]), op.type == "ok"
+        start = int(history.pair[op.index])
+        is_ok = op.type == "ok"
         if start > wrong.index or (is_ok and op.index < began[right.index]):
             continue
         is_between = is_ok and start > right.index and op.index < began[wrong.index]

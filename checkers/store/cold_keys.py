@@ -33,13 +33,15 @@ class Ledger:
 
     def observe(self, op: Op) -> list[Finding]:
         """Take an invocation or a completion, and return the anomalies that it is the first to show."""
-        step, succeeded = op.value, "ts" in op.value and op.error is None
+        step = op.value
+        succeeded = "ts" in op.value and op.error is None
         if step["do"] in ("put", "delete"):
             version = step["id"] if step["do"] == "put" else ABSENT
             for key in step["keys"]:
                 self._allowed.setdefault(key, {ABSENT}).add(version)
                 if succeeded:
-                    self._allowed[key], self._written[key] = {version}, op
+                    self._allowed[key] = {version}
+                    self._written[key] = op
         if not succeeded:
             return []
         if "lost" in step:

@@ -56,7 +56,8 @@ class LastState(msgspec.Struct):
     @staticmethod
     def in_history(kind: str, history: History) -> LastState | None:
         """Make it from the history of the epoch; None if that was not closed."""
-        (closing, parts), calls = closing_reads(history), calls_of(history)
+        closing, parts = closing_reads(history)
+        calls = calls_of(history)
         undecided = map(history.op, calls.invoked[calls.outcome == INFO_CODE].tolist())
         return LastState.of(kind, closing, undecided) if 0 < parts == len(closing) else None
 
@@ -65,7 +66,8 @@ class OldEpoch:
     """Judges the reads of one old epoch, which must come in their order."""
 
     def __init__(self, number: int, state: LastState) -> None:
-        self._number, self._state = number, state
+        self._number = number
+        self._state = state
         self._known: dict[int, dict[Any, Any]] = {}  # by closing read: its keys as they were read last
         self._undecided: dict[Any, list[Any]] = defaultdict(list)
         for f, value in state.undecided:
@@ -74,14 +76,16 @@ class OldEpoch:
 
     def compare(self, read: Op, invoked: int, found: FoundAnomalies) -> int:
         """Judge a read that succeeded, whose invocation has the index ``invoked``. Return how many keys it has."""
-        part, kind = (read.ext or {})[AGAIN], self._state.kind
+        part = (read.ext or {})[AGAIN]
+        kind = self._state.kind
         before = self._known.get(part) or _values(kind, self._state.reads[part][1])
         now = self._known[part] = _values(kind, read.value)
         keys = sorted(before.keys() | now.keys())
         wrong = [key for key in keys if not self._explains(key, before.get(key), now.get(key))]
         what = ""
         if wrong:
-            key, noun = wrong[0], "account" if kind == BANK.name else "key"
+            key = wrong[0]
+            noun = "account" if kind == BANK.name else "key"
             what = f"{noun} {key} was {_words(kind, before.get(key))}, and is {_words(kind, now.get(key))}"
             what += f"; {len(wrong) - 1} more {noun}s differ" if len(wrong) > 1 else ""
         elif kind == BANK.name and _money(before) != _money(now):
@@ -96,7 +100,8 @@ class OldEpoch:
         """Whether the key is unchanged, or undecided writes have changed it. These are used up."""
         if before == now:
             return True
-        kind, undecided = self._state.kind, self._undecided[key]
+        kind = self._state.kind
+        undecided = self._undecided[key]
         if kind == LIST_APPEND.name:
             before = before or []
             if not isinstance(now, list) or not isinstance(before, list) or now[: len(before)] != before:

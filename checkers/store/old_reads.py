@@ -57,7 +57,8 @@ class UnconfirmedReads:
         found: list[tuple[int, int]] = []  # the completion and the timestamp
         at_most = np.full(history.n + 1, math.inf, object)  # the safe point at each position
         for op in history.ops():
-            notes, invoked = op.ext or {}, int(history.pair[op.index])
+            notes = op.ext or {}
+            invoked = int(history.pair[op.index])
             if 0 <= invoked < op.index:
                 if type(notes.get(UNCONFIRMED_TS)) is int:
                     found.append((op.index, notes[UNCONFIRMED_TS]))
@@ -114,11 +115,13 @@ class _Without(Derived):
         """See ``History``."""
         if index not in self._emptied:
             return self._original.op(index)
-        invocation, time = self._original.op(int(self.pair[index])), int(self.time[index])
+        invocation = self._original.op(int(self.pair[index]))
+        time = int(self.time[index])
         return invocation.replace(index=index, time=time, type=TYPES[self.type[index]], error=BELOW_SAFE_POINT)
 
 
 def _mentions(history: History, word: str) -> bool:
     """Return whether the file has this string. Few have, and searching is much quicker than parsing."""
-    text, source = f'"{word}"'.encode(), history.source
+    text = f'"{word}"'.encode()
+    source = history.source
     return any(text in source.read(at, at + _BLOCK + len(text)) for at in range(0, source.size, _BLOCK))

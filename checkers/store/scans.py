@@ -131,7 +131,8 @@ class Lives:
             self._inserts[key, value["id"]] = write
             if write.outcome == OK:
                 self._by_end[key].append((write.end, value["id"]))
-                self._by_ts[key] += [(write.commit_ts, value["id"])] if write.commit_ts else []
+                if write.commit_ts:
+                    self._by_ts[key].append((write.commit_ts, value["id"]))
             elif write.outcome == INFO and "found" not in value:
                 self._silent[key] = min(self._silent.get(key, write.begin), write.begin)
 
@@ -180,7 +181,8 @@ def find_cases(history: History) -> Iterator[list[Case]]:
 
     A scan has skipped a missing key, unless several reads miss that value and none finds it again: then it is lost.
     """
-    lives, reads = Lives(history), list(_reads(history))
+    lives = Lives(history)
+    reads = list(_reads(history))
     last_seen = {version: read.op.index for read in reads for version in read.found.items()}
     missing = [list(lives.missing(read)) for read in reads]
     misses = Counter(version for versions in missing for version in versions)
@@ -201,7 +203,9 @@ def _reads(history: History) -> Iterator[Read]:
     for op in history.ops(OK_CODE):
         if op.f not in (TOGGLE, READ, STALE_READ):
             continue
-        value, begin, ts = op.value, int(history.pair[op.index]), read_timestamp(op.ext or {})
+        value = op.value
+        begin = int(history.pair[op.index])
+        ts = read_timestamp(op.ext or {})
         if op.f == TOGGLE:
             yield Read(op, begin, ts, dict(value["found"]), value["keys"])
             continue
@@ -237,14 +241,18 @@ def find_wrong_scans(history: History) -> Iterator[Finding]:
     for first, *others in find_cases(history):
         text = f"{_name_read(history, first.read)} {_explain(history, first)}"
         if others:
-            keys = ", ".join(str(case.key) for case in others[:_NAMED]) + " and more" * (len(others) > _NAMED)
-            text += f"; the same holds for key{'s' * (len(others) > 1)} {keys}"
+            keys = ", ".join(str(case.key) for case in others[:_NAMED])
+            if len(others) > _NAMED:
+                keys += " and more"
+            noun = "keys" if len(others) > 1 else "key"
+            text += f"; the same holds for {noun} {keys}"
         proof = [first.write.begin] if first.write and first.write is not _SETUP else []
         yield first.anomaly, [*proof, first.read.begin], text
 
 
 def _name_read(history: History, read: Read) -> str:
-    value, who = read.op.value, f"by process {read.op.process} (index {history.number(read.begin)})"
+    value = read.op.value
+    who = f"by process {read.op.process} (index {history.number(read.begin)})"
     if not read.is_scan:
         return f"the {read.op.f} {who}"
     way = "reverse scan" if value["reverse"] else "scan"
@@ -260,7 +268,8 @@ def _explain(history: History, case: Case) -> str:
         return f"{got}, which no operation inserted there"
     other = "the set-up" if write is _SETUP else f"the toggle at index {history.number(write.begin)}"
     absent = f"although {other} had inserted it and no operation can have deleted it since"
-    absent += ", and another read still found it" * case.found_again
+    if case.found_again:
+        absent += ", and another read still found it"
     return {
         RETURNED_KEY: f"{got}, although {other} had deleted that value",
         SKIPPED_KEY: f"skipped key {key}, {absent}",

@@ -109,8 +109,10 @@ class UnknownDeletions:
         An operation that did not get as far as its commit, or whose client died, does not say what it wrote. It may
         have deleted something if another one of its name has, or if none of its name has succeeded.
         """
-        history, since = self._history, {}
-        deleting, successful = set(), set()
+        history = self._history
+        since = {}
+        deleting = set()
+        successful = set()
         for op in history.ops(OK_CODE):
             successful.add(op.f)
             if any(notes.get("deleted") for notes in transactions_in(op)):
@@ -139,10 +141,14 @@ class Snapshots:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Judge a ``harness.history.history.History``. Anomalies that the requested models allow are no failure."""
-        timelines, txns, named = Timelines(), [], False
+        timelines = Timelines()
+        txns = []
+        named = False
         shared = _Shared().__getitem__
         for op in history.ops(OK_CODE):
-            for notes in transactions_in(op) if op.process != NEMESIS else ():
+            if op.process == NEMESIS:
+                continue
+            for notes in transactions_in(op):
                 txns.append(txn := SeenTxn.of(op.index, notes, shared))
                 timelines.add(txn)
                 named |= "writer" in notes  # older versions noted neither writers nor timestamps of reads
@@ -165,7 +171,9 @@ class _Contradictions:
     """Yields what contradicts the timestamps, one kind of anomaly after the other."""
 
     def __init__(self, history: History, timelines: Timelines, txns: list[SeenTxn]) -> None:
-        self._history, self._timelines, self._txns = history, timelines, txns
+        self._history = history
+        self._timelines = timelines
+        self._txns = txns
         self._deletions = UnknownDeletions(history)
         self._names: dict[int, str] = {}
 
@@ -197,7 +205,9 @@ class _Contradictions:
         """Find transactions that read one version of a key and, by the timestamps, replaced another."""
         for txn in self._txns:
             written = set(txn.written) if txn.commit_ts is not None else ()
-            for key, writer in txn.reads if written else ():
+            if not written:
+                continue
+            for key, writer in txn.reads:
                 seen = self._timelines.committed(key, writer) if key in written else None
                 if seen is None or txn.commit_ts is None:
                     continue
@@ -222,7 +232,9 @@ class _Contradictions:
         }
         # In older histories, a client that was restarted used its names again.
         reused = {notes.get("writer") for op in self._history.ops(INFO_CODE) for notes in transactions_in(op)}
-        for txn in self._txns if failed else ():
+        if not failed:
+            return
+        for txn in self._txns:
             for key, writer in txn.reads:
                 if (key, writer) in failed and not self._timelines.has_commit(writer) and writer not in reused:
                     failure = failed[key, writer]

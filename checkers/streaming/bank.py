@@ -66,10 +66,13 @@ class StreamingBank:
         """Check the window after every ``block`` completions, and keep at least the last ``keep`` entries."""
         self.violation: Anomaly | None = None
         self._encoder = BankEncoder()
-        self._block, self._keep = block, keep
+        self._block = block
+        self._keep = keep
         self._entries = 0
         self._open: dict[int | str, tuple[int, int, int]] = {}  # by process: position, code of f, id
-        self._fresh, self._fresh_rows, self._row_counts = array("q"), array("q"), array("q")
+        self._fresh = array("q")
+        self._fresh_rows = array("q")
+        self._row_counts = array("q")
         self._table = np.zeros((0, WIDTH), np.int64)
         self._rows = np.zeros((0, ROW_WIDTH), np.int64)
         self._past = Past()
@@ -164,7 +167,9 @@ class StreamingBank:
         content = np.array(self._fresh_rows, np.int64).reshape(-1, ROW_WIDTH - 1)
         owner = np.repeat(table[:, INVOKED], np.array(self._row_counts, np.int64))
         rows = np.concatenate((owner[:, None], content), axis=1)
-        self._fresh, self._fresh_rows, self._row_counts = array("q"), array("q"), array("q")
+        self._fresh = array("q")
+        self._fresh_rows = array("q")
+        self._row_counts = array("q")
         late, late_rows = [], []
         named = set(np.unique(rows[:, WRITER:]).tolist()) if self._unseen else set()
         while named:

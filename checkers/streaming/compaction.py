@@ -140,7 +140,8 @@ def rebased(rows: Longs, floors: dict[int, Floor]) -> Longs:
     for column in (WRITER, PREVIOUS):
         rows[above & (rows[:, column] == INITIAL_ID), column] = NOBODY_ID
     rows[on_top, PREVIOUS] = INITIAL_ID
-    rows[at, WRITER], rows[at, PREVIOUS] = INITIAL_ID, ABSENT
+    rows[at, WRITER] = INITIAL_ID
+    rows[at, PREVIOUS] = ABSENT
     rows[own.known, VERSION] -= own.version[own.known]
     return rows
 
@@ -194,7 +195,8 @@ class Window:
 
     def op(self, index: int) -> Op:
         """Return what is known of an entry, for explanations."""
-        process, entry_type = int(self.process[index]), TYPES[self.type[index]]
+        process = int(self.process[index])
+        entry_type = TYPES[self.type[index]]
         return Op(int(self.position[index]), 0, process, entry_type, F_NAMES[self.f[index]], {})
 
 
@@ -284,7 +286,8 @@ class Past:
             ("garbage-read", is_read & at & strange),
             ("G-single-realtime", is_read & below & ~is_old),
         ):
-            for row in np.flatnonzero(wrong)[:1].tolist():
+            if wrong.any():
+                row = int(wrong.argmax())
                 return Admitted(table, rows, 0, _below(name, table[number[row]], rows[row], int(own.version[row])))
         undecided = len(np.unique(rows[is_ok & is_old & below, OWNER]))
         doubtful = ~is_ok & below & ~is_write
@@ -303,7 +306,8 @@ class Past:
             account = int(rows[row, ACCOUNT])
             floor = self.floors[account]
             if not floor.has_values:
-                balance, previous = int(rows[row, BALANCE]), int(rows[row, PREVIOUS])
+                balance = int(rows[row, BALANCE])
+                previous = int(rows[row, PREVIOUS])
                 self.floors[account] = Floor(floor.version, floor.writer, balance, previous, has_values=True)
         return Floors.of(rows, self.floors) if missing.any() else own
 
@@ -333,7 +337,8 @@ class Past:
 
     def take(self, window: Window, facts: BankFacts, folded: Mask) -> None:
         """Update the floors and timestamps by the folded transactions of a window."""
-        slots, writer = facts.slots, facts.versions.writer
+        slots = facts.slots
+        writer = facts.versions.writer
         account = _accounts(facts)
         top = slots.initial.astype(np.int64).copy()
         gone = np.flatnonzero((writer >= 0) & np.append(folded, [False] * SENTINELS)[writer])
@@ -345,7 +350,8 @@ class Past:
         read_ts = np.full(len(top), -1)
         np.maximum.at(read_ts, account[facts.read_version[reads]], window.table[facts.read_txn[reads], TS])
         for code, slot in enumerate(top.tolist()):
-            name, row = slots.name_of(slot), int(facts.version_row[slot])
+            name = slots.name_of(slot)
+            row = int(facts.version_row[slot])
             old = self.floors.get(name)
             if slot != slots.initial[code] or (old is None and row >= 0):
                 number = slots.version_of(slot) + (old.version if old else 0)
@@ -409,7 +415,8 @@ def foldable(window: Window, facts: BankFacts, graph: Dependencies, intervals: I
 
 def latest_cut(window: Window, known: set[int], low: int) -> int:
     """Return the greatest possible c; ``low`` is L. It is below 0 if the window lacks one of the ``known`` accounts."""
-    table, rows = window.table, window.raw
+    table = window.table
+    rows = window.raw
     closed = (table[:, STATUS] == OK_CODE) & (table[:, COMPLETED] < low) & (table[:, FLAGS] & OLD_SNAPSHOT == 0)
     own = np.flatnonzero(closed[np.searchsorted(table[:, INVOKED], rows[:, OWNER])])
     accounts, at = np.unique(rows[:, ACCOUNT], return_inverse=True)

@@ -66,7 +66,8 @@ def folded(table: Longs, is_open: Mask, known: Mask, decided: Zones, low: Longs)
         decided: their blocks, which have no contradictions.
         low: L of each key.
     """
-    keys, total = len(low), len(table)
+    keys = len(low)
+    total = len(table)
     head, part = decided.blocks.head, decided.blocks.part
     known = known & (head >= 0)
     table, is_open, head, part = table[known], is_open[known], head[known], part[known]
@@ -114,7 +115,8 @@ def _trimmed(  # noqa: PLR0917 (columns)
     np.maximum.at(last, head[into], table[into, INVOKED])
     new = now & (part % 2 == 0)
     table[new, INVOKED], table[new, COMPLETED] = last[head[new]], first[head[new]]
-    table[new, ACCESS], table[new, OLD] = WRITE, NIL
+    table[new, ACCESS] = WRITE
+    table[new, OLD] = NIL
     # The beginning of a key has no row. One read of the initial value represents all of them.
     of_beginning = np.flatnonzero(now & closed & (depth == 0) & (head >= total))
     of_beginning = of_beginning[table[of_beginning, INVOKED] == last[head[of_beginning]]]
@@ -230,7 +232,9 @@ class StreamingRegisters:
         for call, did in zip(late, happened[len(table) - len(late) :].tolist(), strict=True):
             if not did:
                 self._unseen.setdefault((call.key, call.value), []).append(call)
-        table, is_open, ops = table[happened], is_open[happened], ops.where(happened)
+        table = table[happened]
+        is_open = is_open[happened]
+        ops = ops.where(happened)
         found = sources(ops)
         self._repeated |= set(np.flatnonzero(found.ambiguous).tolist())
         # ``zones`` ignores keys that are ambiguous now; operations on earlier ones were dropped above.
@@ -264,7 +268,8 @@ class StreamingRegisters:
 def _operations(table: Longs, keys: int, end: int) -> Operations:
     values = np.concatenate((table[:, VALUE], table[:, OLD], np.array([NIL], np.int64)))
     dense = np.unique(values, return_inverse=True)[1].astype(np.int64)
-    stride, n = int(dense.max()) + 1, len(table)
+    stride = int(dense.max()) + 1
+    n = len(table)
     return Operations(
         table[:, ACCESS].astype(np.int8),
         table[:, KEY],
@@ -281,17 +286,24 @@ def _anomaly(decided: Zones, table: Longs) -> Anomaly | None:
     blocks = decided.blocks
     at = np.maximum(table[:, INVOKED], 0)
     if len(blocks.thin_air):
-        name, concerned = "ThinAirRead", blocks.thin_air[:1]
+        name = "ThinAirRead"
+        concerned = blocks.thin_air[:1]
         why = "read a value that no operation wrote, that a failed operation wrote, or that had been overwritten before"
     elif len(blocks.rivals):
-        name, concerned, why = "double-cas", blocks.rivals[:2], "replaced the same value, which was written once"
+        name = "double-cas"
+        concerned = blocks.rivals[:2]
+        why = "replaced the same value, which was written once"
     elif len(blocks.circular):
-        name, concerned, why = "CyclicCO", blocks.circular[:4], "replaced each other's values in a cycle"
+        name = "CyclicCO"
+        concerned = blocks.circular[:4]
+        why = "replaced each other's values in a cycle"
     elif decided.disorders:
-        name, concerned = "non-linearizable", np.array(decided.disorders[0])
+        name = "non-linearizable"
+        concerned = np.array(decided.disorders[0])
         why = "have no valid order: the first completed before the second began, but the second must come first"
     elif decided.conflicts:
-        name, blocks_of = "non-linearizable", decided.conflicts[0][:2]
+        name = "non-linearizable"
+        blocks_of = decided.conflicts[0][:2]
         members = [np.flatnonzero(blocks.head == head) for head in blocks_of]
         last = [each[np.argmax(table[each, INVOKED])] for each in members if len(each)]
         concerned = np.array([*blocks_of, *last])

@@ -117,7 +117,8 @@ class RwRegister(_TxnChecker):
     def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Read:
         found = rw_register.register_facts(txns, ops)
         narrator = rw_register.RegisterNarrator(history, found.facts)
-        case, evidence = found.facts.case(history.n), rw_register.anomalies(found, narrator)
+        case = found.facts.case(history.n)
+        evidence = rw_register.anomalies(found, narrator)
         if self._sequential or self._linearizable:
             before, backwards = rw_register.orders_of(found.facts, case, linearizable=self._linearizable)
             evidence.add_all("cyclic-versions", np.stack(backwards, axis=1), narrator.backwards)
@@ -151,7 +152,8 @@ def _beginning_of(history: HistoryLike, narrator: TxnNarrator) -> Beginning:
     ended = np.where(txns.status == OK_CODE, txns.completion.astype(np.int64), NEVER)
 
     def accesses(rows: Integers) -> Accesses:
-        key, txn = ops.key[rows].astype(np.int64), ops.txn[rows]
+        key = ops.key[rows].astype(np.int64)
+        txn = ops.txn[rows]
         return Accesses(key, ops.value[rows], key * len(values) + number[rows], txns.invocation[txn], ended[txn])
 
     def unsuccessful() -> tuple[Integers, Integers]:

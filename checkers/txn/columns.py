@@ -114,7 +114,8 @@ class _TxnEncoder:
         self._add_rows(rows, value, asked, recorded=op.type != OK)
 
     def _add_writes(self, rows: Rows, value: list[Any]) -> None:
-        write, code = self._write, self.names.code
+        write = self._write
+        code = self.names.code
         for f, key, given in value:
             if f == "r":
                 continue
@@ -127,7 +128,9 @@ class _TxnEncoder:
                 raise ValueError("unknown")
 
     def _add_rows(self, rows: Rows, value: list[Any], asked: list[Any], *, recorded: bool) -> None:
-        code, write, of_lists = self.names.code, self._write, self._of_lists
+        code = self.names.code
+        write = self._write
+        of_lists = self._of_lists
         for (f, key, given), (asked_f, asked_key, asked_value) in zip(value, asked):  # noqa: B905 (faster)
             if f != "r" and f != write:  # noqa: PLR1714 (faster)
                 f, asked_f = _SHORT.get(f, f), _SHORT.get(asked_f, asked_f)  # noqa: PLW2901 (faster)
@@ -194,7 +197,8 @@ class ListAppendEncoder(_TxnEncoder):
         longest = self._longest.get(key)
         if longest is None:
             longest = self._longest[key] = []
-        length, known = len(given), len(longest)
+        length = len(given)
+        known = len(longest)
         if length <= known and given == (longest if length == known else longest[:length]):
             rows += (READ, key, length)
         elif length > known and given[:known] == longest:

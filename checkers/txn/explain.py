@@ -154,7 +154,8 @@ class TxnNarrator(Narrator):
         """A read of ``source``, and a later version by ``target``; None if they have no key in common."""
         facts = self.facts
         reads = np.flatnonzero(facts.read_txn == source).tolist()
-        key, read = facts.version_key, facts.read_version
+        key = facts.version_key
+        read = facts.read_version
         pairs = [(r, v) for v in self._versions_of(target) for r in reads if key[read[r]] == key[v]]
         return self._best(pairs, [(int(read[r]), v) for r, v in pairs])
 

@@ -69,8 +69,11 @@ class _Reads(ABC):
 
     def explain(self, place: int) -> Explained:
         """Explain a stale read."""
-        quotes, row, write = self._quotes, int(self.rows[place]), int(self.newer[place])
-        reader, writer = int(self.facts.ops.txn[row]), int(self.facts.written.txn[write])
+        quotes = self._quotes
+        row = int(self.rows[place])
+        write = int(self.newer[place])
+        reader = int(self.facts.ops.txn[row])
+        writer = int(self.facts.written.txn[write])
         others, reason = self._reason(row, write)
         read = f"{quotes.describe(reader)} read {quotes.key(row)} as {quotes.value(row)}"
         before = f"{quotes.describe(writer)} was acknowledged before {quotes.name(reader)} began"
@@ -85,8 +88,10 @@ class _Reads(ABC):
 
         Ranks are from 0, floors from -1.
         """
-        write_key, key = self.facts.written.key.astype(np.int64), key.astype(np.int64)
-        ranks, numbers = int(max(rank.max(initial=0), floor.max(initial=0))) + 1, self._none + 1
+        write_key = self.facts.written.key.astype(np.int64)
+        key = key.astype(np.int64)
+        ranks = int(max(rank.max(initial=0), floor.max(initial=0))) + 1
+        numbers = self._none + 1
         code = write_key * ranks + rank
         order = np.argsort(code)
         # Later keys have greater values, so a minimum comes from another key only if this one has no such write.
@@ -124,7 +129,8 @@ class _RegisterReads(_Reads):
         wrote = self.facts.written
         is_read = (ops.what == READ) & self._is_ok
         rows = np.flatnonzero(is_read & (wrote.seen >= 0) & self._is_unique)
-        reader, writer = ops.txn[rows], wrote.txn[wrote.seen[rows]]
+        reader = ops.txn[rows]
+        writer = wrote.txn[wrote.seen[rows]]
         is_possible = (txns.status[writer] != FAIL_CODE) & (txns.invocation[writer] < txns.completion[reader])
         rows = self._of_values = rows[is_possible & (writer != reader)]
         seen = wrote.seen[rows]
@@ -151,18 +157,24 @@ class _RegisterReads(_Reads):
         return np.where(follows, self.facts.written.of_row[writes.row[last]], -1)
 
     def _reason(self, row: int, write: int) -> tuple[list[int], str]:
-        facts, quotes = self.facts, self._quotes
-        old, new = int(facts.written.seen[row]), self._written(write)
+        facts = self.facts
+        quotes = self._quotes
+        old = int(facts.written.seen[row])
+        new = self._written(write)
         if old < 0:
             return [], f"it wrote {new}"
-        old_writer, writer = int(facts.written.txn[old]), int(facts.written.txn[write])
-        value, began = quotes.value(row), facts.txns.invocation[writer]
+        old_writer = int(facts.written.txn[old])
+        writer = int(facts.written.txn[write])
+        value = quotes.value(row)
+        began = facts.txns.invocation[writer]
         if self._committed[old] > began:
             return [old_writer], f"it read {value} and then wrote {new}"
         if self.acknowledged[old_writer] < began:
-            witness, did = old_writer, "wrote"
+            witness = old_writer
+            did = "wrote"
         else:
-            witness, did = int(np.flatnonzero(self.acknowledged == self._committed[old])[0]), "read"
+            witness = int(np.flatnonzero(self.acknowledged == self._committed[old])[0])
+            did = "read"
         proof = f"{quotes.name(witness)} {did} {value} and was acknowledged before {quotes.name(writer)} began"
         return [witness], f"it wrote {new}. That is newer: {proof}"
 

@@ -81,7 +81,9 @@ def lists_of(ops: MicroOps, committed: Mask) -> Lists:
     tail_end[heads] = np.append(heads[1:], len(rows))
     head = heads[np.cumsum(~is_element, dtype=np.int32) - 1]
     extending = np.flatnonzero(is_element & (ops.what[head] == READ)).astype(np.int32)
-    what, common, tail = ops.what.copy(), np.zeros(len(rows), np.int32), rows + 1
+    what = ops.what.copy()
+    common = np.zeros(len(rows), np.int32)
+    tail = rows + 1
     diverging = np.flatnonzero(what == DIVERGING)
     common[diverging] = ops.value[diverging] - (tail_end[diverging] - tail[diverging])
 
@@ -156,7 +158,10 @@ class ListReads(NamedTuple):
 
 def odd_lists(here: ListReads) -> Odd:
     """Find impossible lists, as rows of reads; ``dirty-update`` and ``own-order`` are pairs of rows."""
-    ops, wrote, lists, line = here.ops, here.wrote, here.lists, here.lists.timelines
+    ops = here.ops
+    wrote = here.wrote
+    lists = here.lists
+    line = here.lists.timelines
     counted = here.committed[ops.txn]
     seen = wrote.seen
     is_element = ops.what == ELEMENT
@@ -179,7 +184,9 @@ def _showing(here: ListReads, odd: Mask, diverging: Integers) -> Integers:
     """Reads of committed transactions that contain one of these elements."""
     if not odd.any():
         return np.zeros(0, np.int64)
-    ops, lists, line = here.ops, here.lists, here.lists.timelines
+    ops = here.ops
+    lists = here.lists
+    line = here.lists.timelines
     none = len(line.element) + 1
     earliest = np.full(len(ops.keys), none, np.int64)
     at = np.flatnonzero(odd[line.element])
@@ -194,7 +201,8 @@ def _showing(here: ListReads, odd: Mask, diverging: Integers) -> Integers:
 
 def _duplicates(here: ListReads, diverging: Integers) -> Mask:
     """Elements that occur earlier in the same list."""
-    lists, line = here.lists, here.lists.timelines
+    lists = here.lists
+    line = here.lists.timelines
     odd = np.zeros(len(here.ops.what), bool)
     write = here.wrote.seen[line.element]
     there = np.flatnonzero(write >= 0)
@@ -217,7 +225,9 @@ def _intermediate_reads(here: ListReads, diverging: Integers) -> Integers:
     """Reads that end with an element to which its transaction appended another one."""
     if not here.intermediate.any():
         return np.zeros(0, np.int64)
-    ops, lists, line = here.ops, here.lists, here.lists.timelines
+    ops = here.ops
+    lists = here.lists
+    line = here.lists.timelines
     rows = np.flatnonzero((lists.what == READ) & here.committed[ops.txn] & (ops.value > 0))
     end = line.element[line.start[ops.key[rows]] + ops.value[rows] - 1]
     rows = np.concatenate((rows, diverging))
@@ -281,7 +291,10 @@ def odd_groups(here: ListReads) -> tuple[Odd, Integers]:
 
 def _suspicious(here: ListReads) -> Iterator[Integers]:
     """Quickly select the groups that may be wrong, by the lengths and positions of their lists."""
-    groups, ops, lists, line = here.groups, here.ops, here.lists, here.lists.timelines
+    groups = here.groups
+    ops = here.ops
+    lists = here.lists
+    line = here.lists.timelines
     sizes = np.bincount(groups.begin, minlength=1)
     some = np.flatnonzero((sizes[groups.begin] > 1) & ~_hides(ops)[ops.key[groups.row]])
     if not len(some):
@@ -336,5 +349,6 @@ def contradictions(rows: list[int], ops: MicroOps, lists: Lists) -> Iterator[tup
         given = ops.value[lists.elements(ops, row)].tolist()
         if expected is not None and (given if whole else given[-len(expected) :]) != expected:
             yield "internal", row, expected
-        expected, whole = given, True
+        expected = given
+        whole = True
         reads.append((row, set(given)))

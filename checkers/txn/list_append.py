@@ -220,7 +220,9 @@ class AppendNarrator(TxnNarrator):
         self._lists = found.lists
 
     def _replaced(self, version: int, by: int) -> str:
-        facts, second, row = self.facts, self.writer(by), self.row_of(by)
+        facts = self.facts
+        second = self.writer(by)
+        row = self.row_of(by)
         begins = f"{self.writer(version)} {self.written(version)}"
         witness = self._witness(int(facts.version_write[by]))
         if witness >= 0:
@@ -267,7 +269,8 @@ class AppendNarrator(TxnNarrator):
 
     def aborted(self, row: int) -> Explained:
         """A list with an element of a failed transaction."""
-        wrote, status = self.facts.written, self.facts.txns.status
+        wrote = self.facts.written
+        status = self.facts.txns.status
         write = next(w for _, w in self._writes(row) if w >= 0 and status[wrote.txn[w]] == FAIL_CODE)
         writer = int(wrote.txn[write])
         what = self.value(int(wrote.row[write]))
@@ -284,7 +287,8 @@ class AppendNarrator(TxnNarrator):
 
     def diverging(self, row: int) -> Explained:
         """Two lists of one key, neither of which is a prefix of the other."""
-        ops, lists = self.facts.ops, self._lists
+        ops = self.facts.ops
+        lists = self._lists
         agreed = int(lists.common[row])
         same_key = (
             (ops.key == ops.key[row]) & (lists.what == READ) & (ops.value > agreed) & self.facts.committed[ops.txn]
@@ -295,7 +299,9 @@ class AppendNarrator(TxnNarrator):
 
     def own_order(self, pair: list[int]) -> Explained:
         """Two appends of one transaction in the wrong order."""
-        ops, wrote, line = self.facts.ops, self.facts.written, self._lists.timelines
+        ops = self.facts.ops
+        wrote = self.facts.written
+        line = self._lists.timelines
         first, second = pair
         write = int(np.flatnonzero(wrote.row == second)[0])
         place = int(np.flatnonzero(wrote.seen[line.element] == write)[0]) - int(line.start[ops.key[first]])

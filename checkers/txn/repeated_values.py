@@ -76,7 +76,10 @@ class RepeatedValues:
         if not len(twice):
             return
         self._initial = initial
-        self._txns, self._ops, self._wrote, self._of_lists = txns, ops, wrote, of_lists
+        self._txns = txns
+        self._ops = ops
+        self._wrote = wrote
+        self._of_lists = of_lists
         value = np.cumsum(first_of_each(wrote.key, wrote.value)) - 1  # a number for each value of each key
         is_repeated = np.zeros(len(value), bool)
         is_repeated[value[twice]] = True
@@ -137,7 +140,8 @@ class RepeatedValues:
         rows = rows[np.lexsort((position[rows], ops.key[rows]))]
         is_repeated = np.isin(rows, self._rows)
         # The nearest element with a certain writer: the last one before, or else the next one.
-        before, after = last_where(~is_repeated), np.minimum(next_where(~is_repeated), len(rows) - 1)
+        before = last_where(~is_repeated)
+        after = np.minimum(next_where(~is_repeated), len(rows) - 1)
         neighbour = rows[np.where((before >= 0) & (ops.key[rows[before]] == ops.key[rows]), before, after)]
         elements: dict[tuple[int, int, int], list[int]] = {}  # by key, position and value
         neighbours: list[int] = []
@@ -200,7 +204,8 @@ def decide_repeated(repeated: RepeatedValues, check: Check, context: CheckContex
     models: dict[str, Validity] = dict.fromkeys(TRANSACTIONAL, "unknown")
     models |= {model: True for model, valid in likely.models.items() if valid is True}
     models |= {model: False for model, valid in verdict.models.items() if valid is False}
-    verdict.models, verdict.valid = models, answer(models, context.asked)
+    verdict.models = models
+    verdict.valid = answer(models, context.asked)
     context.report(verdict)
     wanted = [model for model in reversed(TRANSACTIONAL) if is_below(model, context.asked)]
     refuted: dict[tuple[str | int, ...], Anomaly] = {}
@@ -237,7 +242,9 @@ class _Search:
     """Searches for writers that satisfy one model."""
 
     def __init__(self, repeated: RepeatedValues, check: Check, context: CheckContext) -> None:
-        self._repeated, self._check, self._context = repeated, check, context
+        self._repeated = repeated
+        self._check = check
+        self._context = context
         self._known: dict[tuple[bool | tuple[int, int], ...], list[Anomaly]] = {}
 
     def refute(self, given: Mapping[int, Sequence[int]]) -> Anomaly | None:

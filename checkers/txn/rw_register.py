@@ -106,7 +106,8 @@ def _reads(  # noqa: PLR0917 (a part of register_facts)
 ) -> _Reads:
     """Find the versions that the reads at these places in the groups returned, and the reads that are anomalies."""
     row = groups.row[at]
-    seen, is_nil = wrote.seen[row].astype(np.int64), ops.value[row] == NIL
+    seen = wrote.seen[row].astype(np.int64)
+    is_nil = ops.value[row] == NIL
     # The last entry is for values that no write shows.
     version, writer = (np.append(each, np.int32(NONE))[seen] for each in (of_write, wrote.txn))
     version[is_nil] = ops.key[row[is_nil]]
@@ -118,7 +119,8 @@ def _reads(  # noqa: PLR0917 (a part of register_facts)
     later = np.flatnonzero(~is_first)
     internal = later[ops.value[row[later]] != ops.value[groups.row[at[later] - 1]]]
     strange = np.flatnonzero((version < 0) & ~is_own)
-    garbage, strange = strange[seen[strange] < 0], strange[seen[strange] >= 0]
+    garbage = strange[seen[strange] < 0]
+    strange = strange[seen[strange] >= 0]
     is_aborted = txns.status[writer[strange]] == FAIL_CODE
     odd: dict[str, Integers] = {
         "G1a": np.sort(row[strange[is_aborted]]),
@@ -190,12 +192,15 @@ class RegisterNarrator(TxnNarrator):
     """Explains the dependencies and the anomalies of transactions over registers."""
 
     def _replaced(self, version: int, by: int) -> str:
-        parent, value = self.facts.versions.parent[by], self.value(self.row_of(by))
+        parent = self.facts.versions.parent[by]
+        value = self.value(self.row_of(by))
         how = "read that and replaced it with" if parent == version else "later replaced it with"
         return f"{self.writer(version)} {self.written(version)}, and {self.writer(by)} {how} {value}."
 
     def _missed(self, read: int, version: int) -> str:
-        facts, writer, row = self.facts, self.writer(version), self.row_of(version)
+        facts = self.facts
+        writer = self.writer(version)
+        row = self.row_of(version)
         if facts.versions.parent[version] == facts.read_version[read]:
             return f"{self._seen(read)}, which {writer} overwrote with {self.value(row)}."
         return f"{self._seen(read)}, an earlier version than {self.value(row)}, which {writer} wrote."
@@ -215,8 +220,10 @@ class RegisterNarrator(TxnNarrator):
 
     def backwards(self, pair: list[int]) -> Explained:
         """A version that would have to precede the initial one, because a later read returned that."""
-        facts, (version, initial) = self.facts, pair
-        row, writer = self.row_of(version), int(facts.versions.writer[version])
+        facts = self.facts
+        version, initial = pair
+        row = self.row_of(version)
+        writer = int(facts.versions.writer[version])
         read = int(facts.read_row[np.flatnonzero(facts.read_version == initial)[0]])
         wrote = f"{self.value(row)} to {self.key(row)}"
         return [writer], f"{self.describe(writer)} had written {wrote} when it was read as {self.value(read)}."

@@ -60,7 +60,8 @@ class ServerDisks:
 
         The kill comes first, because a server that outlived its disk would see errors that no power loss causes.
         """
-        disk, server = self._disks()[node], self._servers[node]
+        disk = self._disks()[node]
+        server = self._servers[node]
         async with disk.unhindered():
             if after_start_ms:
                 await self._servers.kill(node)
@@ -234,7 +235,8 @@ class NodeDisk:
     async def fill(self, reserve_s: float) -> Evidence:
         """Fill the disk into the server's reserve, and after so many seconds to its end; verified by a failed write."""
         reserve = self.files.reserve() if reserve_s else 0
-        steps, refuses = [], False
+        steps = []
+        refuses = False
         for leave in (reserve * 3 // 4, reserve // 4, 0) if reserve else (0,):  # a server may act on half its reserve
             async with self.unhindered():
                 await self.call(self.files.fill, leave)
@@ -263,7 +265,8 @@ class NodeDisk:
 
     async def residue(self) -> list[str]:
         """Return a word for each fault in force, also for those of another process."""
-        device, pid = await self.call(self.files.device), (await self._state()).pid
+        device = await self.call(self.files.device)
+        pid = (await self._state()).pid
         found = {"not mounted": not device, "stalled": self.files.is_frozen(), "full": self.files.is_filled()}
         with contextlib.suppress(EnvironmentFailure):
             found["slow"] = bool(pid and device and WriteLimit(pid, device).get())

@@ -137,7 +137,9 @@ class ExitWatch:
 
     def given_up(self) -> set[str]:
         """Return the servers to start again: those that crashed, or gave up their start or their disk, just now."""
-        exits, now, due = list(self._exits), time.time_ns(), set[str]()
+        exits = list(self._exits)
+        now = time.time_ns()
+        due = set[str]()
         for each in exits:
             if each.restarted is None and (each.failing or each.cause == "crash" or each.disk_error):
                 crashes = sum(one.node == each.node and one.cause == "crash" and not one.failpoint for one in exits)
@@ -185,7 +187,9 @@ class ExitWatch:
                 return  # this start has ended before it came to the damage, for instance for lack of a quorum
             if entry.cause_line and (not latest.cause_line or _TORN.search(latest.cause_line)):
                 return  # TiKV often exits before its log has the last line, or all of it
-            entry.exit_code, entry.cause, entry.lines = latest.exit_code, latest.cause, latest.lines
+            entry.exit_code = latest.exit_code
+            entry.cause = latest.cause
+            entry.lines = latest.lines
 
     def _log(self, event: Event) -> list[str]:
         """What a server has logged since its exit before this one: the last lines, back to a panic."""

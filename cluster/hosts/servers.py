@@ -177,7 +177,8 @@ class Servers:
 
         It may take longer if it gives up and is started again, unless it keeps failing because of its own files.
         """
-        node, began = self[name], time.monotonic()
+        node = self[name]
+        began = time.monotonic()
         await self.watch()  # it may have served before this start
         failed_before = self._failed_starts(name)
         while not await self._note_service(node):

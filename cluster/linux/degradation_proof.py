@@ -32,7 +32,8 @@ async def measure_degradation(
         degraded: the nodes that ``how`` applies to.
         how: their degradation; ``Degradation()`` after its removal.
     """
-    links, chances = list(loss_ppm), [ppm / MILLION for ppm in loss_ppm.values()]
+    links = list(loss_ppm)
+    chances = [ppm / MILLION for ppm in loss_ppm.values()]
     count = -(-_datagrams_for(how) // len(links)) if links else 0
     lossy = [nodes[name] for name in degraded] if how.loss_ppm else []
     dropped_before = await _dropped_by_loss(lossy)

@@ -18,12 +18,18 @@ import sys
 import time
 from collections import deque
 
-_NETLINK_NETFILTER, _SOL_NETLINK, _NO_ENOBUFS, _SO_RCVBUFFORCE = 12, 270, 5, 33
+_NETLINK_NETFILTER = 12
+_SOL_NETLINK = 270
+_NO_ENOBUFS = 5
+_SO_RCVBUFFORCE = 33
 _ERROR, _PACKET, _CONFIG, _VERDICT_BATCH = 2, 0x300, 0x302, 0x303  # types of messages
-_REQUEST, _ACK = 1, 4
+_REQUEST = 1
+_ACK = 4
 _COMMAND, _PARAMETERS, _LENGTH, _MASK, _FLAGS = range(1, 6)  # attributes of a configuration
 _PACKET_ID, _VERDICT = 1, 2  # attributes of a packet and of a verdict
-_BIND, _COPY_NO_DATA, _ACCEPT = 1, 1, 1
+_BIND = 1
+_COPY_NO_DATA = 1
+_ACCEPT = 1
 _FAIL_OPEN, _GSO = 1, 4  # a full queue lets packets pass; large packets stay whole
 _MOST_PACKETS = 20_000
 _BUFFER = 1 << 23
@@ -98,7 +104,8 @@ class Queue:
 
     def release(self) -> None:
         """Let the packets pass that are due. One verdict covers all packets up to an id."""
-        now, last = time.monotonic(), b""
+        now = time.monotonic()
+        last = b""
         while self.held and self.held[0][0] <= now:
             last = self.held.popleft()[1]
         if last:

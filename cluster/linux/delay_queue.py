@@ -101,7 +101,8 @@ class DelayProcess:
             raise OSError(error, os.strerror(error))
 
     async def _start(self) -> asyncio.StreamWriter:
-        node, loop = self._node, asyncio.get_running_loop()
+        node = self._node
+        loop = asyncio.get_running_loop()
         unused, listener = await node.open_sockets(1)
         with unused, listener:
             listener.listen()
@@ -119,7 +120,9 @@ class DelayProcess:
             while line := await answers.readline():
                 self._answers.put_nowait(line)
         async with self._lock:
-            queues, self._queues, self._orders = list(self._queues), {}, None
+            queues = list(self._queues)
+            self._queues = {}
+            self._orders = None
             try:
                 await self._serve(queues)
             except EnvironmentFailure as failure:
@@ -133,4 +136,5 @@ class DelayProcess:
             await asyncio.wait([watcher])
         if self._orders is not None:
             self._orders.close()
-        self._queues, self._orders = {}, None
+        self._queues = {}
+        self._orders = None

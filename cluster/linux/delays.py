@@ -60,7 +60,8 @@ class Delays:
     async def place(self, zones: Zones, zone_of: Mapping[str, str]) -> None:
         """Delay the packets between nodes in different zones. Raises EnvironmentFailure."""
         async with self._lock:
-            self._zones, self._zone_of = zones, {**zone_of, CLIENTS: zones.clients}
+            self._zones = zones
+            self._zone_of = {**zone_of, CLIENTS: zones.clients}
             await self._apply()
 
     async def degrade(self, nodes: Sequence[str], how: Degradation) -> Evidence:
@@ -72,7 +73,8 @@ class Delays:
         capabilities = self._networks.capabilities()
         queued = capabilities[QUEUED_DELAY].available and not capabilities["delay"].available
         rest = msgspec.structs.replace(how, delay_ns=0)
-        has_rest, had_rest = rest != Degradation(), not self._otherwise.isdisjoint(nodes)
+        has_rest = rest != Degradation()
+        had_rest = not self._otherwise.isdisjoint(nodes)
         self._otherwise = self._otherwise.union(nodes) if has_rest else self._otherwise.difference(nodes)
         if not queued or not (how.delay_ns or self._slow_ms.keys() & set(nodes)):
             return await self._degrade_otherwise(nodes, how)
@@ -109,14 +111,16 @@ class Delays:
 
     def _planned_ms(self, source: str, target: str) -> int:
         """Return the round trip of a link."""
-        zones, zone_of = self._zones, self._zone_of
+        zones = self._zones
+        zone_of = self._zone_of
         distance = zones.round_trip_ms(zone_of.get(source, ""), zone_of.get(target, "")) if zones else 0
         late = self._late_ms.get((source, target), 0) + self._late_ms.get((target, source), 0)
         return distance + late + self._slow_ms.get(source, 0) + self._slow_ms.get(target, 0)
 
     def _table(self, target: str, nodes: Sequence[Machine]) -> dict[str, int]:
         """Return the delays of the packets that arrive at a node; empty if there are none."""
-        zones, zone_of = self._zones, self._zone_of
+        zones = self._zones
+        zone_of = self._zone_of
         table = {OTHERS: self._planned_ms(CLIENTS, target)}
         for node in nodes:
             if node.name != target:
@@ -198,7 +202,9 @@ class Delays:
     async def clear(self) -> list[str]:
         """Remove all delays, also the rules of another harness; return a sentence if that fails."""
         async with self._lock:
-            self._zones, self._slow_ms, self._late_ms = None, {}, {}
+            self._zones = None
+            self._slow_ms = {}
+            self._late_ms = {}
             try:
                 await all_of(write_table(node, {}) for node in self._nodes())
             except EnvironmentFailure as failure:

@@ -211,7 +211,8 @@ class NodeNetworks:
         """Return some links of the degraded nodes that are neither cut nor late, each with its loss in ppm."""
         sound = [name for name in nodes if name not in degraded and name not in self._degraded]
         pairs = [(a, b) for a, b in product(degraded, (sound or list(nodes))[:PEERS]) if a != b]
-        unusable, loss = self._cut_links().union(late), self._loss()
+        unusable = self._cut_links().union(late)
+        loss = self._loss()
         links = [link for a, b in pairs for link in ((a, b), (b, a)) if link not in unusable]
         return {link: max(loss.get(end, 0) for end in link) for link in links}
 
@@ -246,7 +247,8 @@ class NodeNetworks:
         sentences: list[str] = []
         for node, state, report in zip(nodes, filters, reports, strict=True):
             sentences += netfilter.describe(node.name, state, names)
-            sentences += [shaping.describe(node.name, report)] if report else []
+            if report:
+                sentences.append(shaping.describe(node.name, report))
         return sentences
 
     def _by_name(self) -> dict[str, Machine]:

@@ -27,9 +27,12 @@ def discipline(how: Degradation) -> list[str]:
     """The words that describe the discipline to ``tc``; empty if none is needed."""
     if how.delay_ns or how.duplicate_ppm or how.reorder_ppm:
         words = ["netem", "limit", str(_NETEM_LIMIT)]
-        words += ["delay", f"{how.delay_ns // 1000}us"] if how.delay_ns else []
-        words += ["duplicate", _percent(how.duplicate_ppm)] if how.duplicate_ppm else []
-        words += ["reorder", _percent(how.reorder_ppm)] if how.reorder_ppm and how.delay_ns else []
+        if how.delay_ns:
+            words += ["delay", f"{how.delay_ns // 1000}us"]
+        if how.duplicate_ppm:
+            words += ["duplicate", _percent(how.duplicate_ppm)]
+        if how.reorder_ppm and how.delay_ns:
+            words += ["reorder", _percent(how.reorder_ppm)]
         return words + (["rate", f"{how.kbit}kbit"] if how.kbit else [])
     if how.kbit:
         burst = max(2 * _MTU, how.kbit * 1000 // 8 // 100)  # 10 ms of the rate, and at least two packets
@@ -47,7 +50,8 @@ async def shape(node: Machine, how: Degradation) -> dict[str, Any]:
     Raises:
         EnvironmentFailure: tc refuses.
     """
-    words, current = discipline(how), await read_shaping(node)
+    words = discipline(how)
+    current = await read_shaping(node)
     if not words and not current:
         return current
     place = ["dev", await _device_of(node), "root", "handle", HANDLE]

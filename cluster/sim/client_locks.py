@@ -184,7 +184,8 @@ class PessimisticLocks:
     async def release(self) -> None:
         """Release all locks. Raises UnavailableBeforeCommit if that takes too long; they then expire."""
         self.stop_heartbeat()
-        connection, ts = self._connection, self.for_update_ts
+        connection = self._connection
+        ts = self.for_update_ts
         if self._requested:
             await connection.send_by_region(
                 list(self._requested),

@@ -225,7 +225,8 @@ class Pruner:
         undecided = locking | self._locking  # a client may still ask about a lock that has just gone
         for peer in peers:
             peer.machine.data.prune(network.pruned_ts, undecided)
-        self._ts, self._locking = ts, locking
+        self._ts = ts
+        self._locking = locking
         return True
 
     def prune_clients(self) -> None:

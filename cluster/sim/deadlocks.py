@@ -14,7 +14,8 @@ class DeadlockDetector:
     def wait(self, waiter: int, holders: Sequence[int]) -> bool:
         """Record which transactions one waits for; return False if this completes a deadlock."""
         self._waits_for[waiter] = holders
-        left, seen = list(holders), set(holders)
+        left = list(holders)
+        seen = set(holders)
         while left:
             holder = left.pop()
             if holder == waiter:

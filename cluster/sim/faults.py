@@ -149,7 +149,8 @@ class SimFaults(Leaders):
 
     async def skew(self, node: str, offset_ns: int) -> Evidence:
         """Set the wall clock; verified by reading it before and after."""
-        clocks, now = self._nodes[node].clocks, self._loop.now()
+        clocks = self._nodes[node].clocks
+        now = self._loop.now()
         before = clocks.wall_offset(now)
         clocks.set_wall_offset(now, offset_ns)
         after = clocks.wall_offset(now)
@@ -159,10 +160,13 @@ class SimFaults(Leaders):
         """Set the rate of both clocks; verified by reading them 100 ms apart."""
         target = self._nodes[node]
         target.clocks.set_rate(self._loop.now(), ppm)
-        began, monotonic, wall = self._loop.now(), target.monotonic(), target.wall()
+        began = self._loop.now()
+        monotonic = target.monotonic()
+        wall = target.wall()
         await self._loop.sleep_until(began + 100 * MILLISECOND)
         passed = self._loop.now() - began
-        monotonic_ppm, wall_ppm = _ppm(target.monotonic() - monotonic, passed), _ppm(target.wall() - wall, passed)
+        monotonic_ppm = _ppm(target.monotonic() - monotonic, passed)
+        wall_ppm = _ppm(target.wall() - wall, passed)
         verified = abs(monotonic_ppm - ppm) <= 1 and abs(wall_ppm - ppm) <= 1
         return Evidence(verified, {"monotonic_ppm": monotonic_ppm, "wall_ppm": wall_ppm})
 

@@ -106,7 +106,8 @@ class Leaders(CombinedFaults):
     async def transfer_region_leader(self, key: bytes) -> Evidence:
         """Transfer the leadership of a region to another of its servers; verified when another server leads."""
         await wait_until(self._loop, lambda: self.region_leader(key) is not None, _LIMIT_NS)
-        before, region = self.region_leader(key), self.region(key)
+        before = self.region_leader(key)
+        region = self.region(key)
         running = [server.name for server in self._tikv if _runs(server)]
         targets = [peer for peer in region.peers if peer != before and peer in running] if region else []
         if before is None or region is None or not targets:
@@ -139,7 +140,8 @@ class Leaders(CombinedFaults):
     async def split_region(self, key: bytes) -> Evidence:
         """Split the region of ``key`` at ``key``; verified when PD knows the new region."""
         await wait_until(self._loop, lambda: self.region_leader(key) is not None, _LIMIT_NS)
-        before, leader = self.region(key), self.region_leader(key)
+        before = self.region(key)
+        leader = self.region_leader(key)
         if before is None or leader is None:
             return Evidence(False, {"leader": leader})
         answer: Any = wire.Done()

@@ -112,7 +112,8 @@ class Merges:
         peer = self._server.peer(merge.source.id)
         if peer is None or peer.region is None:
             return None
-        merging, prepare = peer.machine.merging, merge.entries[-1]
+        merging = peer.machine.merging
+        prepare = merge.entries[-1]
         if merging is None or merging.index != prepare.index:  # it may still wait in an earlier merge
             _append_committed(peer.raft, merge.entries)
             return None
@@ -134,7 +135,8 @@ def _can_merge(source: wire.Region, target: wire.Region) -> bool:
 
 def _append_committed(raft: Raft, entries: tuple[Entry, ...]) -> None:
     """Add entries to a member's log which are committed, although no leader may be left to say so."""
-    log, last = raft.log, entries[-1]
+    log = raft.log
+    last = entries[-1]
     if last.term > raft.term:
         raft.step_down(last.term, None)
     missing = [entry for entry in entries if entry.index > log.base_index and log.term_at(entry.index) != entry.term]

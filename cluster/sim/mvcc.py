@@ -208,7 +208,8 @@ class Mvcc:
 
     def add(self, other: Mvcc) -> None:
         """Add the data of another region, and flush."""
-        own, new = self.snapshot(), other.snapshot()
+        own = self.snapshot()
+        new = other.snapshot()
         self.restore(MvccSnapshot(own.default | new.default, own.lock | new.lock, own.write | new.write))
 
     def collect_garbage(self, safe_point: int) -> None:

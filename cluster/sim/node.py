@@ -71,7 +71,9 @@ class NodeClocks:
 
     def _rebase(self, true: int) -> None:
         mono, wall = self.monotonic(true), self.wall(true)
-        self._base_true, self._mono_base, self._wall_base = true, mono, wall
+        self._base_true = true
+        self._mono_base = mono
+        self._wall_base = wall
 
 
 class SimNode:

@@ -55,7 +55,8 @@ class PdMachine:
 
     def apply(self, entry: Entry) -> None:
         """Apply a committed entry: a window, or a request that changes the state."""
-        state, change = replace(self.state, index=entry.index), entry.data
+        state = replace(self.state, index=entry.index)
+        change = entry.data
         if isinstance(change, SaveWindow):
             state = replace(state, saved_ms=max(state.saved_ms, change.saved_ms), leader=change.leader)
         elif isinstance(change, wire.AskSplit):
@@ -162,7 +163,9 @@ class TimestampOracle:
 
     def open(self, physical_ms: int, saved_ms: int) -> None:
         """Begin at ``physical_ms``, which must be above all earlier windows. The window up to ``saved_ms`` is saved."""
-        self._physical, self._logical, self._saved = physical_ms, 0, saved_ms
+        self._physical = physical_ms
+        self._logical = 0
+        self._saved = saved_ms
         self.ready = True
 
     @property
@@ -207,7 +210,8 @@ class TimestampOracle:
 
     def _advance(self, physical_ms: int) -> None:
         if physical_ms > self._physical:
-            self._physical, self._logical = physical_ms, 0
+            self._physical = physical_ms
+            self._logical = 0
 
 
 # etcd's heartbeat and election timeout as PD sets them, and the lease of PD's leader.

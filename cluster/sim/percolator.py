@@ -80,7 +80,8 @@ def _scan(mvcc: Mvcc, command: wire.Scan) -> Evaluation:
 
 def _read(mvcc: Mvcc, keys: list[bytes], ts: int, limit: int) -> Evaluation:
     pairs: list[tuple[bytes, bytes]] = []
-    locks, value_of = mvcc.lock, mvcc.value
+    locks = mvcc.lock
+    value_of = mvcc.value
     for key in keys:
         if len(pairs) >= limit:
             break
@@ -100,9 +101,11 @@ def read_settled(mvcc: Mvcc, command: wire.Read) -> object:
         if isinstance(command, wire.Get):
             return wire.GetResult(mvcc.value(command.key, ts))
         if isinstance(command, wire.BatchGet):
-            keys, limit = sorted(command.keys), len(command.keys)
+            keys = sorted(command.keys)
+            limit = len(command.keys)
         else:
-            keys, limit = mvcc.keys(command.start, command.end), command.limit
+            keys = mvcc.keys(command.start, command.end)
+            limit = command.limit
         found = ((key, value) for key in keys if (value := mvcc.value(key, ts)) is not None)
         return wire.PairsResult(tuple(islice(found, limit)))
     except MissingValue as missing:
@@ -128,7 +131,9 @@ def _pessimistic_lock(mvcc: Mvcc, command: wire.PessimisticLock) -> Evaluation:
 
 
 def _lock_key(mvcc: Mvcc, changes: list[Change], command: wire.PessimisticLock, key: bytes) -> object | None:
-    start_ts, for_update_ts, ttl_ms = command.start_ts, command.for_update_ts, command.ttl_ms
+    start_ts = command.start_ts
+    for_update_ts = command.for_update_ts
+    ttl_ms = command.ttl_ms
     lock = mvcc.lock.get(key)
     if lock is not None:
         if lock.start_ts != start_ts:
@@ -190,7 +195,9 @@ def _prewrite(mvcc: Mvcc, command: wire.Prewrite) -> Evaluation:
 
 
 def _prewrite_key(mvcc: Mvcc, changes: list[Change], command: wire.Prewrite, mutation: wire.Mutation) -> object | None:
-    key, start_ts, ttl_ms = mutation.key, command.start_ts, command.ttl_ms
+    key = mutation.key
+    start_ts = command.start_ts
+    ttl_ms = command.ttl_ms
     lock = mvcc.lock.get(key)
     if lock is not None and lock.start_ts == start_ts:
         if lock.kind != "pessimistic":
@@ -209,7 +216,8 @@ def _prewrite_new(
     mvcc: Mvcc, changes: list[Change], command: wire.Prewrite, mutation: wire.Mutation, ttl_ms: int
 ) -> object | None:
     """Lock a key that this transaction has not prewritten yet, unless other transactions prevent it."""
-    key, start_ts = mutation.key, command.start_ts
+    key = mutation.key
+    start_ts = command.start_ts
     error = _conflict(mvcc, command, mutation)
     if error is not None or mutation.kind == "check_not_exists":
         return error
@@ -222,7 +230,8 @@ def _prewrite_new(
 
 def _conflict(mvcc: Mvcc, command: wire.Prewrite, mutation: wire.Mutation) -> object | None:
     """Return the key error if other transactions prevent this mutation."""
-    key, start_ts = mutation.key, command.start_ts
+    key = mutation.key
+    start_ts = command.start_ts
     lock = mvcc.lock.get(key)
     if lock is None or lock.start_ts != start_ts:
         if mutation.pessimistic:
@@ -394,7 +403,8 @@ def _record_rollback(mvcc: Mvcc, changes: list[Change], key: bytes, start_ts: in
 
 def _check_txn_status(mvcc: Mvcc, command: wire.CheckTxnStatus) -> Evaluation:
     """Return the outcome of a transaction. Roll it back first if its lock has expired or never existed."""
-    key, start_ts = command.primary, command.lock_ts
+    key = command.primary
+    start_ts = command.lock_ts
     changes: list[Change] = []
     lock = _own_lock(mvcc, key, start_ts)
     if lock is not None:

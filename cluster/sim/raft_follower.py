@@ -97,7 +97,8 @@ def _accept_leader(raft: Raft, message: AppendEntries | Heartbeat | InstallSnaps
 
 def _missing_entries(raft: Raft, message: AppendEntries) -> list[Entry] | None:
     """Return the entries that this log lacks, or None if it does not match the leader's at ``prev_index``."""
-    log, prev = raft.log, message.prev_index
+    log = raft.log
+    prev = message.prev_index
     if prev == log.last_index and message.prev_term == log.last_term:
         return message.entries
     if prev >= log.base_index and log.term_at(prev) != message.prev_term:
@@ -119,7 +120,9 @@ def _acknowledge(raft: Raft, message: AppendEntries | InstallSnapshot, last: int
 def _reply(  # noqa: PLR0917 (the fields of the reply)
     raft: Raft, message: AppendEntries | InstallSnapshot, accepted: bool, prev_index: int, index: int, log_term: int
 ) -> None:
-    term, seq, sent = raft.log.term, message.seq, message.sent
+    term = raft.log.term
+    seq = message.seq
+    sent = message.sent
     _send_durably(raft, message.src, AppendReply(raft.me, term, seq, sent, accepted, prev_index, index, log_term))
 
 
@@ -222,7 +225,8 @@ class Election:
 
     def _check_majority(self) -> bool:
         """With a majority of the votes, go on: from the pre-vote to the vote, or from the vote to leadership."""
-        votes, raft = self._votes, self._raft
+        votes = self._votes
+        raft = self._raft
         if votes is None or len(votes) <= len(raft.peers) // 2:
             return False
         if self._pre:
@@ -252,7 +256,8 @@ class Election:
 
     def on_request(self, request: VoteRequest) -> None:
         """Answer a candidate. Does not answer while a leader's lease may rest on this member."""
-        raft, log = self._raft, self._raft.log
+        raft = self._raft
+        log = self._raft.log
         if not request.force and self._protects_leader():
             return
         up_to_date = (request.last_term, request.last_index) >= (log.last_term, log.last_index)

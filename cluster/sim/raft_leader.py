@@ -182,7 +182,8 @@ class Leadership:
         """Send the entries that the follower lacks, unless a reply is awaited. ``ask``: send even if there are none."""
         if progress.waiting:
             return
-        raft, log = self._raft, self._raft.log
+        raft = self._raft
+        log = self._raft.log
         if progress.next > log.last_index and not ask and progress.mode == REPLICATE:
             return
         prev = progress.next - 1

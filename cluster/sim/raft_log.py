@@ -135,7 +135,8 @@ class RaftLog:
         """Start again, empty, after a snapshot that the state machine has flushed together with the hard state."""
         self.base_index = self.last_index = self.stable = index
         self.base_term = self.last_term = term
-        self._entries, self._durable = [], []
+        self._entries = []
+        self._durable = []
         self.term = max(self.term, term)
         self._durable_hard_state = (self.term, self.vote)
         self._records.clear()

@@ -225,11 +225,14 @@ class RegionMachine:
         data = Mvcc()
         data.restore(snapshot.data)
         self._counts[reach.SNAPSHOTS] += bool(data.write)
-        self.merging, self.merged = snapshot.merging, snapshot.merged
+        self.merging = snapshot.merging
+        self.merged = snapshot.merged
         self.replace(snapshot.region, snapshot.index, data)
 
     def replace(self, region: wire.Region, index: int, data: Mvcc) -> None:
         """Replace the state, and flush it."""
-        self.region, self._index, self.data = region, index, data
+        self.region = region
+        self._index = index
+        self.data = data
         self.flush()
         self._on_restore(region)

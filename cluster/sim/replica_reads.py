@@ -117,7 +117,8 @@ class ReplicaReads:
     # Stale reads.
 
     def _read_stale(self, request: wire.StoreRequest, reply: Reply) -> None:
-        peer, command = self._peer, request.command
+        peer = self._peer
+        command = request.command
         assert isinstance(command, READS)
         if self.resolved.reached(command.ts, request.context.epoch.version, peer.raft.applied_index):
             reply(wire.ReplicaAnswer("stale", read_settled(peer.machine.data, command)))

@@ -153,7 +153,8 @@ class SimSnapshot:
     def _choose_replica(self, route: Route, read_from: ReadFrom) -> str | None:
         """Draw the replica for a read that need not ask the leader. As in client-go, its zone counts first."""
         connection = self._connection
-        now, avoid = connection.loop.now(), connection.silent_replicas
+        now = connection.loop.now()
+        avoid = connection.silent_replicas
         peers = [peer for peer in route.region.peers if avoid.get(peer, 0) <= now]
         peers = [peer for peer in peers if peer in connection.near] or peers
         if read_from == "follower":

@@ -14,7 +14,10 @@ from quorumquake.harness.config.option_types import ISOLATION_LEVELS
 from quorumquake.harness.core.errors import UsageError
 
 READ_UNCOMMITTED, READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE = ISOLATION_LEVELS
-POSTGRESQL, MYSQL, MARIADB, TIDB = "PostgreSQL", "MySQL", "MariaDB", "TiDB"
+POSTGRESQL = "PostgreSQL"
+MYSQL = "MySQL"
+MARIADB = "MariaDB"
+TIDB = "TiDB"
 
 # Writers hold locks on all that they use until they commit, and readers use one snapshot. At every level, this is
 # two-phase locking with multiversion reads.
@@ -48,8 +51,10 @@ class LevelClaim(NamedTuple):
         return self.model in (_DIRTY, _COMMITTED)
 
 
-_DIRTY, _COMMITTED = "read-uncommitted", "strong-read-committed"
-_SNAPSHOT, _SERIAL = "strong-snapshot-isolation", "strict-serializable"
+_DIRTY = "read-uncommitted"
+_COMMITTED = "strong-read-committed"
+_SNAPSHOT = "strong-snapshot-isolation"
+_SERIAL = "strict-serializable"
 
 _POSTGRESQL: Final = (
     "https://www.postgresql.org/docs/current/transaction-iso.html",
@@ -113,7 +118,8 @@ def name_server(version: str) -> str:
 
     ``version`` is the result of ``SELECT version()``, and after it the variables that tell a cluster, as NAME=VALUE.
     """
-    known, other = _find(_VERSIONS, version), _find(_LOOKALIKES, version)
+    known = _find(_VERSIONS, version)
+    other = _find(_LOOKALIKES, version)
     return f"{other} (like {known or POSTGRESQL})" if other else known or version
 
 

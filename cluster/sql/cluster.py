@@ -134,14 +134,17 @@ class SqlCluster(ExternalCluster):
 
     async def _require_replica(self) -> None:
         """Wait until a write reaches the reader. Another database would pass as a replica that is far behind."""
-        key, reader, store = f"qq/probe/{secrets.token_hex(6)}".encode(), self.session.reader, self.store("probe")
+        key = f"qq/probe/{secrets.token_hex(6)}".encode()
+        reader = self.session.reader
+        store = self.store("probe")
         async with _step(f"connect to {reader}"):
             await (await connect(reader, to_read=True)).close()
         async with _step(f"write to the table {TABLE} in {self.session.url}"):
             txn = await store.begin("pessimistic")
             await txn.put(key, b"1")
             await txn.commit()
-        deadline, why = time.monotonic() + LAG_S, "is it a replica of --cluster?"
+        deadline = time.monotonic() + LAG_S
+        why = "is it a replica of --cluster?"
         while time.monotonic() < deadline:
             try:
                 async with asyncio.timeout(ANSWER_S):

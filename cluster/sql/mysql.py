@@ -26,8 +26,10 @@ _without_tls: set[str] = set()  # URLs; asyncmy tries TLS even there, and MySQL 
 
 async def connect(url: str, proxy: Address | None) -> Connection:
     """Connect, or raise an SqlError."""
-    parts, driver = DatabaseUrl.parse(url), load_driver(MYSQL)
-    given, (name, port) = parameters_of(url).of_driver, parts.hosts[0]
+    parts = DatabaseUrl.parse(url)
+    driver = load_driver(MYSQL)
+    given = parameters_of(url).of_driver
+    name, port = parts.hosts[0]
     if not parts.database:
         raise UsageError(f"{url} names no database; write mysql://USER@HOST/DATABASE")
     mode = given["ssl-mode"]

@@ -77,7 +77,8 @@ def parameters_of(url: str) -> Parameters:
         UsageError: one is wrong, or asks for a protection that the driver cannot give.
     """
     parts = DatabaseUrl.parse(url)
-    found, tls = Parameters(), []
+    found = Parameters()
+    tls = []
     for name, value in parts.parameters.items():
         if _IGNORED.fullmatch(name):
             continue
@@ -118,7 +119,8 @@ def _for_postgresql(found: Parameters, tls: list[int]) -> None:
         require_names("target_session_attrs", [target], _TARGETS)
         found.target = target
     if tls:  # of several settings, the strongest counts
-        tls += [_SSL_MODES.index(given["sslmode"])] if given.get("sslmode") in _SSL_MODES else []
+        if given.get("sslmode") in _SSL_MODES:
+            tls.append(_SSL_MODES.index(given["sslmode"]))
         given["sslmode"] = _SSL_MODES[max(tls)]
     usual = os.environ.get("PGSSLROOTCERT", "system" if max(tls, default=0) > 2 else "")
     if given.get("sslrootcert", usual) == "system":

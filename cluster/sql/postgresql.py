@@ -74,7 +74,8 @@ def _discard(attempt: asyncio.Task[Connection]) -> None:
 
 
 async def _open(url: str, number: int, proxy: Address | None, target: str) -> Connection:
-    parts, parameters = DatabaseUrl.parse(url), parameters_of(url)
+    parts = DatabaseUrl.parse(url)
+    parameters = parameters_of(url)
     host, port = parts.hosts[number]
     async with asyncio.timeout(parameters.connect_s):
         opening = load_driver(POSTGRESQL).connect(

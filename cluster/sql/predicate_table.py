@@ -171,7 +171,8 @@ class _Table:
         # PostgreSQL has no hints, but its dialect turns off scans of tables.
         table = f"{TABLE} FORCE INDEX ({INDEX})" if self._is_mysql else TABLE
         where = f"WHERE trial = {number} AND {predicate}"
-        search, mark = f"SELECT id, marked FROM {table} {where}", f"UPDATE {table} SET marked = 1 {where}"
+        search = f"SELECT id, marked FROM {table} {where}"
+        mark = f"UPDATE {table} SET marked = 1 {where}"
         return {"search": search, "mark": mark, "commit": "COMMIT"}[action]
 
 

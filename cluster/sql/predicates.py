@@ -15,7 +15,9 @@ import msgspec
 from quorumquake.cluster.sql.claims import MARIADB, MYSQL, POSTGRESQL, REPEATABLE_READ, SERIALIZABLE, TIDB, LevelClaim
 
 HERMITAGE: Final = "https://github.com/ept/hermitage"
-PMP, PMP_WRITE, G2 = "PMP", "PMP-write", "G2"
+PMP = "PMP"
+PMP_WRITE = "PMP-write"
+G2 = "G2"
 
 # All statements but `add` and `commit` have the predicate. `add` lets a row match it, whose id belongs to the
 # transaction, and `mark` updates all rows that match.

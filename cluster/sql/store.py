@@ -104,7 +104,8 @@ class SqlStore:
 
     async def close(self) -> None:
         """Close all connections. The server rolls back what is still open."""
-        idle, self._idle = [*self._idle[False], *self._idle[True]], {False: [], True: []}
+        idle = [*self._idle[False], *self._idle[True]]
+        self._idle = {False: [], True: []}
         try:
             with contextlib.suppress(SqlError, TimeoutError):
                 async with asyncio.timeout(CLOSE_S):

@@ -74,7 +74,8 @@ class Access:
 
     def http_client(self, timeout_s: float) -> httpx.AsyncClient:
         """Return a client for such URLs. Raises like ``ssl_context``."""
-        transport, hooks = RoutedTransport(self.ssl_context()), {"request": [self._send_to_address]}
+        transport = RoutedTransport(self.ssl_context())
+        hooks = {"request": [self._send_to_address]}
         return httpx.AsyncClient(timeout=timeout_s, trust_env=False, transport=transport, event_hooks=hooks)
 
     async def _send_to_address(self, request: httpx.Request) -> None:

@@ -110,7 +110,9 @@ async def _check_servers(role: str, addresses: Sequence[str], access: Access) ->
 def _diagnose(role: str, address: str, access: Access) -> str:
     """Return what is wrong with TLS between this client and a server; empty if nothing is, or nothing is certain."""
     host, _, port = address.rpartition(":")
-    name, target, server = host.strip("[]"), (access.address_of(host), int(port)), f"{role} at {address}"
+    name = host.strip("[]")
+    target = (access.address_of(host), int(port))
+    server = f"{role} at {address}"
     context = access.ssl_context()  # without a CA it trusts no certificate, which still shows that there is one
     context.set_alpn_protocols(["h2"])  # as gRPC does
     try:
@@ -178,7 +180,8 @@ async def probe(store: Store, addresses: Sequence[str]) -> None:
     Raises:
         EnvironmentFailure: PD does not answer, the stores have another API version, or the read fails for 10 s.
     """
-    where, raw = ", ".join(addresses), bool(is_raw(store))
+    where = ", ".join(addresses)
+    raw = bool(is_raw(store))
     try:
         if not raw:
             await store.current_timestamp()

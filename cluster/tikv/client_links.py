@@ -29,7 +29,11 @@ POLL_S: Final = 0.02
 
 def cut_capability(client: str, proxy: Proxy | None) -> Capability:
     """Return whether the connections of this library can be cut, and which options the run lacks for that."""
-    lacking = [f"--client {CLIENT_GO}"] * (client != CLIENT_GO) + ["--nemesis connection-cut"] * (proxy is None)
+    lacking = []
+    if client != CLIENT_GO:
+        lacking.append(f"--client {CLIENT_GO}")
+    if proxy is None:
+        lacking.append("--nemesis connection-cut")
     return Capability(False, f"it needs {' and '.join(lacking)}") if lacking else Capability(available=True)
 
 
@@ -88,7 +92,8 @@ class ClientLinks:
             if any(link.waiting for link in watched) == on:
                 break
             await asyncio.sleep(POLL_S)
-        waiting, connections = sum(link.waiting for link in watched), sum(route.connections for route in routes)
+        waiting = sum(link.waiting for link in watched)
+        connections = sum(route.connections for route in routes)
         if on and not connections:
             raise EnvironmentFailure(f"no client is connected to {', '.join(nodes)}")
         return Evidence(on or not waiting, {"connections": connections, "held_bytes": waiting if on else held})

@@ -48,7 +48,9 @@ class StoreFailpoints:
     """Implements ``cluster.api.faults.Failpoints``. A store forgets its failpoints when it ends."""
 
     def __init__(self, servers: Servers, read_log: ReadLog, port: int = KV_STATUS_PORT) -> None:
-        self._servers, self._read_log, self._port = servers, read_log, port
+        self._servers = servers
+        self._read_log = read_log
+        self._port = port
         self._since: dict[object, int] = {}  # when the points of each fault in force were set
 
     async def require(self, image: str) -> None:

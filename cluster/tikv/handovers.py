@@ -16,7 +16,8 @@ class Handovers:
     """Implements ``place_of`` and ``hand_over`` of ``cluster.api.faults.Aims``. Both raise PdError."""
 
     def __init__(self, api: PdApi, name_at: Callable[[str], str]) -> None:
-        self._api, self._name_at = api, name_at
+        self._api = api
+        self._name_at = name_at
 
     async def place_of(self, key: bytes) -> Place | None:
         """Return where the region of a key is; None if it has no leader."""
@@ -25,7 +26,8 @@ class Handovers:
         at = next((i for i, each in enumerate(regions) if each.contains(self._api.encode(key))), None)
         if at is None or regions[at].leader not in stores:
             return None
-        region, names = regions[at], {number: self._name_at(each.address) for number, each in stores.items()}
+        region = regions[at]
+        names = {number: self._name_at(each.address) for number, each in stores.items()}
         ready = {number: each for number, each in stores.items() if not each.is_busy}
         followers = [each for each in region.heirs if each in ready]
         zones = {stores[each].zone for each in followers}

@@ -108,7 +108,8 @@ class StoreMeter:
     ) -> None:
         self.every_s = every_s
         self.shared = True
-        self._open_api, self._name_at = open_api, name_at
+        self._open_api = open_api
+        self._name_at = name_at
         self._api: PdApi | None = None  # while it counts
         self._client: httpx.AsyncClient | None = None
         self._stores: dict[str, _Store] = {}
@@ -129,7 +130,10 @@ class StoreMeter:
 
     async def close(self) -> None:
         """Close all connections."""
-        api, client, self._api, self._client = self._api, self._client, None, None
+        api = self._api
+        client = self._client
+        self._api = None
+        self._client = None
         if api is not None and client is not None:
             await asyncio.gather(api.close(), client.aclose())
 
@@ -278,7 +282,8 @@ class MetricsPage:
 
     def _above(self, histogram: str, bound: int) -> int | None:
         """Count the samples above a bound of a histogram."""
-        samples, below = self._sum(f"{histogram}_count"), self._sum(f"{histogram}_bucket", le=str(bound))
+        samples = self._sum(f"{histogram}_count")
+        below = self._sum(f"{histogram}_bucket", le=str(bound))
         return None if samples is None or below is None else max(samples - below, 0)
 
 

@@ -396,7 +396,8 @@ def _json(text: str) -> Any:
 
 
 def _store(entry: dict[str, Any]) -> StoreInfo:
-    store, status = entry["store"], entry.get("status", {})
+    store = entry["store"]
+    status = entry.get("status", {})
     return StoreInfo(
         id=store["id"],
         address=store.get("address", ""),

@@ -122,7 +122,8 @@ class PdFaults:
         region = await self._region(key)
         if not (heirs := region.heirs):
             return Evidence(verified=False, measured={"region": region.id, "why": "no other replica is up to date"})
-        moved, after = False, region
+        moved = False
+        after = region
         for _ in heirs:
             target = heirs[next(self._turns) % len(heirs)]
             await self._api.transfer_leader(region.id, target)
@@ -193,7 +194,8 @@ class PdFaults:
         at = next((i for i, region in enumerate(regions) if region.contains(self._api.encode(key))), None)
         if at is None or len(regions) < 2:
             return Evidence(verified=False, measured={"regions": len(regions)})
-        source, target = regions[at], regions[at - 1] if at else regions[at + 1]
+        source = regions[at]
+        target = regions[at - 1] if at else regions[at + 1]
         await self._api.merge(source.id, target.id)
         self._borders = [key for key in self._borders if self._api.encode(key) != max(source.start, target.start)]
 

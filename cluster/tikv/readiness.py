@@ -66,7 +66,8 @@ async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Aw
         await check_alive()
         missing, regions = await _find_missing(api, stores)
         if regions != before:
-            before, stable_since = regions, time.monotonic()
+            before = regions
+            stable_since = time.monotonic()
         if not missing and time.monotonic() - stable_since >= STABLE_S:
             return
         if missing and time.monotonic() - stable_since >= STUCK_S:
@@ -80,7 +81,8 @@ async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Aw
 
 async def _require_space(api: PdApi, stores: int, regions: Sequence[Region]) -> None:
     """Raise an EnvironmentFailure if a region needs another replica, and too few stores have the space for one."""
-    wanted, full = min(await api.replicas(), stores), await api.full_disks()
+    wanted = min(await api.replicas(), stores)
+    full = await api.full_disks()
     if stores - len(full) < wanted and any(len(region.stores) < wanted for region in regions):
         free, size = min(full)
         raise EnvironmentFailure(

@@ -60,7 +60,8 @@ def lacking(described: Mapping[str, Any], names: Iterable[str], since: Mapping[s
 def require_modes(described: Mapping[str, Any], modes: Iterable[str]) -> None:
     """Raise an EnvironmentFailure if a store is too old for one of these ways to commit or to read."""
     if missing := lacking(described, modes, MODES_SINCE):
-        mode, since = missing[0], MODES_SINCE[missing[0]]
+        mode = missing[0]
+        since = MODES_SINCE[missing[0]]
         option, verb = ("--read-from", "read") if mode in ("follower", "stale") else ("--commit", "commit")
         raise EnvironmentFailure(
             f"{option} {mode} needs TiKV {release_name(since)} or newer, and {older_store(described, since)}: "

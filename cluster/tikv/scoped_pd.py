@@ -101,7 +101,9 @@ class ScopedPdApi(PdApi):
             EnvironmentFailure: PD does not answer.
         """
         try:
-            own, servers, replicas = await self.cluster_id(), await self.servers(), await self.replicas()
+            own = await self.cluster_id()
+            servers = await self.servers()
+            replicas = await self.replicas()
         except PdError as error:
             raise EnvironmentFailure(f"PD does not answer: {error}") from None
         if not self._file.cluster_id:
@@ -112,7 +114,9 @@ class ScopedPdApi(PdApi):
         for name, node in self._file.nodes.items():
             if node.role in ("pd", "tikv") and (name, node.role) not in known:
                 raise UsageError(f"{path}: PD knows no {node.role} at {node.address}:{node.ports[0]}, as {name} says")
-            for role in {role for each, role in known if each == name} - {node.role}:
+            other_roles = {role for each, role in known if each == name} - {node.role}
+            if other_roles:
+                role = min(other_roles)
                 raise UsageError(f"{path}: PD knows {name} as a {role}, so its role must be {role}, not {node.role}")
             if node.role == "tikv" and replicas < 3 and not self._file.majority:
                 raise UsageError(f"{path}: with max-replicas = {replicas}, a fault of a store needs `majority = true`")

@@ -28,7 +28,8 @@ ONE_REPLICA: Final = (
 _OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
 
 # TiKV refuses to start unless it may open the files of both databases, and some more. Titan doubles the first number.
-_KV_FILES, _RAFT_FILES = "rocksdb.max-open-files", "raftdb.max-open-files"
+_KV_FILES = "rocksdb.max-open-files"
+_RAFT_FILES = "raftdb.max-open-files"
 _TITAN: Final = "rocksdb.titan.enabled"
 _DEFAULT_FILES: Final = 40_960
 _OTHER_FILES: Final = 1_000
@@ -76,7 +77,8 @@ class StoreSetup:
     def __init__(
         self, options: DockerOptions, needs: RunNeeds, find_limits: Callable[[], MachineLimits] = MachineLimits
     ) -> None:
-        self._options, self._needs = options, needs
+        self._options = options
+        self._needs = needs
         self._find_limits = functools.cache(find_limits)
         self.version = options.version
 

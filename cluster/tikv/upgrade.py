@@ -51,7 +51,9 @@ class NodeUpgrades:
         self.tag = tag
         self.versions: Mapping[str, ProgramVersion] = {}
         self.images: Mapping[str, str] = {}
-        self._servers, self._pd, self._api = cluster.servers, cluster.pd, cluster.api
+        self._servers = cluster.servers
+        self._pd = cluster.pd
+        self._api = cluster.api
         self._replace = replace
 
     async def prepare(self, layout: Layout, run: RunOnce) -> dict[str, Any]:
@@ -93,7 +95,8 @@ class NodeUpgrades:
             EnvironmentFailure: the old server still runs, or runs again.
             PdError: the same.
         """
-        node, parts = self._servers[name], _Parts()
+        node = self._servers[name]
+        parts = _Parts()
         measured: dict[str, Any] = {"seconds": parts.seconds, "image": self.images[node.host.role]}
         if node.host.role == "pd":
             await self._resign(name)
@@ -136,12 +139,14 @@ class NodeUpgrades:
 
         TiUP does this only from 200 leaders on, which a cluster for tests never has.
         """
-        most, since = 0, time.monotonic()
+        most = 0
+        since = time.monotonic()
 
         def is_over(count: int) -> bool:
             nonlocal most, since
             if count > most:
-                most, since = count, time.monotonic()
+                most = count
+                since = time.monotonic()
             return count >= before * 2 // 3 or time.monotonic() - since >= UNCHANGED_S
 
         found = await until(lambda: self._count_leaders(node), is_over, RETURN_S)

@@ -54,7 +54,8 @@ class ZonedCluster:
         Raises:
             EnvironmentFailure: it does not get there.
         """
-        api, names = self._cluster.api, self.zones.names
+        api = self._cluster.api
+        names = self.zones.names
 
         async def label() -> bool:
             for store in await api.stores():

@@ -133,7 +133,9 @@ async def _run(command: list[str], stdin: str, limit_s: float) -> dict[str, Any]
 
 
 async def _main() -> None:
-    loop, stream, tasks = asyncio.get_running_loop(), asyncio.StreamReader(), set()
+    loop = asyncio.get_running_loop()
+    stream = asyncio.StreamReader()
+    tasks = set()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(stream), sys.stdin)
     output, _ = await loop.connect_write_pipe(asyncio.Protocol, sys.stdout)
 

@@ -46,7 +46,10 @@ class AgentContainer:
 
     def __init__(self, engine: Engine, name: str, labels: dict[str, str], network: str, address: str = "") -> None:
         self._engine = engine
-        self._name, self._labels, self._network, self._address = name, labels, network, address
+        self._name = name
+        self._labels = labels
+        self._network = network
+        self._address = address
         self._id = ""
         self._attached: _Attached | None = None
         self._creating = threading.Lock()  # the thread of a cancelled call goes on
@@ -170,7 +173,8 @@ class _Attached:
             raise EnvironmentFailure("DOCKER_HOST must be unix:// or tcp://: forward the engine's socket by `ssh -L`")
         self._socket.setblocking(False)
         self._loop = asyncio.get_running_loop()
-        self._unsent, self._received = bytearray(), bytearray()
+        self._unsent = bytearray()
+        self._received = bytearray()
         self._output = asyncio.StreamReader()
         self.has_ended = False
         self.complaint = ""

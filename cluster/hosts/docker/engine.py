@@ -54,7 +54,8 @@ class Engine:
             about = self.api.version()
         except (docker.errors.DockerException, requests.exceptions.RequestException, OSError) as error:
             raise EnvironmentFailure(_no_engine(error)) from None
-        self.version, self.kernel = str(about.get("Version", "")), str(about.get("KernelVersion", ""))
+        self.version = str(about.get("Version", ""))
+        self.kernel = str(about.get("KernelVersion", ""))
         without_proxy: Any = partial(self.api.create_container, use_config_proxy=False)
         self.api.create_container = without_proxy
 

@@ -120,7 +120,8 @@ class HelperContainer:
             return CommandResult(NOT_INSTALLED, "", str(missing))
         if stdin:
             words = [find_program("sh"), "-c", _WITH_INPUT, "sh", stdin, *words]
-        api, call = self._engine.api, self._engine.call_blocking
+        api = self._engine.api
+        call = self._engine.call_blocking
         try:
             run = call(api.exec_create, self._id, words, user=user)["Id"]
             output: Any = call(api.exec_start, run, demux=True)
@@ -171,7 +172,9 @@ def _receive_sockets(connection: socket.socket, count: int) -> list[socket.socke
 
 def _close_sockets(sockets: Any) -> None:
     """Close all sockets of a list; ignore any other value."""
-    for each in sockets if isinstance(sockets, list) else ():
+    if not isinstance(sockets, list):
+        return
+    for each in sockets:
         with contextlib.suppress(OSError):
             each.close()
 
@@ -197,9 +200,11 @@ def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[Comm
 def local_capabilities() -> list[tuple[str, Capability]]:
     """Which faults this machine supports in a cluster in Docker, for ``quorumquake doctor``."""
     try:
-        engine, reason = Engine(), Capability(available=True)
+        engine = Engine()
+        reason = Capability(available=True)
     except EnvironmentFailure as failure:
-        engine, reason = None, Capability(available=False, reason=str(failure))
+        engine = None
+        reason = Capability(available=False, reason=str(failure))
     if engine or is_privileged():
         found = NodeNetworks(list, partial(try_commands, engine) if engine else netns.try_commands).capabilities()
     else:

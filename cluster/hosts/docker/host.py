@@ -78,7 +78,10 @@ class DockerHost:
     """
 
     def __init__(self, engine: Engine, cluster: str, spec: HostSpec) -> None:
-        self.name, self.role, self.address, self.port = spec.name, spec.role, spec.address, spec.port
+        self.name = spec.name
+        self.role = spec.role
+        self.address = spec.address
+        self.port = spec.port
         self.image = spec.image
         self.disk = NodeDisk(spec.disk, self.state) if spec.disk else None
         self.network: Namespace | HelpedNamespace | None = None
@@ -116,7 +119,8 @@ class DockerHost:
             await self._order(order)
 
     async def _order(self, order: Order) -> None:
-        api, call = self._engine.api, self._engine.call
+        api = self._engine.api
+        call = self._engine.call
         match order:
             case "start":
                 await call(api.start, self._server)
@@ -215,7 +219,8 @@ class DockerHost:
         await self._engine.call(self._replace, image)
 
     def _replace(self, image: str) -> None:
-        api, old = self._engine.api, f"{self._server}-old"
+        api = self._engine.api
+        old = f"{self._server}-old"
         if image != self.image:
             api.rename(self._server, old)
             try:
@@ -296,7 +301,8 @@ def find_events(engine: Engine, cluster: str, since: int, until: int) -> list[Ev
     found = []
     for event in engine.call_blocking(lambda: list(api.events(_seconds(since), _seconds(until), filters, decode=True))):
         # Read only ``Actor``: since Docker Engine 29, events have no ``id``, ``status`` and ``from`` beside it.
-        container, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
+        container = event["Actor"]["ID"]
+        attributes = event["Actor"]["Attributes"]
         code = None if event["Action"] == "start" else int(attributes["exitCode"])
         found.append(Event(event["timeNano"], attributes[NODE], code, partial(_read_log, engine, container)))
     return found

@@ -103,7 +103,8 @@ async def run_once(engine: Engine, cluster: str, image: str, command: Sequence[s
 
 
 def _run_once(engine: Engine, cluster: str, image: str, command: Sequence[str], files_of: str) -> str:
-    api, (program, *flags) = engine.api, command
+    api = engine.api
+    program, *flags = command
     labels = {CLUSTER: cluster, PART: HELPER_PART}
     container = api.create_container(
         image,
@@ -157,7 +158,8 @@ def tar_archive(path: str, content: bytes, mode: int = 0o644) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         entry = tarfile.TarInfo(path.lstrip("/"))
-        entry.size, entry.mode = len(content), mode
+        entry.size = len(content)
+        entry.mode = mode
         archive.addfile(entry, io.BytesIO(content))
     return buffer.getvalue()
 
@@ -186,7 +188,8 @@ def ensure_helper_image(engine: Engine) -> str:
     Raises:
         EnvironmentFailure: it cannot be pulled or built.
     """
-    recipe, own = DOCKERFILE.read_bytes(), os.environ.get(VARIABLE)
+    recipe = DOCKERFILE.read_bytes()
+    own = os.environ.get(VARIABLE)
     image = own or f"quorumquake/helper:{hashlib.sha256(recipe).hexdigest()[:12]}"
     if _exists(engine, image):
         return image

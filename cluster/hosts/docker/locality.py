@@ -73,7 +73,9 @@ def limits_of_containers(engine: Engine) -> MachineLimits:
     Raises:
         EnvironmentFailure: the engine does not answer.
     """
-    open_files, free, size = None, None, 0
+    open_files = None
+    free = None
+    size = 0
     with _probe_container(engine) as (_, pid), contextlib.suppress(OSError):
         hard_limit = re.search(r"^Max open files +\S+ +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
         open_files = hard_limit and int(hard_limit[1])
@@ -93,7 +95,8 @@ def _starts_containers_here(engine: Engine) -> bool:
 @contextlib.contextmanager
 def _probe_container(engine: Engine) -> Iterator[tuple[str, int]]:
     """Keep an idle container running; yield its id and its process."""
-    api, call = engine.api, engine.call_blocking
+    api = engine.api
+    call = engine.call_blocking
     call(ensure_pause_image, engine)
     labels = {CLUSTER: f"probe-{secrets.token_hex(3)}", PART: HELPER_PART}  # for `cluster clean`
     container = call(api.create_container, PAUSE_IMAGE, labels=labels, network_disabled=True)["Id"]

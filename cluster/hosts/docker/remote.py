@@ -60,7 +60,8 @@ class RemoteHost(DockerHost):
     async def _enter_network(self, pause_container: dict[str, Any]) -> None:
         if self.network is None:
             name = f"{self._server}-helper-{secrets.token_hex(3)}"
-            labels, network = pause_container["Config"]["Labels"], f"container:{pause_container['Id']}"
+            labels = pause_container["Config"]["Labels"]
+            network = f"container:{pause_container['Id']}"
             self.network = _Helper(AgentContainer(self._engine, name, labels, network))  # type: ignore[assignment]
             await self.run(["env"])  # creates the helper now, so that the first fault need not wait for it
 
@@ -140,7 +141,9 @@ class RemoteAccess:
     """
 
     def __init__(self, engine: Engine, cluster: str, subnet: str) -> None:
-        self._engine, self._cluster, self._subnet = engine, cluster, subnet
+        self._engine = engine
+        self._cluster = cluster
+        self._subnet = subnet
         self._locked = False
         self._tunnel: Tunnel | None = None
         self.ahead_ns = 0
@@ -148,7 +151,8 @@ class RemoteAccess:
     def lock(self) -> RemoteLock:
         """Reserve the cluster until the result is closed."""
         lock = RemoteLock(self._engine, self._cluster)
-        self._locked, self.ahead_ns = True, lock.ahead_ns
+        self._locked = True
+        self.ahead_ns = lock.ahead_ns
         return lock
 
     async def connect(self) -> None:

@@ -106,14 +106,16 @@ class ContainerHost(InventoryHost):
             copy.seek(0)
             with tarfile.open(fileobj=copy) as archive:
                 if (member := archive.next()) and member.isfile() and (file := archive.extractfile(member)):
-                    known, self._log_sizes[path] = self._log_sizes.get(path, 0), member.size
+                    known = self._log_sizes.get(path, 0)
+                    self._log_sizes[path] = member.size
                     file.seek(max(known if known <= member.size else 0, member.size - LOG_BYTES))  # smaller: rotated
                     return file.read().decode(errors="replace")
         return ""
 
     async def _earlier_exit_code(self, log: bytes) -> int:
         del log
-        engine, state = self._engine(), self._inspected["State"]
+        engine = self._engine()
+        state = self._inspected["State"]
         period = (int(_seconds(state["FinishedAt"])) - 1, f"{_seconds(state['StartedAt']):.6f}")
         filters = {"container": self._container, "event": "die"}
         api: Any = engine.api  # its types allow only whole seconds, but the engine accepts fractions
@@ -123,7 +125,8 @@ class ContainerHost(InventoryHost):
     def job_for(self, order: Order) -> LeasedJob:
         """The job kills or stops the container through the engine, which then does not restart it."""
         post = f"{_CURL} -X POST {self._url}"
-        start, resume = f"{post}/start", f"{post}/unpause || {_CURL} {self._url}/json | grep -q '\"Paused\":false'"
+        start = f"{post}/start"
+        resume = f"{post}/unpause || {_CURL} {self._url}/json | grep -q '\"Paused\":false'"
         apply, undo = {
             "kill": (f"{post}/kill", start),
             "stop": (f"{post}/stop?t={STOP_S}", start),
@@ -179,7 +182,8 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
     async def missing_prerequisites(self) -> dict[str, str]:
         """Try a helper with the engine's socket."""
         name = f"{self.job_prefix}tools-{secrets.token_hex(3)}"
-        lease, reason = Lease(self, LeasedJob(name, f"{_CURL} {self._url}/json >/dev/null", controls="commands")), ""
+        lease = Lease(self, LeasedJob(name, f"{_CURL} {self._url}/json >/dev/null", controls="commands"))
+        reason = ""
         try:
             await lease.begin()
         except EnvironmentFailure as failure:

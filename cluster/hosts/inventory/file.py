@@ -119,7 +119,8 @@ def read_hosts(path: Path) -> HostsFile:
     Raises:
         UsageError: it cannot be read, or something in it is wrong.
     """
-    content, where = _read_as_toml(path), f"{path}: "
+    content = _read_as_toml(path)
+    where = f"{path}: "
     listed = _tables(content, "nodes", NodeEntry, where)
     nodes = {name: msgspec.structs.replace(node, role=node.role.lower()) for name, node in listed}
     faults = dict(_tables(content, "faults", OwnFault, where))

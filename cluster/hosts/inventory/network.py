@@ -72,7 +72,8 @@ class PortNetworks:
 
     async def heal(self, cut: Cut) -> Evidence:
         """Remove the cut. Verified if each link has a connection again."""
-        links, measured = self._between_addresses(cut), await self._end()
+        links = self._between_addresses(cut)
+        measured = await self._end()
         silent = links
         for _ in range(3):
             tried = await probe_links(self._hosts, silent, ())
@@ -144,7 +145,8 @@ class PortNetworks:
         async def read(node: str) -> dict[str, int]:
             counted: dict[str, int] = {}
             for rule in (await self._hosts[node].run(["iptables", "-w", "-v", "-S", CHAIN])).out.splitlines():
-                source, packets = re.search(r"-s ([\d.]+)", rule), re.search(r"-c (\d+) ", rule)
+                source = re.search(r"-s ([\d.]+)", rule)
+                packets = re.search(r"-c (\d+) ", rule)
                 address = source[1] if source else ""
                 counted[address] = counted.get(address, 0) + (int(packets[1]) if packets else 0)
             return counted

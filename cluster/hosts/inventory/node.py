@@ -55,7 +55,10 @@ class InventoryHost(RunsJobs):
     """
 
     def __init__(self, name: str, entry: NodeEntry) -> None:
-        self.name, self.role, self.address, self.port = name, entry.role, entry.address, entry.ports[0]
+        self.name = name
+        self.role = entry.role
+        self.address = entry.address
+        self.port = entry.ports[0]
         self.entry = entry
         self.events: deque[Event] = deque()
         server = entry.container or entry.unit.removesuffix(".service")
@@ -67,7 +70,8 @@ class InventoryHost(RunsJobs):
 
     async def state(self) -> ServerState:
         """Ask for the state of the server, and note whether it has ended or started since the last call."""
-        process, at = await self._read_state(), time.time_ns()
+        process = await self._read_state()
+        at = time.time_ns()
         last = self._last or process
         is_new = process.began != last.began
         if self._last is None:
@@ -123,7 +127,8 @@ class InventoryHost(RunsJobs):
             return
         if self._lease is not None:
             raise EnvironmentFailure(f"another fault holds {self.name} down")
-        self._lease, self._lapse = Lease(self, self.job_for(order)), ""
+        self._lease = Lease(self, self.job_for(order))
+        self._lapse = ""
         await self._lease.begin()
 
     async def _end_order(self) -> None:
@@ -193,7 +198,8 @@ def _timed(log: str, now: float) -> Iterator[tuple[datetime, str]]:
     for line in log.splitlines():
         text = line
         if found := _IN_JOURNAL.match(line):
-            at, text = datetime.fromtimestamp(float(found[1]), UTC), found[2]
+            at = datetime.fromtimestamp(float(found[1]), UTC)
+            text = found[2]
         elif found := _OF_TIKV.match(line):
             with contextlib.suppress(ValueError):
                 at = datetime.fromisoformat(found.expand(r"\1-\2-\3T\4\5"))

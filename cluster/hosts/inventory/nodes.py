@@ -94,8 +94,9 @@ class Inventory:
         for name, found in zip(
             self.hosts, await all_of(self.missing_prerequisites(each, needs) for each in self.hosts), strict=True
         ):
-            for need in filter(found.get, needs):
-                raise EnvironmentFailure(f"{need} does not work on {name}: {found[need]}")
+            for need in needs:
+                if found.get(need):
+                    raise EnvironmentFailure(f"{need} does not work on {name}: {found[need]}")
         self.servers.exits.begin()
         await self.servers.watch()
 

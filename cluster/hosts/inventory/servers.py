@@ -67,7 +67,8 @@ class InventoryServers(Servers):
 
     async def _released(self, node: str, held: str, undo: Callable[[str], Awaitable[Evidence]]) -> Evidence:
         evidence = await undo(node)
-        lapse, found = await self[node].alone(self._hosts[node].release), evidence.measured["before"]["state"]
+        lapse = await self[node].alone(self._hosts[node].release)
+        found = evidence.measured["before"]["state"]
         if lapse or found != held:
             evidence.measured[ERROR_IN_FORCE] = lapse or f"{node} was {found} before the fault had ended"
         return evidence
@@ -77,7 +78,8 @@ class InventoryServers(Servers):
         return await (self._start_own(name) if on else self._stop_own(name))
 
     async def _start_own(self, name: str) -> Evidence:
-        fault, began = self._file.faults[name], time.monotonic()
+        fault = self._file.faults[name]
+        began = time.monotonic()
         for node in fault.stops:
             self._stops.begin(node)
         if fault.on and fault.stop:
@@ -92,7 +94,8 @@ class InventoryServers(Servers):
         return Evidence(not result.status, {"verify_exit_code": result.status})
 
     async def _stop_own(self, name: str) -> Evidence:
-        fault, lapse = self._file.faults[name], ""
+        fault = self._file.faults[name]
+        lapse = ""
         if not fault.stop:  # what it has stopped stays down
             return Evidence(verified=True, measured={"stop": "it has none"})
         await all_of(self[node].state() for node in fault.stops)  # so that their exits are found while they are excused

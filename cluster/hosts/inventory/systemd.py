@@ -98,16 +98,19 @@ class SystemdHost(InventoryHost):
         if shown.get("LoadState") != "loaded":
             why = f"systemd says {shown['LoadState']}" if "LoadState" in shown else result.complaint
             raise EnvironmentFailure(f"{self._ssh.url} has no unit {self._unit} for {self.name} ({why})")
-        pid, code = int(shown["MainPID"]), int(shown["ExecMainStatus"])
+        pid = int(shown["MainPID"])
+        code = int(shown["ExecMainStatus"])
         status: Status = "dead" if not pid else "paused" if shown.get("State", "").startswith("T") else "running"
         began = shown["ExecMainStartTimestampMonotonic"]
         if began == "0" and self._last is not None:  # systemd forgets a unit that has stopped
             began = self._last.began
-        return ProcessState(ServerState(status, pid, code + 128 * (shown["ExecMainCode"] in ("2", "3"))), began)
+        if shown["ExecMainCode"] in ("2", "3"):  # CLD_KILLED or CLD_DUMPED: the code is the number of a signal
+            code += 128
+        return ProcessState(ServerState(status, pid, code), began)
 
     async def _survey(self) -> None:
         """Find the server's log files, and what keeps a run from this host."""
-        out = await self._script(_SURVEY, self._unit, "yes" * (self.role in FOUND_FOR), *self.entry.logs)
+        out = await self._script(_SURVEY, self._unit, "yes" if self.role in FOUND_FOR else "", *self.entry.logs)
         version, absent, found = (re.findall(rf"(?m)^{word} (.+)", out) for word in ("version", "absent", "open"))
         self._log_sizes |= dict.fromkeys(found, "")
         if version and int(version[0]) < _OLDEST:
@@ -141,12 +144,16 @@ class SystemdHost(InventoryHost):
 
     async def _earlier_exit_code(self, log: bytes) -> int:
         found = _EXITED.search(log)
-        return int(found[2]) + 128 * (found[1] != b"exited") if found else UNKNOWN_EXIT
+        if not found:
+            return UNKNOWN_EXIT
+        code_or_signal = int(found[2])
+        return code_or_signal if found[1] == b"exited" else 128 + code_or_signal
 
     def job_for(self, order: Order) -> LeasedJob:
         """A killed unit is stopped, too: else systemd would start it again before the fault ends."""
         unit = shlex.quote(self._unit)
-        kill, stop = f"systemctl kill -s KILL {unit}", f"systemctl stop {unit}"
+        kill = f"systemctl kill -s KILL {unit}"
+        stop = f"systemctl stop {unit}"
         start = f"systemctl reset-failed {unit} 2>/dev/null; systemctl start {unit}"
         resume = f"systemctl kill -s CONT {unit} || ! systemctl -q is-active {unit}"
         apply, undo = {

@@ -41,7 +41,8 @@ class Namespace:
     """
 
     def __init__(self, name: str, context: str = "") -> None:
-        self.name, self.context = name, context
+        self.name = name
+        self.context = context
         self._api: Any = None
         self._connecting = asyncio.Lock()
 
@@ -126,7 +127,9 @@ class Namespace:
 
     async def close(self) -> None:
         """Close the connection. The next use opens a new one, also in another event loop."""
-        api, self._api, self._connecting = self._api, None, asyncio.Lock()
+        api = self._api
+        self._api = None
+        self._connecting = asyncio.Lock()
         if api is not None:
             await api._session.aclose()  # noqa: SLF001 (kr8s has no method for it)
 

@@ -50,7 +50,8 @@ class PodHost(InventoryHost):
         super().__init__(pod.name, entry)
         self.pod = pod
         self.probe_restarts = 0
-        self._helpers, self.space = helpers, helpers.space
+        self._helpers = helpers
+        self.space = helpers.space
         self._places: dict[str, Helper] = {}  # of the jobs
         self._finding_tools = asyncio.Lock()
         self._disturbed = -math.inf  # when a job of a fault was last known to run
@@ -60,14 +61,17 @@ class PodHost(InventoryHost):
     async def _look(self) -> bool:
         """Return whether the pod exists. One with its name but without its labels does not count."""
         selectors = {"labelSelector": self.pod.selector, "fieldSelector": f"metadata.name={self.name}"}
-        for found in await self.space.find("pods", **selectors):
-            self.pod = Pod(found, self.role, self.pod.selector)
-            self.address = found["status"].get("podIP", self.address)
-            return True
-        return False
+        pods = await self.space.find("pods", **selectors)
+        if not pods:
+            return False
+        self.pod = Pod(pods[0], self.role, self.pod.selector)
+        self.address = pods[0]["status"].get("podIP", self.address)
+        return True
 
     async def _read_state(self) -> ProcessState:
-        exists, last, status = await self._look(), self._last, self.pod.status
+        exists = await self._look()
+        last = self._last
+        status = self.pod.status
         if not exists or not status.get("containerID"):
             return ProcessState(ServerState("dead", exit_code=UNKNOWN_EXIT), last.began if last else "")
         began = status["containerID"]
@@ -100,7 +104,8 @@ class PodHost(InventoryHost):
             self.events.pop()
             self.probe_restarts += 1
         elif is_oom:
-            event, line = self.events.pop(), b"the kubelet reports OOMKilled: the container ran out of memory\n"
+            event = self.events.pop()
+            line = b"the kubelet reports OOMKilled: the container ran out of memory\n"
             self.events.append(event._replace(read_log=lambda *period: event.read_log(*period) + line))
 
     async def is_being_restarted(self) -> bool:
@@ -117,7 +122,8 @@ class PodHost(InventoryHost):
 
     async def _new_log(self, *, skip: bool) -> bytes:
         """At an exit, this is the log of the container that has ended. All times are the node's."""
-        ended, self._ended_at = self._ended_at.encode()[:_SECONDS], ""
+        ended = self._ended_at.encode()[:_SECONDS]
+        self._ended_at = ""
         if skip:
             self._log_time = self.pod.status["state"].get("running", {}).get("startedAt", "").encode()[:_SECONDS]
         lines = await self._read_log(tailLines=1) if skip else await self._read_log()
@@ -187,7 +193,8 @@ class PodHost(InventoryHost):
     async def start_job(self, job: LeasedJob) -> None:
         """Start it in the helper that has the rights for it."""
         place = await (self._tools() if job.controls == "network" else self._helpers.on_node(self.pod))
-        self._places[job.name], self._disturbed = place, time.monotonic()
+        self._places[job.name] = place
+        self._disturbed = time.monotonic()
         await place.start_job(job)
 
     async def job_output(self, name: str) -> str:

@@ -127,7 +127,8 @@ class RunJob:
         Raises:
             EnvironmentFailure: it has ended without one, or cannot be reached.
         """
-        shown, answered = 0, time.monotonic()
+        shown = 0
+        answered = time.monotonic()
         while True:
             try:
                 pod = await self._find_pod()

@@ -54,8 +54,10 @@ class PodServers(InventoryServers):
 
     async def _end(self, node: str, grace_s: int | None) -> Evidence:
         """Only this one exit is excused: the server may start again, and crash, before the fault ends."""
-        host, server = self._pod_host(node), self[node]
-        before, deadline = host.pod, time.monotonic() + WAIT_S
+        host = self._pod_host(node)
+        server = self[node]
+        before = host.pod
+        deadline = time.monotonic() + WAIT_S
         if "running" not in before.status["state"]:
             raise EnvironmentFailure(f"{node} does not run")
         await self._profile.before_order(node, "kill" if grace_s != STOP_S else "stop")
@@ -74,7 +76,8 @@ class PodServers(InventoryServers):
 
     async def start(self, node: str) -> Evidence:
         """Wait until the server accepts connections. So the back-off is a part of the fault, not of the recovery."""
-        host, began = self._pod_host(node), time.monotonic()
+        host = self._pod_host(node)
+        began = time.monotonic()
         while not self.given_up:
             runs = (await self[node].state()).status == "running" and "deletionTimestamp" not in host.pod.raw[
                 "metadata"
@@ -95,7 +98,8 @@ class PodServers(InventoryServers):
 
     async def resume(self, node: str) -> Evidence:
         """Resume the server. If its liveness probe has ended it, the fault lasts until it is back."""
-        host, evidence = self._pod_host(node), await super().resume(node)
+        host = self._pod_host(node)
+        evidence = await super().resume(node)
         deadline = time.monotonic() + STOP_S
         while not host.probe_restarts and time.monotonic() < deadline and await host.is_being_restarted():
             await asyncio.sleep(_PAUSE_S)  # only now can it react to the kubelet's SIGTERM

@@ -156,7 +156,8 @@ def has_true_clocks(pid: int) -> bool:
         ProcessEnded: the process has ended.
         EnvironmentFailure: its memory cannot be read.
     """
-    image, low = our_vdso().image, vdso_address(pid)
+    image = our_vdso().image
+    low = vdso_address(pid)
     try:
         with Path(f"/proc/{pid}/mem").open("rb", buffering=0) as memory:
             return os.pread(memory.fileno(), len(image), low) == image

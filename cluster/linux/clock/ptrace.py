@@ -25,14 +25,29 @@ _LIBC.pwrite.argtypes = (ctypes.c_int, ctypes.c_char_p, ctypes.c_size_t, ctypes.
 _LIBC.pwrite.restype = ctypes.c_ssize_t
 _LIBC.usleep.argtypes = (ctypes.c_uint,)
 
-_CONT, _SINGLESTEP, _GETREGS, _SETREGS, _DETACH = 7, 9, 12, 13, 17
-_SETOPTIONS, _SEIZE, _INTERRUPT, _GETSIGMASK, _SETSIGMASK = 0x4200, 0x4206, 0x4207, 0x420A, 0x420B
+_CONT = 7
+_SINGLESTEP = 9
+_GETREGS = 12
+_SETREGS = 13
+_DETACH = 17
+_SETOPTIONS = 0x4200
+_SEIZE = 0x4206
+_INTERRUPT = 0x4207
+_GETSIGMASK = 0x420A
+_SETSIGMASK = 0x420B
 _O_EXITKILL = 1 << 20
 _EVENT_STOP = 128
 _P_PID = 1
-_WNOHANG, _WSTOPPED, _WEXITED, _WNOWAIT, _WNOTHREAD, _WALL = 1, 2, 4, 0x0100_0000, 0x2000_0000, 0x4000_0000
-_CLD_TRAPPED, _CLD_STOPPED = 4, 5
-_SPIN_S, _NAP_US = 0.0003, 15
+_WNOHANG = 1
+_WSTOPPED = 2
+_WEXITED = 4
+_WNOWAIT = 0x0100_0000
+_WNOTHREAD = 0x2000_0000
+_WALL = 0x4000_0000
+_CLD_TRAPPED = 4
+_CLD_STOPPED = 5
+_SPIN_S = 0.0003
+_NAP_US = 15
 _KEEP_LOCK_S = 0.002  # a longer wait releases the interpreter lock
 
 # All signals except SIGILL, SIGTRAP, SIGBUS, SIGFPE and SIGSEGV. If these are blocked when the processor raises them,
@@ -69,7 +84,9 @@ class ThreadState(msgspec.Struct, frozen=True):
     signal: int = 0
 
 
-_RUNS, _STOPPED, _ENDED = ThreadState("runs"), ThreadState("stopped"), ThreadState("ended")
+_RUNS = ThreadState("runs")
+_STOPPED = ThreadState("stopped")
+_ENDED = ThreadState("ended")
 
 
 def _call(request: int, tid: int, addr: int | None = None, data: object = None) -> None:

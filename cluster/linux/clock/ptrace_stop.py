@@ -41,7 +41,10 @@ _SIGTRAP = 5
 _NO_SYSTEM_CALL = 2**64 - 1
 
 # Offsets in the frame of a signal handler, in words of 8 bytes: address and size of the alternative stack, rip, cs.
-_ALT_STACK, _ALT_SIZE, _RIP, _CS = 3, 5, 22, 24
+_ALT_STACK = 3
+_ALT_SIZE = 5
+_RIP = 22
+_CS = 24
 _USER_CS = 0x33
 
 
@@ -254,7 +257,8 @@ class StoppedProcess:
             arguments: the values of other registers.
         """
         tid = self._choose_caller()
-        saved, blocked = ptrace.registers(tid), ptrace.blocked_signals(tid)
+        saved = ptrace.registers(tid)
+        blocked = ptrace.blocked_signals(tid)
         # Stay within the page of the stack pointer, because that page certainly exists.
         base = min(saved.rsp & ~15, (saved.rsp | _PAGE - 1) + 1 - _WINDOW)
         stack = ptrace.read_at(self.memory, _WINDOW, base)
@@ -295,7 +299,8 @@ def _is_frame(stack: bytes, start: int, pointer: int) -> bool:
     """
     if start < 0 or _word(stack, start + 8 * _CS) & 0xFFFF != _USER_CS:
         return False
-    low, size = _word(stack, start + 8 * _ALT_STACK), _word(stack, start + 8 * _ALT_SIZE)
+    low = _word(stack, start + 8 * _ALT_STACK)
+    size = _word(stack, start + 8 * _ALT_SIZE)
     on_alternative_stack = low <= pointer + start < low + size
     return not on_alternative_stack or low <= pointer < low + size
 

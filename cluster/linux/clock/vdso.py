@@ -38,7 +38,8 @@ _SEGMENT = struct.Struct("<IIQQQQQQ")
 _SECTION = struct.Struct("<IIQQQQIIQQ")
 _SYMBOL = struct.Struct("<IBBHQQ")
 _X86_64 = 62
-_SHT_NOBITS, _SHT_DYNSYM = 8, 11
+_SHT_NOBITS = 8
+_SHT_DYNSYM = 11
 
 
 class Vdso(msgspec.Struct, frozen=True):

@@ -44,7 +44,8 @@ async def lose_prewrite_answers(right: Prewrite, committer: Committer, keys: lis
         await right(committer, keys, budget)
         await _let_locks_expire(committer)
         committer._mode, committer._lowest_ts = state
-        committer._early_ts, budget.unanswered = 0, True
+        committer._early_ts = 0
+        budget.unanswered = True
     await right(committer, keys, budget)
 
 
@@ -55,7 +56,8 @@ async def lose_fallback(right: Prewrite, committer: Committer, keys: list[bytes]
         committer._began += 2 * SAFE_WINDOW_MS * MILLISECOND  # so the highest commit_ts is in the past
         await right(committer, keys, budget)
         committer._began, committer._lowest_ts = state
-        committer._mode, budget.unanswered = "async", True
+        committer._mode = "async"
+        budget.unanswered = True
     await right(committer, keys, budget)
 
 
@@ -75,7 +77,8 @@ async def lock_primary_again(right: Prewrite, committer: Committer, keys: list[b
         await right(committer, keys[1:], budget)
         await _let_locks_expire(committer)
         keys = keys[:1]
-        now, start_ts = await connection.pd.timestamp(budget), committer._start_ts
+        now = await connection.pd.timestamp(budget)
+        start_ts = committer._start_ts
         request = wire.PessimisticLock((keys[0],), keys[0], start_ts, now, 2 * COMMIT_TTL_MS)
         await connection.send(keys[0], request, budget)
     await right(committer, keys, budget)
@@ -135,7 +138,9 @@ async def die_after_commit(right: CommitSecondaries, committer: Committer, keys:
 
 async def lock_late(right: CommitSecondaries, committer: Committer, keys: list[bytes], commit_ts: int) -> None:
     """Die after the commit, while a copy of the first request for a lock is still on its way."""
-    connection, primary, start_ts = committer._connection, committer._primary, committer._start_ts
+    connection = committer._connection
+    primary = committer._primary
+    start_ts = committer._start_ts
     if committer._for_update_ts and connection.stream.chance(*_RARE):
         late = wire.PessimisticLock((primary,), primary, start_ts, start_ts, COMMIT_TTL_MS)
         await connection.send(primary, late, connection.budget())

@@ -69,7 +69,8 @@ _FIRST_TERM: Final = 6  # of a region's first leader
 def _last_entry_on_disk(right: Callable[..., int], reads: ReplicaReads) -> int:
     """Return the last entry on disk until that is one of this term, if the leadership has moved here."""
     peer = reads._peer
-    leadership, flushed = peer.raft.leadership, peer.machine.flushed()
+    leadership = peer.raft.leadership
+    flushed = peer.machine.flushed()
     if leadership is not None and leadership.term > _FIRST_TERM and flushed < leadership.first_index:
         return flushed
     return right(reads)
