@@ -8,6 +8,7 @@ run only from its history and its folder.
 from __future__ import annotations
 
 import contextlib
+import enum
 import pkgutil
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -33,58 +34,88 @@ if TYPE_CHECKING:  # a client process needs none of these
     from quorumquake.nemesis.situation import Topology
 
 Observer = Callable[[Op], None]
-# The operations that the workload draws; the main phase with its faults; the phases after the healing; all phases.
-Phase = Literal["load", "main", "final", "all"]
+NemesisOps = Mapping[str, Callable[[Op], Awaitable[Op]]]
+BackgroundTask = Coroutine[Any, Any, None]
+Phase = Literal[
+    "load",  # the operations that the workload draws
+    "paced load",  # the load at the rate of the run, without a time limit
+    "main",  # the main phase with its faults
+    "final",  # the phases after the healing
+    "all",  # all phases together
+]
 
 
 @dataclass
 class Settings:
-    """What a feature may change for code that must not know it."""
+    """Values that features set, so that the planner and the checkers need not know which features a run has."""
 
-    one_history: str  # why the run has no epochs however long it is; empty if it may have some
+    why_no_epochs: str  # why the run has no epochs however long it is; empty if it may have some
     elections: Elections | None = None  # how long a fault must last to depose a leader; None: it need not
     has_quick_elections: bool = False
     collects_garbage: bool = False
     optional_modes: tuple[str, ...] = ()  # ways to commit and to read that the run tries, but does not require
-    counts_modes: bool = False  # even if it requires none
+    counts_modes: bool = False  # the results count the ways to commit and to read, even if none is required
     explained: frozenset[str] = frozenset()  # checkers explain more than the first anomalies of these names
 
 
+class Stop(enum.Enum):
+    """How a run ends when a feature calls ``Run.stop``."""
+
+    ENOUGH = enum.auto()  # at once, because the run has shown enough; the reason becomes its first warning
+    WIND_DOWN = enum.auto()  # the main phase ends, the healing and the final reads follow, and then the run fails
+    ABORT = enum.auto()  # at once, and the run fails
+
+
 @dataclass
+class RunState:
+    """The changing part of a run. ``LiveRun`` owns it, and features reach it only through the methods of ``Run``."""
+
+    joined: Sequence[Feature] = ()
+    nemesis: NemesisClient | None = None
+    warnings: list[str] = field(default_factory=list)
+    stops: dict[Stop, str] = field(default_factory=dict)  # the first reason for each way to stop
+
+
+@dataclass(frozen=True)
 class Run:
-    """A run in progress, as its features see it. Without a folder it writes nothing."""
+    """A feature's read-only view of a run in progress, with methods to warn, to share an anomaly and to stop."""
 
     features: Features
     cluster: Cluster
     workload: Workload
     schedule: Schedule
-    folder: RunFolder | None
+    folder: RunFolder | None  # None if the run keeps its history in memory, and writes no files
     watcher: Watcher
-    write_spec: Callable[[], None]  # again, if the format of the folder has changed
     workers: CollectsGarbage | None  # the client processes; None if the clients run in this process
-    # In ``join``, a feature may add to these.
-    nemesis_ops: dict[str, Callable[[Op], Awaitable[Op]]] = field(default_factory=dict)  # each gets a thread
-    followers: list[Callable[[int], Observer]] = field(default_factory=list)  # make the observer of an epoch
-    on_anomaly: list[Callable[[Anomaly], None]] = field(default_factory=list)  # of those that features notice
-    closing: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)  # after the history is closed
-    open_recorder: Callable[[Observer, Callable[[int], Observer]], EpochRecorder] | None = None
-    # The run sets these before its first operation.
-    nemesis: NemesisClient | None = None
-    work: Generator = field(init=False)  # the load at the rate of the run, without a time limit
-    clock: Clock = field(init=False)  # that of the history
-    origin_ns: int = 0  # the wall clock at its time 0; 0 on a simulated cluster
-    recorded_until: int = 0  # the history is complete until this time
-    # A feature may set these at any time.
-    tasks: list[Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=list)  # see ``Feature.beside``
-    warnings: list[str] = field(default_factory=list)  # for the results
-    has_seen_enough: bool = False  # the run ends now, and that is no failure
-    alarm: str = ""  # why the run must end now, as a failure
-    failure: str = ""  # why the run has failed, although its phases go on
+    _state: RunState
+
+    @property
+    def nemesis(self) -> NemesisClient | None:
+        """The client that injects the faults; None during ``join``, and if the run needs no nemesis."""
+        return self._state.nemesis
+
+    def warn(self, warning: str, *, first: bool = False) -> None:
+        """Add a warning to the results of the run; with ``first``, before the earlier warnings."""
+        warnings = self._state.warnings
+        warnings.insert(0 if first else len(warnings), warning)
+
+    def share_anomaly(self, anomaly: Anomaly) -> None:
+        """Pass an anomaly that was detected during the run to ``on_anomaly`` of all features."""
+        for feature in self._state.joined:
+            feature.on_anomaly(anomaly)
+
+    def stop(self, how: Stop, reason: str) -> None:
+        """End the run early. Of several calls with the same ``how``, the first reason counts."""
+        self._state.stops.setdefault(how, reason)
+
+    def is_stopping(self, how: Stop) -> bool:
+        """Return whether a feature has called ``stop`` with this way to end."""
+        return how in self._state.stops
 
 
 @dataclass
-class Case:
-    """A history under check: that of a run, one of its epochs, or what its epochs have in common."""
+class CheckCase:
+    """The input of one check: the history of a short run, of one epoch, or the common history of a long run."""
 
     history: History
     workload: Workload
@@ -98,7 +129,7 @@ class Case:
 
 
 class Feature:
-    """The base of features. Each hook does nothing.
+    """The base of features. By default, each hook does nothing.
 
     Attributes:
         amends_early: whether ``amend`` also gets the intermediate results, which count if a check is stopped.
@@ -127,49 +158,85 @@ class Feature:
         """Raise a UsageError if the options do not fit. This must ask no server."""
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
-        """Return what the nemesis does."""
+        """Return the schedule of faults, with the changes of this feature."""
         return schedule
 
     # The run.
 
     def join(self) -> bool:
-        """Prepare for ``run``, before its cluster starts. After False, only ``wrap_store`` is called in it."""
+        """Prepare for ``self.run``, before its cluster starts.
+
+        Return False to skip this feature's other hooks during the run; ``wrap_store`` and ``client_context`` still run.
+        """
         return True
 
-    def wrap_store(self, store: Store, handed: Callable[[], Any]) -> Store:
-        """Return the store of a client or of the set-up. On a real cluster, an object in a client process does this.
+    def nemesis_ops(self) -> NemesisOps:
+        """Return the functions that carry out this feature's nemesis operations, by name. Each gets its own thread."""
+        return {}
 
-        ``handed`` returns what ``hand_over`` has returned for the current operation; None during the set-up.
+    def open_recorder(
+        self, observe: Observer, epoch_observer: Callable[[int], Observer], rewrite_spec: Callable[[], None]
+    ) -> EpochRecorder | None:
+        """Return a recorder that replaces the usual one, or None.
+
+        Args:
+            observe: must receive each recorded entry once.
+            epoch_observer: takes the number of an epoch, and returns the observer of that epoch's history.
+            rewrite_spec: must be called when the format of the run folder changes.
+        """
+
+    def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
+        """Wrap the store of a client or of the set-up. On a real cluster, this hook runs in a client process.
+
+        ``context`` returns what ``client_context`` has returned for the current operation; None during the set-up.
         """
         return store
 
+    def client_context(self, process: int) -> Any:
+        """Return a JSON value for the wrapped store of a process that begins an operation; see ``wrap_store``."""
+
     def hand_over(self, process: int) -> Any:
-        """Return a JSON value for the store of a process that begins an operation."""
+        """Call ``client_context``."""
+        return self.client_context(process)
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         """Return the operations of a phase. A later feature wraps what the earlier ones have returned."""
         return generator
 
-    def beside(self) -> contextlib.AbstractAsyncContextManager[None]:
-        """Return a context that begins when the cluster serves, and ends after the last operation.
-
-        What it adds to ``run.tasks`` starts at time 0 of the history, and is cancelled before the context ends.
-        """
+    def during_run(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return a context that the run enters when the cluster serves, and leaves after the last operation."""
         return contextlib.nullcontext()
+
+    def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask | None:
+        """Return a coroutine that starts at time 0 of the history, and is cancelled before ``during_run`` ends.
+
+        Args:
+            clock: the clock of the history.
+            origin_ns: the wall clock at time 0 of the history; 0 on a simulated cluster.
+        """
 
     def observe(self, op: Op) -> None:
         """Receive each entry after it was recorded."""
 
-    def tick(self) -> None:
-        """Called about ten times a second of the cluster's time."""
+    def epoch_observer(self, epoch: int) -> Observer | None:
+        """Return a function that receives the entries of one epoch's history. A short run has only epoch 0."""
+
+    def on_anomaly(self, anomaly: Anomaly) -> None:
+        """Receive an anomaly that a feature has passed to ``Run.share_anomaly``."""
+
+    def tick(self, recorded_until: int) -> None:
+        """Do periodic work, about ten times a second. The history is complete up to ``recorded_until``, in ns."""
+
+    def close(self) -> None:
+        """Finish this feature's work after the history was closed, also if the run has failed."""
 
     # The check and the report.
 
-    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         """Return the checkers of a case."""
         return checkers
 
-    def amend(self, results: Results, case: Case) -> Results:
+    def amend(self, results: Results, case: CheckCase) -> Results:
         """Return the results of a case. Their verdicts are merged afterwards."""
         return results
 
@@ -218,8 +285,8 @@ def sections_of(classes: Sequence[type[Feature]]) -> Callable[[Results, RunFolde
     return lambda results, folder: [section for each in classes for section in each.sections(results, folder)]
 
 
-def wrapped_store(features: Sequence[Feature], store: Store, handed: Callable[[int], Any] = lambda _: None) -> Store:
-    """Let the features wrap a store. ``handed`` takes the position of one, and returns what it has handed over."""
+def wrapped_store(features: Sequence[Feature], store: Store, context: Callable[[int], Any] = lambda _: None) -> Store:
+    """Let the features wrap a store. ``context`` takes the position of one, and returns what it has context over."""
     for position, feature in enumerate(features):
-        store = feature.wrap_store(store, lambda position=position: handed(position))
+        store = feature.wrap_store(store, lambda position=position: context(position))
     return store

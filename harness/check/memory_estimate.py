@@ -224,7 +224,7 @@ def forecast(features: Features) -> str:
     That of a run with epochs does not grow.
     """
     spec = features.spec
-    if not spec.rate or spec.operations is not None or not features.settings.one_history or os.environ.get(OFF):
+    if not spec.rate or spec.operations is not None or not features.settings.why_no_epochs or os.environ.get(OFF):
         return ""
     profile = profile_of(spec.workload)
 

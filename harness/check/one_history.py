@@ -21,7 +21,7 @@ from quorumquake.harness.core.errors import unknown_name
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.feature import Case, Features
+from quorumquake.harness.feature import CheckCase, Features
 from quorumquake.harness.history.epoch_folder import EpochFolder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder
@@ -104,7 +104,7 @@ class Check:
         exits: Sequence[ServerExit] | None = None,
         report: Report = ignore,
     ) -> Results:
-        """Check a history with the operations of the workload; ``Case`` explains the arguments.
+        """Check a history with the operations of the workload; ``CheckCase`` explains the arguments.
 
         ``report`` receives intermediate results, which count if the check does not finish.
 
@@ -127,7 +127,7 @@ class Check:
         def run_one(checker: Checker) -> Verdict:
             return run_checkers([checker], history, context, about, ignore)[0]
 
-        case = Case(history, self.workload, context, folder, run_one, is_whole=is_whole, exits=exits)
+        case = CheckCase(history, self.workload, context, folder, run_one, is_whole=is_whole, exits=exits)
         own = [*self.workload.checkers(), *([self.coverage(self.workload.MINIMUMS)] if is_whole else [])]
         results = self.decide(case, own, run_all, about)
         if undecided := set(self.models).difference(*(verdict.models for verdict in results.verdicts)):
@@ -136,7 +136,11 @@ class Check:
         return merged(results, results.verdicts, history)
 
     def decide(
-        self, case: Case, checkers: list[Checker], run_all: Callable[[list[Checker]], list[Verdict]], about: Results
+        self,
+        case: CheckCase,
+        checkers: list[Checker],
+        run_all: Callable[[list[Checker]], list[Verdict]],
+        about: Results,
     ) -> Results:
         """Let the features add to the checkers of a case, run all of them, and let the features amend the results."""
         for feature in self.features.each:

@@ -23,7 +23,7 @@ from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.op import AGAIN, FAIL, INFO, INVOKE, OK, READ, Op
 from quorumquake.harness.core.text import count, length
 from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.feature import Case
+from quorumquake.harness.feature import CheckCase
 from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of, joint_sha256
 from quorumquake.harness.history.faults import faults_of, with_faults
 from quorumquake.harness.history.history import History
@@ -137,7 +137,7 @@ class _Total:
             return run_checks([checker], outline.skeleton, context)[0]
 
         common = self._common or History.from_ops(Op(0, 0, 0, each, READ, None) for each in (INVOKE, FAIL))  # not empty
-        case = Case(common, check.workload, context, self._folder, run_one, has_load=False)
+        case = CheckCase(common, check.workload, context, self._folder, run_one, has_load=False)
         case.of_epochs = self._merger.results(is_final=False).verdicts
         whole = check.decide(case, [], lambda them: [*added_up, *run_checks(them, common, context)], check.about())
         whole.warnings += _slowed(self._folder)

@@ -384,9 +384,9 @@ class RunSpec:
     known: str = check_option(
         "", FILE, "TOML file with anomalies that do not fail the run; `quorumquake known` drafts it.", off=""
     )
-    workload_options: dict[str, Any] = load_option(
+    workload_options: dict[str, Any] = load_option(  # noqa: RUF009 (it returns a field)
         {}, PAIRS, "Set an option of the workload; may be repeated.", name="workload-opt"
-    )  # noqa: RUF009
+    )
     out: str = output_option("runs", text("DIR"), "Folder for the run folders.")
     trace_url: str = output_option(
         "", TRACE_URL, "Link to the traces of a service, such as http://jaeger:16686/trace/{trace_id}.", off=""

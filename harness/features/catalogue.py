@@ -17,7 +17,7 @@ from quorumquake.harness.features.known import Known
 from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
-from quorumquake.harness.features.resources import ResourceWatch
+from quorumquake.harness.features.resources import ResourceWatch, WindDown
 from quorumquake.harness.features.store_limits import StoreLimits
 from quorumquake.harness.features.upgrade.feature import Upgrade
 
@@ -25,7 +25,8 @@ from quorumquake.harness.features.upgrade.feature import Upgrade
 FEATURES: list[type[Feature]] = [
     Upgrade,  # first, because it replaces the main phase
     Extension,
-    ResourceWatch,  # it can also end an extension
+    WindDown,  # after the features that prolong the main phase, so that it ends them too
+    ResourceWatch,
     Epochs,
     Deep,
     ColdKeys,

@@ -17,7 +17,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import Case, Feature
+from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.workloads.parts.registry import traits_of
 
 
@@ -38,14 +38,14 @@ class ClientLibrary(Feature):
         elif "commit-deadline" in spec.nemesis:
             raise UsageError("--nemesis commit-deadline is for transactions, and the workload raw has none")
 
-    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         if not case.has_load or self.spec.uses_raw:
             return checkers
         # The checkers of the bank take into account themselves which writes tikv-client has dropped.
         own = any(each.name == CLIENT_ANOMALY for each in checkers)
         return [*([] if own else [DroppedWrites()]), *checkers, StuckLocks()]
 
-    def amend(self, results: Results, case: Case) -> Results:
+    def amend(self, results: Results, case: CheckCase) -> Results:
         if not case.has_load:
             results.warnings += dropped_warnings(case.of_epochs)
             return results

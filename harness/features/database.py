@@ -12,7 +12,7 @@ from quorumquake.harness.check.one_history import has_tikv_transactions, tests_t
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
 from quorumquake.harness.core.verdict import Results, Verdict
-from quorumquake.harness.feature import Case, Feature
+from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.registry import is_built_in, traits_of
@@ -25,7 +25,7 @@ class Database(Feature):
     def applies(spec: RunSpec) -> bool:
         return spec.uses_sql
 
-    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         if case.has_load and self._needs_freshness(case.context):
             from quorumquake.checkers.txn.freshness import with_freshness  # noqa: PLC0415 (slow to import)
 
@@ -34,7 +34,7 @@ class Database(Feature):
         idle = {CLIENT_ANOMALY} if has_tikv_transactions(self.spec) else {CLIENT_ANOMALY, Snapshots.name}
         return [each for each in checkers if each.name not in idle]
 
-    def amend(self, results: Results, case: Case) -> Results:
+    def amend(self, results: Results, case: CheckCase) -> Results:
         from quorumquake.cluster.sql.parameters import ignored_parameters  # noqa: PLC0415 (only needed here)
 
         if not case.has_load:

@@ -13,9 +13,9 @@ from typing import Final
 from quorumquake.checkers.run.server_exits import ServerExits
 from quorumquake.harness.core.errors import ExitCode, describe
 from quorumquake.harness.core.interfaces import Section
-from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.core.time import SECOND, Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import Case, Feature, Run
+from quorumquake.harness.feature import BackgroundTask, CheckCase, Feature, Run
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import START_S, ServerExit, equal_failures, read_exits
 from quorumquake.reports.wording import describe_equal, exits_in
@@ -36,16 +36,24 @@ class ExitWatch(Feature):
     then, the run fails.
     """
 
-    @contextlib.asynccontextmanager
-    async def beside(self) -> AsyncIterator[None]:
-        async with contextlib.AsyncExitStack() as stack:
-            if self.run.folder is not None:
-                watch = _Watch(self.run, self.run.folder.exits)
-                self.run.tasks.append(watch.follow)
-                stack.push_async_callback(watch.finish)
-            yield
+    def join(self) -> bool:
+        self._watch: _Watch | None = None
+        return self.run.folder is not None
 
-    def amend(self, results: Results, case: Case) -> Results:
+    @contextlib.asynccontextmanager
+    async def during_run(self) -> AsyncIterator[None]:
+        try:
+            yield
+        finally:
+            if self._watch is not None:
+                await self._watch.finish()
+
+    def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask:
+        assert self.run.folder is not None
+        self._watch = _Watch(self.run, self.run.folder.exits, origin_ns)
+        return self._watch.follow()
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
         """Judge the exits apart from the other checkers, because dropped writes do not excuse a crash."""
         exits = read_exits(case.folder.exits) if case.is_whole and case.folder else case.exits
         if exits is not None:
@@ -62,7 +70,8 @@ class ExitWatch(Feature):
 class _Watch:
     """Announces an exit at once, then the line of its log with the cause; of equal failures, each server's first."""
 
-    def __init__(self, run: Run, path: Path) -> None:
+    def __init__(self, run: Run, path: Path, origin_ns: int) -> None:
+        self._origin_ns = origin_ns
         self._run, self._path = run, path
         self._written: list[ServerExit] | None = None
         self._reported: set[tuple[str, bool, object]] = set()
@@ -82,9 +91,9 @@ class _Watch:
 
         If they cannot be found, the next call finds them.
         """
-        now = time.time_ns() - self._run.origin_ns
+        now = time.time_ns() - self._origin_ns
         try:
-            exits = await self._run.cluster.find_exits(self._run.origin_ns)
+            exits = await self._run.cluster.find_exits(self._origin_ns)
         except Exception as error:  # noqa: BLE001 (``finish`` records it if it persists)
             self._failure = error
             return True

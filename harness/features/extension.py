@@ -41,6 +41,8 @@ class Extension(Feature):
         return self.run.folder is not None
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        if phase == "paced load":
+            self._load = generator
         return sequence(generator, deferred(self._go_on)) if phase == "main" else generator
 
     def _go_on(self) -> Generator:
@@ -48,7 +50,7 @@ class Extension(Feature):
         if verdict.valid is True:
             return sequence()
         self.run.watcher.say(f"the run has shown too little so far, and goes on for up to {round(limit_ns / SECOND)} s")
-        parts = [self.run.work]
+        parts = [self._load]
         if nemesis is not None:
             further = nemesis.further(spread_out(self.run.schedule, _unproved(verdict.details)))
             if nemesis.in_force():  # a fault could not be undone so far; ``sequence()`` waits until it is

@@ -12,7 +12,7 @@ from quorumquake.harness.core.interfaces import Context, Generator, Streaming, S
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import Feature, Phase
+from quorumquake.harness.feature import Feature, Observer, Phase, Stop
 
 CHECK_EVERY_NS: Final = 3 * SECOND
 MOST_UNCHECKED_NS: Final = 4_500 * MILLISECOND  # the docs promise 5 s; the rest is for a client process to begin
@@ -33,29 +33,28 @@ class FailFast(Feature):
             raise UsageError("--fail-fast does not go together with --model: it checks the claim of the workload")
 
     def join(self) -> bool:
-        run, workload = self.run, self.run.workload
+        workload = self.run.workload
         self._checked_until = 0
         self._unsettled: dict[int, Callable[[], None]] = {}  # settles each epoch that has new completions
-        self._reason = ""  # why it stopped the run, or why it gave up
+        self._gave_up = ""  # a warning, if a streaming checker has crashed
         if not isinstance(workload, StreamsChecks):
             return False
-        run.followers.append(lambda epoch: self._observer(workload.streaming(), epoch))
-        run.on_anomaly.append(self._stop_at)
-        run.closing.callback(lambda: self._reason and run.warnings.insert(0, self._reason))
+        self._make_checker = workload.streaming
         return True
 
-    def _observer(self, checker: Streaming | None, epoch: int) -> Callable[[Op], None]:
-        """Return the function that checks the next entry of a history. Each epoch has a history of its own."""
+    def epoch_observer(self, epoch: int) -> Observer:
+        """Return a function that passes each entry of an epoch to a new streaming checker."""
+        checker: Streaming | None = self._make_checker()
 
         def call(method: str, *arguments: Any) -> None:
             nonlocal checker
-            if checker is None or self.run.has_seen_enough:
+            if checker is None or self.run.is_stopping(Stop.ENOUGH):
                 return
             try:
                 getattr(checker, method)(*arguments)
             except Exception as error:  # noqa: BLE001 (the check after the run decides)
                 checker = None
-                self._reason = f"--fail-fast gave up: {type(error).__name__}: {error}"
+                self._gave_up = f"--fail-fast gave up: {type(error).__name__}: {error}"
                 return
             if checker.violation is not None:
                 self._stop_at(checker.violation, epoch)
@@ -71,10 +70,11 @@ class FailFast(Feature):
 
         return observe
 
-    def tick(self) -> None:
+    def tick(self, recorded_until: int) -> None:
         """Now and then, check also the blocks that are not full."""
-        if (time := self.run.recorded_until) >= self._checked_until + CHECK_EVERY_NS:
-            unsettled, self._unsettled, self._checked_until = self._unsettled, {}, time
+        if recorded_until >= self._checked_until + CHECK_EVERY_NS:
+            self._checked_until = recorded_until
+            unsettled, self._unsettled = self._unsettled, {}
             for _, settle in sorted(unsettled.items()):
                 settle()
 
@@ -85,12 +85,18 @@ class FailFast(Feature):
         """
 
         def next_op(ctx: Context) -> NextOp:
-            is_held = self.run.has_seen_enough or ctx.time > self._checked_until + MOST_UNCHECKED_NS
+            is_held = self.run.is_stopping(Stop.ENOUGH) or ctx.time > self._checked_until + MOST_UNCHECKED_NS
             return later(ctx, ctx.time + _POLL_NS) if is_held else generator.next(ctx)
 
         return Modified(generator, next_op) if phase == "main" else generator
 
+    def on_anomaly(self, anomaly: Anomaly) -> None:
+        self._stop_at(anomaly)
+
+    def close(self) -> None:
+        if self._gave_up and not self.run.is_stopping(Stop.ENOUGH):
+            self.run.warn(self._gave_up, first=True)
+
     def _stop_at(self, anomaly: Anomaly, epoch: int = 0) -> None:
-        if not self.run.has_seen_enough:
-            self.run.has_seen_enough = True
-            self._reason = f"--fail-fast stopped the run{f' in epoch {epoch}' if epoch else ''}: {anomaly.explanation}"
+        where = f" in epoch {epoch}" if epoch else ""
+        self.run.stop(Stop.ENOUGH, f"--fail-fast stopped the run{where}: {anomaly.explanation}")

@@ -16,7 +16,7 @@ from quorumquake.harness.core.errors import GAVE_UP
 from quorumquake.harness.core.generators import Modified, NextOp, is_taken
 from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Feature, Phase
+from quorumquake.harness.feature import Feature, Phase, Stop
 
 PATIENCE_S: Final = 45.0  # after the main phase; elections and the locks of dead clients take up to 40 s
 _LOOK_S: Final = 5.0  # between two checks, and ten times as long as the last one took
@@ -45,13 +45,13 @@ class GiveUp(Feature):
 
         return Modified(generator, next_op) if phase == "main" else generator
 
-    def tick(self) -> None:
+    def tick(self, recorded_until: int) -> None:
         """Check the run if that is due."""
         run = self.run
-        if run.alarm or run.folder is None or (began := time.monotonic()) < self._next_look:
+        if run.is_stopping(Stop.ABORT) or run.folder is None or (began := time.monotonic()) < self._next_look:
             return
         if has_certain_anomaly(Check(run.features), run.folder):
             waited = f"{began - self._main_ended:.0f} s after the main phase"
-            run.alarm = f"{GAVE_UP} {waited}, because an anomaly was certain"
+            run.stop(Stop.ABORT, f"{GAVE_UP} {waited}, because an anomaly was certain")
         now = time.monotonic()
         self._next_look = now + _LOOK_S + 10 * (now - began)

@@ -9,7 +9,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Section, Workload
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import Case, Feature, Settings
+from quorumquake.harness.feature import CheckCase, Feature, Settings
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.known import entries_of
 
@@ -39,7 +39,7 @@ class Known(Feature):
         if self.spec.fail_fast:
             raise UsageError("--fail-fast does not go together with --known: it would end the run at a known anomaly")
 
-    def amend(self, results: Results, case: Case) -> Results:
+    def amend(self, results: Results, case: CheckCase) -> Results:
         return accept(results, self.spec.accepted)
 
     @staticmethod

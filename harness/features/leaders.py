@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from functools import partial
 from pathlib import Path
 
 import msgspec
 
 from quorumquake.harness.core.errors import describe
-from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Feature
+from quorumquake.harness.core.time import SECOND, Clock
+from quorumquake.harness.feature import BackgroundTask, Feature
 from quorumquake.harness.history.leaders import EVERY_NS, changes
 
 
@@ -20,12 +19,14 @@ class LeaderWatch(Feature):
     """
 
     def join(self) -> bool:
-        if self.run.folder is not None:
-            self.run.tasks.append(partial(self._watch, self.run.folder.leaders))
-        return True
+        return self.run.folder is not None
 
-    async def _watch(self, path: Path) -> None:
-        faults, clock = self.run.cluster.faults, self.run.clock
+    def background_task(self, clock: Clock, origin_ns: int) -> BackgroundTask:
+        assert self.run.folder is not None
+        return self._watch(self.run.folder.leaders, clock)
+
+    async def _watch(self, path: Path, clock: Clock) -> None:
+        faults = self.run.cluster.faults
         known: dict[str, str] = {}
         failed = False
         while True:
@@ -39,6 +40,6 @@ class LeaderWatch(Feature):
             except Exception as error:  # noqa: BLE001 (the run goes on, and the next second may be better)
                 if not failed:
                     gap = f"{path.name} has a gap at {clock.now() / SECOND:.1f} s"
-                    self.run.warnings.append(f"{gap}: {describe(error)[0]}")
+                    self.run.warn(f"{gap}: {describe(error)[0]}")
                 failed = True
             await clock.sleep_until(clock.now() + EVERY_NS)

@@ -14,8 +14,9 @@ from quorumquake.cluster.facilities import facilities_of
 from quorumquake.harness.core.errors import describe
 from quorumquake.harness.core.interfaces import Section
 from quorumquake.harness.core.reach import ELECTIONS, MERGES, SPLITS, Reach
+from quorumquake.harness.core.time import Clock
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import Case, Feature
+from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.history.run_folder import RunFolder, read_json
 from quorumquake.reports.reach import reach_section
@@ -29,37 +30,40 @@ _SECTION: Final = """\
 class ReachWatch(Feature):
     """Counts from the start of the main phase on. No verdict depends on the table, so an error is only a warning."""
 
+    def join(self) -> bool:
+        meter = facilities_of(self.run.cluster).meter
+        if meter is None or self.run.folder is None:
+            return False
+        self._meter = meter
+        self._folder = self.run.folder
+        self._elections = _Elections(self._folder.leaders)
+        self._errors: list[str] = []
+        return True
+
     @contextlib.asynccontextmanager
-    async def beside(self) -> AsyncIterator[None]:
-        run, folder = self.run, self.run.folder
-        meter = facilities_of(run.cluster).meter
-        if meter is None or folder is None:
-            yield
-            return
-        errors: list[str] = []
-        elections, verified = _Elections(folder.leaders), run.nemesis.verified if run.nemesis else {}
-
-        async def record() -> None:
-            try:
-                folder.write_json(folder.reach, _with_faults(elections.complete(await meter.read()), verified))
-            except Exception as error:  # noqa: BLE001 (see the class)
-                errors.append(describe(error)[0])
-
-        async def record_often() -> None:
-            while meter.every_s:
-                await asyncio.sleep(meter.every_s)
-                await record()
-
+    async def during_run(self) -> AsyncIterator[None]:
         async with contextlib.AsyncExitStack() as stack:
-            stack.push_async_callback(meter.close)
-            await meter.begin()
-            stack.push_async_callback(record)
-            run.tasks.append(record_often)
+            stack.push_async_callback(self._meter.close)
+            await self._meter.begin()
+            stack.push_async_callback(self._record)
             yield
-        if errors:
-            run.warnings.append(f"{folder.reach.name} may be incomplete: {errors[0]}")
+        if self._errors:
+            self.run.warn(f"{self._folder.reach.name} may be incomplete: {self._errors[0]}")
 
-    def amend(self, results: Results, case: Case) -> Results:
+    async def background_task(self, clock: Clock, origin_ns: int) -> None:
+        while self._meter.every_s:
+            await asyncio.sleep(self._meter.every_s)
+            await self._record()
+
+    async def _record(self) -> None:
+        verified = self.run.nemesis.verified if self.run.nemesis else {}
+        try:
+            reach = self._elections.complete(await self._meter.read())
+            self._folder.write_json(self._folder.reach, _with_faults(reach, verified))
+        except Exception as error:  # noqa: BLE001 (see the class)
+            self._errors.append(describe(error)[0])
+
+    def amend(self, results: Results, case: CheckCase) -> Results:
         if case.is_whole and case.folder and (reach := read_reach(case.folder.reach)):
             results.reach = reach
         return results

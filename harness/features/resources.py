@@ -9,6 +9,7 @@ import time
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -33,7 +34,7 @@ from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INVOKE, NEMESIS, READBACK, Op
 from quorumquake.harness.core.text import size
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Feature, Phase
+from quorumquake.harness.feature import Feature, Phase, Stop
 from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
@@ -60,7 +61,7 @@ class ResourceWatch(Feature):
         run, spec, folder = self.run, self.spec, self.run.folder
         if folder is None:
             return False
-        has_epochs, plain_ops = not self.settings.one_history, math.inf
+        has_epochs, plain_ops = not self.settings.why_no_epochs, math.inf
         if has_epochs and isinstance(run.workload, InEpochs):
             plain_ops = sizes_of(spec, run.workload.weight()).first
         self._memory = MemoryWatch(spec, folder.history, has_epochs, run.watcher.say, self._end_early)
@@ -69,20 +70,27 @@ class ResourceWatch(Feature):
         return True
 
     def _end_early(self, reason: str) -> None:
-        if not self.run.failure:
-            self.run.failure = f"{ENDED_EARLY}: {reason}"
+        if not self.run.is_stopping(Stop.WIND_DOWN):
+            self.run.stop(Stop.WIND_DOWN, f"{ENDED_EARLY}: {reason}")
             self.run.watcher.say(f"ending the run early: {reason}")
-
-    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        return unless(generator, lambda: bool(self.run.failure)) if phase == "main" else generator
 
     def observe(self, op: Op) -> None:
         self._memory.observe(op)
         self._disk.observe(op)
 
-    def tick(self) -> None:
+    def tick(self, recorded_until: int) -> None:
         if self._watches_disk:
             self._disk.tick()
+
+
+class WindDown(Feature):
+    """Ends the main phase of a recorded run as soon as any feature asks for ``Stop.WIND_DOWN``."""
+
+    def join(self) -> bool:
+        return self.run.folder is not None
+
+    def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
+        return unless(generator, partial(self.run.is_stopping, Stop.WIND_DOWN)) if phase == "main" else generator
 
 
 class MemoryWatch:

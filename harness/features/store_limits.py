@@ -23,21 +23,21 @@ class StoreLimits(Feature):
         return spec.uses_library
 
     @contextlib.asynccontextmanager
-    async def beside(self) -> AsyncIterator[None]:
+    async def during_run(self) -> AsyncIterator[None]:
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
         from quorumquake.cluster.tikv.store_setup import ONE_REPLICA  # noqa: PLC0415
 
-        described, warnings = self.run.cluster.describe(), self.run.warnings
+        described = self.run.cluster.describe()
         if store := releases.older_store(described, releases.OLDEST):
             oldest = releases.release_name(releases.OLDEST)
             left_out = self._leave_out_modes(described)
             without = f"; the run leaves out {listed(left_out)}" if left_out else ""
-            warnings.append(f"{store}, and quorumquake supports TiKV {oldest} and newer{without}")
+            self.run.warn(f"{store}, and quorumquake supports TiKV {oldest} and newer{without}")
         points = releases.lacking(described, releases.FAILPOINTS_SINCE, releases.FAILPOINTS_SINCE)
         if points and FAILPOINTS in self.spec.nemesis:
-            warnings.append(f"these failpoints never fire, because this release lacks them: {', '.join(points)}")
+            self.run.warn(f"these failpoints never fire, because this release lacks them: {', '.join(points)}")
         if described.get("max_replicas") == 1 and takes_stores_away(self.spec.nemesis):
-            warnings.append(ONE_REPLICA)
+            self.run.warn(ONE_REPLICA)
         yield
 
     def _leave_out_modes(self, described: Mapping[str, Any]) -> list[str]:

@@ -26,16 +26,17 @@ from quorumquake.harness.core.interfaces import Client, Inspects, Watcher
 from quorumquake.harness.core.interpreter import interpret
 from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
 from quorumquake.harness.core.rng import Streams
-from quorumquake.harness.core.time import SECOND, Since
+from quorumquake.harness.core.time import SECOND, Clock, Since
 from quorumquake.harness.core.user_errors import explain
-from quorumquake.harness.feature import Feature, Observer, Run, wrapped_store
+from quorumquake.harness.feature import Feature, Observer, Run, RunState, Stop, wrapped_store
+from quorumquake.harness.history.epoch_recorder import EpochRecorder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
 from quorumquake.harness.history.run_folder import Journal, RunFolder
 from quorumquake.harness.run.phases import all_phases
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.stored import features_of
-from quorumquake.harness.run.tasks import beside, warn_of_lost_errors
+from quorumquake.harness.run.tasks import during_run, warn_of_lost_errors
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.harness.system.tuning import batch_scheduling
 from quorumquake.harness.workers.pool import WorkerPool
@@ -54,7 +55,7 @@ class LiveRun:
     Attributes:
         interrupted: whether the user stopped it.
         failure: the error that stopped it.
-        run: what its features see. Its ``warnings`` are for the results.
+        warnings: sentences for the results.
     """
 
     def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher) -> None:
@@ -71,14 +72,17 @@ class LiveRun:
         if cluster.pd_addresses or spec.uses_sql:  # a client can hang or crash its process, or be killed
             assert folder is not None
             self._pool = _make_pool(plan, folder, self._wrappers, features.settings.collects_garbage)
-        rewrite = partial(write_spec, folder, spec, cluster, plan.trace_seed) if folder else lambda: None
-        self.run = run = Run(features, cluster, workload, plan.schedule, folder, watcher, rewrite, self._pool)
-        self._features = features.join(run)
+        self._state = RunState()
+        self.warnings = self._state.warnings
+        self._run = Run(features, cluster, workload, plan.schedule, folder, watcher, self._pool, self._state)
+        self._features = self._state.joined = features.join(self._run)
         self._observers = [each.observe for each in features.having(Feature.observe) if each in self._features]
         self._journal = None if folder is None else Journal(folder.journal)
-        self.recorder = (run.open_recorder or self._open_recorder)(self._observe, self._observer_of)
-        if plan.selection.kinds or run.nemesis_ops or isinstance(workload, Inspects):
-            run.nemesis = NemesisClient(
+        self._sequenced_until = 0  # with client processes, the history is complete until this time
+        self.recorder = self._open_recorder(plan)
+        nemesis_ops = {name: perform for each in self._features for name, perform in each.nemesis_ops().items()}
+        if plan.selection.kinds or nemesis_ops or isinstance(workload, Inspects):
+            self._state.nemesis = NemesisClient(
                 cluster,
                 plan.schedule,
                 workload.keys(),
@@ -86,7 +90,7 @@ class LiveRun:
                 None if cluster.deterministic else self._journal,  # real faults outlive this process
                 clients=self._pool or facilities_of(cluster).service,
                 requests=self._pool.requests if self._pool else None,
-                others=run.nemesis_ops,
+                others=nemesis_ops,
             )
 
     # The steps.
@@ -95,7 +99,7 @@ class LiveRun:
         """Start the cluster and the clients, and write the initial values. Raises EnvironmentFailure."""
         splits = self._workload.split_keys()
         if self._pool is not None:
-            warn_of_lost_errors(self.run.warnings.append)  # the loop of the simulated cluster raises such errors
+            warn_of_lost_errors(self._run.warn)  # the loop of the simulated cluster raises such errors
             await self._unless_stopped(self._start_processes(self._pool, splits))
             return
         await self._cluster.start(splits)
@@ -107,10 +111,10 @@ class LiveRun:
 
     async def run_phases(self) -> None:
         """Carry out and record all operations. Raises EnvironmentFailure if the history cannot be written."""
-        run, pool = self.run, self._pool
-        async with beside(run, self._features, self._start_clock), self._recording() as record:
+        run, pool = self._run, self._pool
+        async with during_run(self._features, self._start_clock) as clock, self._recording() as record:
             outcome = await interpret(
-                clock=run.clock,
+                clock=clock,
                 generator=all_phases(run, self._features),
                 open_client=self._open_client if pool is None else pool.open_client,
                 nemesis=run.nemesis,
@@ -119,20 +123,20 @@ class LiveRun:
                 record=record,
                 streams=Streams(self._spec.seed).below("test"),
                 deadline_ns=DEADLINE_NS if pool is None else pool.patience_ns,
-                should_stop=self._should_stop,
+                should_stop=partial(self._should_stop, clock),
                 observe=self._watcher.observe,
             )
-        self.interrupted = outcome.interrupted and not run.has_seen_enough and not self._alarm
+        self.interrupted = outcome.interrupted and not run.is_stopping(Stop.ENOUGH) and not self._alarm
 
     async def release(self) -> None:
         """Undo the faults that are still in force, save the logs of the nodes, and stop the cluster."""
         try:
             if self._pool is not None:
                 self._watcher.step("saving the logs and releasing the cluster")
-            if self.run.nemesis is not None:
+            if self._run.nemesis is not None:
                 is_hurried = self._alarm and self._spec.cluster_choice.new_servers  # its faults end with it
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self.run.nemesis.close(), HEAL_S if is_hurried else None)
+                    await asyncio.wait_for(self._run.nemesis.close(), HEAL_S if is_hurried else None)
             if self._pool is not None:
                 await self._pool.close()
             if self._folder is not None:
@@ -154,19 +158,28 @@ class LiveRun:
                 stack.enter_context(stop.on_signals() if folder else contextlib.nullcontext())
                 stack.enter_context(batch_scheduling() if self._pool else contextlib.nullcontext())
                 self._cluster.run(steps)
-            if reason := self._alarm or self.run.failure:
+            if reason := self._alarm or self._state.stops.get(Stop.WIND_DOWN):
                 self.failure = EnvironmentFailure(reason)
         except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
             self.failure, self.interrupted = explain(error, self._workload), False
             if folder is None or not (self.recorder.ops or stop.requested):
                 raise self._leave(self.failure) from self.failure.__cause__
         finally:
-            with self.run.closing, contextlib.closing(self.recorder):
-                if self._journal is not None:
-                    self._journal.close()
+            self._close()
         if stop.requested and not self.recorder.ops:
             raise self._leave(KeyboardInterrupt())
-        self.run.warnings[:0] = filter(None, [self.recorder.warning])
+        for warning in (self._state.stops.get(Stop.ENOUGH), self.recorder.warning):
+            if warning:
+                self._run.warn(warning, first=True)
+
+    def _close(self) -> None:
+        """Close the journal, the recorder and then the features, even if one of them raises an error."""
+        with contextlib.ExitStack() as stack:
+            for feature in reversed(self._features):
+                stack.callback(feature.close)
+            stack.callback(self.recorder.close)
+            if self._journal is not None:
+                self._journal.close()
 
     def _leave(self, failure: BaseException) -> BaseException:
         """Remove the folder of a run without operations. If it has logs, which can explain why, name them instead."""
@@ -192,7 +205,7 @@ class LiveRun:
         )
         await self._cluster.start(splits, step)
         if self._spec.uses_library:
-            require_modes(self._cluster.describe(), required_modes(self.run.features, self._workload))
+            require_modes(self._cluster.describe(), required_modes(self._run.features, self._workload))
         step("starting the client processes")
         facilities = facilities_of(self._cluster)
         if facilities.session:
@@ -220,44 +233,60 @@ class LiveRun:
             await asyncio.wait([task])
         await task
 
-    def _start_clock(self) -> None:
-        run = self.run
-        run.clock = Since(self._cluster.clock) if self._pool is None else self._pool.start_clock()
-        if self._folder is not None and not self._cluster.deterministic:
-            run.origin_ns = time.time_ns() - run.clock.now()
-            self._folder.write_origin(run.origin_ns)
+    def _start_clock(self) -> tuple[Clock, int]:
+        """Start the clock of the history. Return it, and the wall clock at its time 0 (0 on a simulated cluster)."""
+        clock = Since(self._cluster.clock) if self._pool is None else self._pool.start_clock()
+        if self._folder is None or self._cluster.deterministic:
+            return clock, 0
+        origin_ns = time.time_ns() - clock.now()
+        self._folder.write_origin(origin_ns)
+        return clock, origin_ns
 
     async def _open_client(self, process: int) -> Client:
         store, wrappers = self._cluster.store(f"client-{process}"), self._wrappers
-        return self._workload.client(wrapped_store(wrappers, store, lambda at: wrappers[at].hand_over(process)))
+        return self._workload.client(wrapped_store(wrappers, store, lambda at: wrappers[at].client_context(process)))
 
     # While the operations go on.
 
     @property
     def _alarm(self) -> str:
         """Why the run must end now, such as a danger for the cluster; empty if it need not."""
-        return (self._hosts.alarm if self._hosts else "") or self.run.alarm
+        return (self._hosts.alarm if self._hosts else "") or self._state.stops.get(Stop.ABORT, "")
 
-    def _should_stop(self) -> bool:
-        if self._pool is None:  # without a sequencer, each entry is recorded at once
-            self.run.recorded_until = self.run.clock.now()
+    def _should_stop(self, clock: Clock) -> bool:
+        """Let the watcher and the features do their periodic work, and return whether the run must end now."""
+        # Without client processes there is no sequencer, and each entry is recorded at once.
+        recorded_until = clock.now() if self._pool is None else self._sequenced_until
         self._watcher.tick()
         for feature in self._features:
-            feature.tick()
-        return self._stop.requested or self.run.has_seen_enough or bool(self._alarm)
+            feature.tick(recorded_until)
+        return self._stop.requested or self._run.is_stopping(Stop.ENOUGH) or bool(self._alarm)
 
     def _recording(self) -> AbstractAsyncContextManager[Callable[[Op], Op]]:
         """The function that records an operation. Client processes report late, so a sequencer sorts theirs by time."""
         if self._pool is None:
             return contextlib.nullcontext(self.recorder.record)
-        return sequenced(self.recorder, self._pool.complete_until, partial(setattr, self.run, "recorded_until"))
+        return sequenced(self.recorder, self._pool.complete_until, self._on_sequenced)
 
-    def _open_recorder(self, observe: Observer, observer_of: Callable[[int], Observer]) -> MemoryRecorder:
-        folder, encoder, both = self._folder, self._workload.encoder(), _each_of([observer_of(0), observe])
-        return Recorder(folder.history, folder.columns, encoder, both) if folder else MemoryRecorder(encoder, both)
+    def _on_sequenced(self, until_ns: int) -> None:
+        self._sequenced_until = until_ns
 
-    def _observer_of(self, epoch: int) -> Observer:
-        return _each_of([make(epoch) for make in self.run.followers])
+    def _open_recorder(self, plan: Plan) -> MemoryRecorder | EpochRecorder:
+        """Open the recorder of the first feature that has one, or else the usual recorder."""
+        folder = self._folder
+        if folder is not None:
+            rewrite_spec = partial(write_spec, folder, plan.spec, plan.cluster, plan.trace_seed)
+            for feature in self._features:
+                if recorder := feature.open_recorder(self._observe, self._epoch_observer, rewrite_spec):
+                    return recorder
+        encoder = self._workload.encoder()
+        observe = _each_of([self._epoch_observer(0), self._observe])
+        if folder is None:
+            return MemoryRecorder(encoder, observe)
+        return Recorder(folder.history, folder.columns, encoder, observe)
+
+    def _epoch_observer(self, epoch: int) -> Observer:
+        return _each_of([observer for feature in self._features if (observer := feature.epoch_observer(epoch))])
 
     def _observe(self, op: Op) -> None:
         if self.recorder.ops == 1 and self._folder is not None:

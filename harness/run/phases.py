@@ -31,7 +31,9 @@ from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 
 def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
     """Return the operations of clients and nemesis, with what the features make of each phase."""
-    spec, nemesis, limit_ns = run.features.spec, run.nemesis, run.features.spec.time_limit_ns
+    spec = run.features.spec
+    nemesis = run.nemesis
+    limit_ns = spec.time_limit_ns
 
     def wrapped(phase: Phase, generator: Generator) -> Generator:
         for feature in features:
@@ -39,8 +41,8 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
         return generator
 
     load = wrapped("load", run.workload.generator())
-    run.work = _work(load, spec.rate, "rate") if spec.operations is None else clients(written(spec.operations))
-    main = time_limit(run.work, limit_ns)
+    paced = _paced(load, spec.rate, "rate") if spec.operations is None else clients(written(spec.operations))
+    main = time_limit(wrapped("paced load", paced), limit_ns)
     if nemesis is not None:
         main = any_of(main, time_limit(nemesis.generator(), limit_ns))
     healing = [] if nemesis is None else [on_nemesis(nemesis.healing())]
@@ -55,13 +57,13 @@ def _final_phases(run: Run) -> list[Generator]:
     final = workload.final_generator()
     last = [] if final is None else [clients(marked_final(final))]
     if isinstance(workload, Inspects):
-        last.append(workload.inspection(_work(workload.generator(), spec.rate, "rate after the faults")))
+        last.append(workload.inspection(_paced(workload.generator(), spec.rate, "rate after the faults")))
     if run.folder is not None and run.cluster.pd_addresses and isinstance(workload, ReadsBack):
         last.append(clients(readback(workload, spec.readback, partial(judge_run, run.folder, known=()))))
     return last
 
 
-def _work(load: Generator, rate: float, name: str) -> Generator:
+def _paced(load: Generator, rate: float, name: str) -> Generator:
     """The operations of the main phase at the rate of the run; ``name`` is that of the stream of gaps."""
     work = clients(load)
     return stagger(work, round(SECOND / rate), name) if rate else work

@@ -73,7 +73,7 @@ def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
 
     watcher.say("checking the history")
     results, history = check_run(check_of(read_spec(folder)), folder, interrupted=live.interrupted, reuse=True)
-    results.warnings += live.run.warnings
+    results.warnings += live.warnings
 
     _report(plan, folder, results, history, live.failure or faults_left(plan.spec, folder))
     return Finished(folder, results, history, ExitCode(results.exit_code), results.failure)

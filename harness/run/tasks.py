@@ -8,19 +8,25 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
 from quorumquake.harness.core.errors import describe
-from quorumquake.harness.feature import Feature, Run
+from quorumquake.harness.core.time import Clock
+from quorumquake.harness.feature import Feature
 
 
 @contextlib.asynccontextmanager
-async def beside(run: Run, features: Sequence[Feature], start_clock: Callable[[], None]) -> AsyncIterator[None]:
-    """Enter the contexts of the features, which may wait for servers. Then start the clock, and their tasks."""
+async def during_run(features: Sequence[Feature], start_clock: Callable[[], tuple[Clock, int]]) -> AsyncIterator[Clock]:
+    """Enter the contexts of the features, start the clock and their background tasks, and yield the clock.
+
+    ``start_clock`` returns the arguments of ``Feature.background_task``. It is called after the contexts have begun,
+    because they may wait for servers.
+    """
     async with contextlib.AsyncExitStack() as stack:
         for feature in features:
-            await stack.enter_async_context(feature.beside())
-        start_clock()
-        for work in run.tasks:
-            stack.push_async_callback(_cancel, asyncio.create_task(work()))
-        yield
+            await stack.enter_async_context(feature.during_run())
+        clock, origin_ns = start_clock()
+        for feature in features:
+            if task := feature.background_task(clock, origin_ns):
+                stack.push_async_callback(_cancel, asyncio.create_task(task))
+        yield clock
 
 
 async def _cancel(task: asyncio.Task[None]) -> None:

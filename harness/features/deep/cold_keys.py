@@ -31,7 +31,7 @@ from quorumquake.harness.core.interpreter import words
 from quorumquake.harness.core.op import COLD_KEYS, FINAL, NEMESIS, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results
-from quorumquake.harness.feature import Case, Feature, Phase
+from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase
 from quorumquake.harness.features.deep.safe_point import LEAST_REACH_MS, Interleaved
 from quorumquake.workloads.parts.registry import traits_of
 
@@ -188,11 +188,13 @@ class ColdKeys(Feature):
         if not traits_of(self.run.workload).has_transactions:
             return False
         self._ledger, self._ids = Ledger(), itertools.count(1)
-        self.run.nemesis_ops[COLD_KEYS] = lambda op: self._store.carry_out(op)  # noqa: PLW0108 (there is none yet)
         return True
 
+    def nemesis_ops(self) -> NemesisOps:
+        return {COLD_KEYS: lambda op: self._store.carry_out(op)}  # noqa: PLW0108 (there is no store yet)
+
     @contextlib.asynccontextmanager
-    async def beside(self) -> AsyncIterator[None]:
+    async def during_run(self) -> AsyncIterator[None]:
         from quorumquake.cluster.tikv.access import Access  # noqa: PLC0415 (the check of a run loads no client)
         from quorumquake.cluster.tikv.clients.client_go.store import GoStores  # noqa: PLC0415
 
@@ -218,16 +220,15 @@ class ColdKeys(Feature):
     def observe(self, op: Op) -> None:
         if op.process == NEMESIS and op.f == COLD_KEYS:
             for name, ops, text in self._ledger.observe(op):
-                for receive in self.run.on_anomaly:
-                    receive(Anomaly(name, list(ops), f"{name}: {text}."))
+                self.run.share_anomaly(Anomaly(name, list(ops), f"{name}: {text}."))
 
-    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         """The history of an epoch lacks the steps before it; the common history has all."""
         if not case.is_whole or COLD_KEYS not in case.history.f_names:
             return checkers
         return [*checkers, Invariant(cold_keys.NAME, cold_keys.find_changed_keys)]
 
-    def amend(self, results: Results, case: Case) -> Results:
+    def amend(self, results: Results, case: CheckCase) -> Results:
         for verdict in results.verdicts:
             if verdict.checker != cold_keys.NAME:
                 continue

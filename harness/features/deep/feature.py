@@ -19,7 +19,7 @@ from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import COLLECT, NEMESIS, Op
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import Case, Feature, Phase, Settings
+from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
 from quorumquake.harness.features.deep.padding import refuse_without_store
 from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
 from quorumquake.harness.history.columns import OK_CODE
@@ -91,19 +91,21 @@ class Deep(Feature):
             return False
         if isinstance(workload, TxnWorkload):
             workload.oldest_ts = lambda: self._safe_point.bounds.oldest_ts
-        self.run.nemesis_ops[COLLECT] = lambda op: collect(self._collector, op)
         return True
 
+    def nemesis_ops(self) -> NemesisOps:
+        return {COLLECT: lambda op: collect(self._collector, op)}
+
     @contextlib.asynccontextmanager
-    async def beside(self) -> AsyncIterator[None]:
+    async def during_run(self) -> AsyncIterator[None]:
         self._collector = self.run.workers or self.run.cluster.store("collector")
         yield
 
-    def hand_over(self, process: int) -> Bounds:
+    def client_context(self, process: int) -> Bounds:
         return self._safe_point.bounds_of(process)
 
-    def wrap_store(self, store: Store, handed: Callable[[], Any]) -> Store:
-        return cast("Store", BoundedStore(store, lambda: Bounds(*handed() or ())))
+    def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
+        return cast("Store", BoundedStore(store, lambda: Bounds(*context() or ())))
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         if phase == "main":
@@ -115,7 +117,7 @@ class Deep(Feature):
         if op.process != NEMESIS:
             self._safe_point.observe(op)
 
-    def amend(self, results: Results, case: Case) -> Results:
+    def amend(self, results: Results, case: CheckCase) -> Results:
         """Say what the run has tried without success, or could not try."""
         if not case.is_whole or self.spec.operations is not None:
             return results

@@ -24,7 +24,7 @@ from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import Checker, Workload
 from quorumquake.harness.core.op import READBACK, SAFE_POINT, UNCONFIRMED_TS, Op
-from quorumquake.harness.feature import Case, Feature
+from quorumquake.harness.feature import CheckCase, Feature
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.registry import traits_of
 
@@ -162,7 +162,7 @@ class LongValues(Feature):
     def refuse(self, workload: Workload) -> None:
         refuse_without_store(self.spec, "--value-size")
 
-    def wrap_store(self, store: Store, handed: Callable[[], Any]) -> Store:
+    def wrap_store(self, store: Store, context: Callable[[], Any]) -> Store:
         return cast("Store", PaddedStore(store, Padding(self.spec.padded_to)))
 
 
@@ -173,7 +173,7 @@ class LostValues(Feature):
     def applies(spec: RunSpec) -> bool:
         return bool(spec.padded_to) or spec.uses_library or spec.deep
 
-    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         if not self.spec.padded_to and not failed_at_values(case.history):
             return checkers
         return [*checkers, Invariant(NAME, partial(find_wrong_values, partial(self._may_be_collected, case.workload)))]

@@ -203,7 +203,7 @@ class Chain:
             self._owners[answer.process], self.is_long = generator, True
         return answer
 
-    def beside(self, main: Generator) -> Generator:
+    def with_upkeep(self, main: Generator) -> Generator:
         """Add set-ups, closing reads and reads of old epochs to the main phase, for as long as it lasts."""
 
         def next_op(ctx: Context) -> NextOp:

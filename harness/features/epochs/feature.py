@@ -40,12 +40,12 @@ class Epochs(Feature):
     """Lets a run go on in epochs once it is long enough. It is the ``Runtime`` of the chain."""
 
     def refuse(self, workload: Workload) -> None:
-        if self.spec.epoch_size and self.settings.one_history:
-            raise UsageError(f"--epoch-size does not work here: {self.settings.one_history}")
+        if self.spec.epoch_size and self.settings.why_no_epochs:
+            raise UsageError(f"--epoch-size does not work here: {self.settings.why_no_epochs}")
 
     def join(self) -> bool:
         run, spec, workload = self.run, self.spec, self.run.workload
-        if run.folder is None or self.settings.one_history or not isinstance(workload, InEpochs):
+        if run.folder is None or self.settings.why_no_epochs or not isinstance(workload, InEpochs):
             return False
         self._folder, self._watcher = run.folder, run.watcher
         self._on_judged = getattr(run.watcher, "judged", lambda _: None)  # those of older programs lack it
@@ -56,22 +56,22 @@ class Epochs(Feature):
         self._operations = 0  # of the epochs that were judged
         self._next_look = time.monotonic() + LOOK_EVERY_S if is_planned_long(spec) else math.inf
         self._slowed_ns = self._slowed_until = 0
-        run.open_recorder = self._open_recorder
         return True
 
-    def _open_recorder(self, observe: Observer, observer_of: Callable[[int], Observer]) -> EpochRecorder:
-        run = self.run
-        self.recorder = EpochRecorder(self._folder, run.workload.encoder, observe, observer_of, run.write_spec)
-        run.closing.callback(self._checks.close)
-        run.closing.callback(self._finish)
+    def open_recorder(
+        self, observe: Observer, epoch_observer: Callable[[int], Observer], rewrite_spec: Callable[[], None]
+    ) -> EpochRecorder:
+        self.recorder = EpochRecorder(self._folder, self.run.workload.encoder, observe, epoch_observer, rewrite_spec)
         return self.recorder
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         match phase:
             case "load":
                 return self.chain.load(generator)
+            case "paced load":
+                return generator
             case "main":
-                return self.chain.beside(generator)
+                return self.chain.with_upkeep(generator)
             case "final":
                 return deferred(lambda: self.chain.ending() if self.chain.is_long else generator)
             case "all":
@@ -80,10 +80,9 @@ class Epochs(Feature):
     def observe(self, op: Op) -> None:
         if op.type == OK and op.ext and AGAIN in op.ext and (anomaly := self._rereads.compare(op)):
             self._announce(op.epoch, anomaly.explanation)
-            for receive in self.run.on_anomaly:
-                receive(anomaly)
+            self.run.share_anomaly(anomaly)
 
-    def tick(self) -> None:
+    def tick(self, recorded_until: int) -> None:
         """Receive what the checks have found, and let them look at the first epoch now and then."""
         self._checks.poll()
         if not self.chain.is_long and (now := time.monotonic()) >= self._next_look:
@@ -164,6 +163,10 @@ class Epochs(Feature):
         return max(SLOW_GAP_NS, round(4 * SECOND / self.spec.rate) if self.spec.rate else 0)
 
     # At the end.
+
+    def close(self) -> None:
+        with contextlib.closing(self._checks):
+            self._finish()
 
     def _finish(self) -> None:
         """Wait until all epochs are judged, also those that were not closed."""

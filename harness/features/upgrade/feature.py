@@ -19,7 +19,7 @@ from quorumquake.harness.core.interfaces import CheckContext, Checker, Context, 
 from quorumquake.harness.core.op import NEMESIS, UPGRADE, Op
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
-from quorumquake.harness.feature import Case, Feature, Phase, Settings
+from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
 from quorumquake.harness.features.upgrade.steps import BETWEEN_NS, STEP_NS, RollingUpgrade, UpgradeGenerator
 from quorumquake.harness.history.faults import InjectedFault, faults_of
 from quorumquake.harness.history.history import History
@@ -41,7 +41,7 @@ class Upgrade(Feature):
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
         super().__init__(spec, settings)
-        settings.one_history = settings.one_history or "the steps of an upgrade are measured on one history"
+        settings.why_no_epochs = settings.why_no_epochs or "the steps of an upgrade are measured on one history"
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -65,34 +65,39 @@ class Upgrade(Feature):
         if upgrades is None:
             raise UsageError("--upgrade-to needs --cluster docker")
         self._upgrade = RollingUpgrade(Topology.of(cluster.nodes, (), ()), upgrades)
-        self.run.nemesis_ops[UPGRADE] = lambda op: carry_out(
-            op, self._upgrade.perform(op.value["node"], cluster.faults), _why_not
-        )
         return self.run.schedule.upgrade is not None
 
+    def nemesis_ops(self) -> NemesisOps:
+        return {UPGRADE: self._carry_out_step}
+
+    async def _carry_out_step(self, op: Op) -> Op:
+        return await carry_out(op, self._upgrade.perform(op.value["node"], self.run.cluster.faults), _why_not)
+
     @contextlib.asynccontextmanager
-    async def beside(self) -> AsyncIterator[None]:
+    async def during_run(self) -> AsyncIterator[None]:
         if warning := self.run.cluster.describe()["upgrade"]["warning"]:
             self.run.watcher.say(warning)
-            self.run.warnings.append(warning)
+            self.run.warn(warning)
         yield
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         run, upgrade, limit_ns = self.run, self._upgrade, self.spec.time_limit_ns
+        if phase == "paced load":
+            self._load = generator
         if phase != "main" or run.nemesis is None or run.schedule.upgrade is None:
             return generator
 
         def go_on() -> Generator:
-            return sequence() if upgrade.is_over else until(run.work, lambda: upgrade.is_over, _CHECK_NS)
+            return sequence() if upgrade.is_over else until(self._load, lambda: upgrade.is_over, _CHECK_NS)
 
         faults = UpgradeGenerator(run.nemesis.generator(), run.schedule.upgrade, upgrade, run.cluster.faults.pd_leader)
-        return _BetweenSteps(any_of(sequence(time_limit(run.work, limit_ns), deferred(go_on)), faults), 2 * limit_ns)
+        return _BetweenSteps(any_of(sequence(time_limit(self._load, limit_ns), deferred(go_on)), faults), 2 * limit_ns)
 
     def observe(self, op: Op) -> None:
         if op.f == UPGRADE and "evidence" in op.value and op.value["targets"]:  # without any, it is tried again
             self.run.watcher.say(_describe_step(op))
 
-    def checkers(self, checkers: list[Checker], case: Case) -> list[Checker]:
+    def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
         servers, (old, new) = self.spec.docker, self.spec.releases
         assert servers is not None
         return [*checkers, Upgraded(old, new, servers.pd + servers.kv, self.spec.concurrency)]

@@ -23,11 +23,14 @@ def begin(version, replicas=3, **options):
     described = {"stores": {"kv1": "8.5.8", "kv2": version}, "max_replicas": replicas}
     require_modes(described, required_modes(features, workload))
     (feature,) = (each for each in features.each if isinstance(each, StoreLimits))
-    feature.run = SimpleNamespace(cluster=SimpleNamespace(describe=lambda: described), workload=workload, warnings=[])
+    warnings = []
+    feature.run = SimpleNamespace(
+        cluster=SimpleNamespace(describe=lambda: described), workload=workload, warn=warnings.append
+    )
 
     async def main():
-        async with feature.beside():
-            return workload.modes, feature.run.warnings
+        async with feature.during_run():
+            return workload.modes, warnings
 
     return asyncio.run(main())
 

@@ -30,14 +30,16 @@ class EmbargoStore(Layer):
 class Embargo(Feature):
     def join(self):
         self._refused = 0
-        self.run.closing.callback(lambda: self.run.folder.write_json(self.run.folder.path / FILE, self._refused))
         return self.run.folder is not None
 
-    def hand_over(self, process):
+    def close(self):
+        self.run.folder.write_json(self.run.folder.path / FILE, self._refused)
+
+    def client_context(self, process):
         return process == 0
 
-    def wrap_store(self, store, handed):
-        return EmbargoStore(store, handed)
+    def wrap_store(self, store, context):
+        return EmbargoStore(store, context)
 
     def observe(self, op):
         self._refused += op.type == FAIL and op.error_word == Banned.word

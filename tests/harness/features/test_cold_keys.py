@@ -77,7 +77,7 @@ class Simulated(ColdKeys):
         return True
 
     @contextlib.asynccontextmanager
-    async def beside(self):
+    async def during_run(self):
         self._store = ColdStore(self.layer(self.run.cluster.store("cold")))
         yield
 

@@ -13,7 +13,7 @@ from quorumquake.harness.features import exits as exit_watch
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.server_exits import ServerExit, read_exits
-from tests.harness.features.alone import alone, beside
+from tests.harness.features.alone import alone, during_run
 
 CRASH = ServerExit(5, "kv1", 1, "crash", ["panic"])
 FAILING = ServerExit(6, "kv2", 1, "other", ["no leader"], failed_starts=2)
@@ -39,7 +39,7 @@ def watch(monkeypatch, path, cluster, *, started_s_ago=0, looks=5):
 
     async def main():
         origin_ns, folder = time.time_ns() - started_s_ago * SECOND, RunFolder(path.parent)
-        async with beside(alone(ExitWatch, cluster=cluster, folder=folder, say=said.append, origin_ns=origin_ns)):
+        async with during_run(alone(ExitWatch, cluster=cluster, folder=folder, say=said.append), origin_ns=origin_ns):
             for _ in range(10 * looks):
                 await asyncio.sleep(0)
 

@@ -1,7 +1,6 @@
 """A run that stops at the first violation, and says so."""
 
 import json
-from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -14,6 +13,7 @@ from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
+from quorumquake.harness.feature import Stop
 from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.epoch_folder import EpochFolder
@@ -65,18 +65,19 @@ class Broken:
         raise NotImplementedError
 
 
-def following(checker):
-    return alone(FailFast, make_spec("bank", fail_fast=True), workload=SimpleNamespace(streaming=checker))
+def following(checker, **state):
+    return alone(FailFast, make_spec("bank", fail_fast=True), workload=SimpleNamespace(streaming=checker), **state)
 
 
 def test_a_crashing_checker_does_not_stop_the_run():
-    run = following(Broken).run
-    with run.closing:
-        observe = run.followers[0](0)
-        for index in range(2):
-            observe(Op(index, 0, 0, "invoke", "read"))
-    assert not run.has_seen_enough
-    assert run.warnings == ["--fail-fast gave up: KeyError: 0"]
+    warnings = []
+    feature = following(Broken, warnings=warnings)
+    observe = feature.epoch_observer(0)
+    for index in range(2):
+        observe(Op(index, 0, 0, "invoke", "read"))
+    feature.close()
+    assert not feature.run.is_stopping(Stop.ENOUGH)
+    assert warnings == ["--fail-fast gave up: KeyError: 0"]
 
 
 def proved_at(history, workload):
@@ -102,7 +103,7 @@ def test_a_slow_run_starts_nothing_five_seconds_after_the_proof(tmp_path, worklo
     options = {"fail_fast": True, "time_limit": 100, "rate": rate, "epoch_size": 100 if epoch else None}
     slow = Run(tmp_path, workload, DropsWritesInEpochOne() if epoch else DropsWrites(), **options)
     assert slow.results.valid is False
-    assert slow.recorded.run.warnings[0].startswith(f"--fail-fast stopped the run{' in epoch 1' * epoch}:")
+    assert slow.recorded.warnings[0].startswith(f"--fail-fast stopped the run{' in epoch 1' * epoch}:")
     own = History.load(EpochFolder(slow.folder, epoch).path) if epoch else slow.history
     last = max(op.time for op in History.load(slow.folder.path).ops() if op.type == INVOKE)
     assert last <= proved_at(own, plan_run(make_spec(workload)).workload) + 5 * SECOND
@@ -120,8 +121,9 @@ class Blockwise(Broken):
 
 def test_while_a_frozen_client_holds_the_history_back_no_operation_starts():
     follower, complete_until, started = following(Blockwise), 0, []
-    recorder = MemoryRecorder(PlainEncoder(), follower.run.followers[0](0))
-    sequencer = Sequencer(recorder, lambda: complete_until, partial(setattr, follower.run, "recorded_until"))
+    recorder = MemoryRecorder(PlainEncoder(), follower.epoch_observer(0))
+    recorded_until = [0]
+    sequencer = Sequencer(recorder, lambda: complete_until, recorded_until.append)
     generator = follower.wrap_generator("main", repeat("read"))
     for op in (Op(0, 1, 0, INVOKE, "read"), Op(0, 2, 1, INVOKE, "read"), Op(0, 3, 1, OK, "read")):
         sequencer.record(op)
@@ -129,7 +131,7 @@ def test_while_a_frozen_client_holds_the_history_back_no_operation_starts():
         context = Context(second * SECOND, (1,), {1: 1}, Streams(1))
         complete_until = context.time if second >= 22 else 0  # then the pool has killed the process
         sequencer.write()
-        follower.tick()
-        assert follower.run.has_seen_enough is (second >= 22)
+        follower.tick(recorded_until[-1])
+        assert follower.run.is_stopping(Stop.ENOUGH) is (second >= 22)
         started += [second] * is_taken(generator.next(context), context)
     assert started == [1, 2, 3, 4]

@@ -22,7 +22,7 @@ from quorumquake.harness.history.leaders import LeaderChange, changes
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan, make_spec, plan_run
-from tests.harness.features.alone import alone, beside
+from tests.harness.features.alone import alone, during_run
 
 SEEDS = (3, 7, 11)
 
@@ -87,7 +87,7 @@ def test_a_killed_pd_leader_is_replaced(tmp_path):
     async def main():
         await cluster.start([])
         before = cluster.faults.pd_leader()
-        async with beside(alone(LeaderWatch, cluster=cluster, folder=RunFolder(tmp_path), clock=cluster.clock)):
+        async with during_run(alone(LeaderWatch, cluster=cluster, folder=RunFolder(tmp_path)), cluster.clock):
             begun = cluster.clock.now()
             await cluster.clock.sleep_until(begun + 3 * SECOND + 1)
             await cluster.faults.kill(before)
@@ -133,7 +133,7 @@ def test_errors_while_watching_do_not_end_the_run(tmp_path, place):
 
     async def main():
         cluster, folder = SimpleNamespace(faults=moody), SimpleNamespace(leaders=tmp_path / place)
-        async with beside(alone(LeaderWatch, cluster=cluster, folder=folder, clock=loop, warnings=warnings)):
+        async with during_run(alone(LeaderWatch, cluster=cluster, folder=folder, warnings=warnings), loop):
             await asyncio.sleep(4.5)
 
     loop.run_until_complete(main())

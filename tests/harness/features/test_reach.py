@@ -19,7 +19,7 @@ from quorumquake.harness.features.reach import ReachWatch, _Elections, read_reac
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.reports.many_runs import RunOutcome
 from quorumquake.reports.reach import missed_line, reach_lines
-from tests.harness.features.alone import alone, beside
+from tests.harness.features.alone import alone, during_run
 from tests.support.forked import quorumquake
 
 NOTHING = Reach(dict.fromkeys(ROWS), "no store answered")
@@ -52,7 +52,7 @@ def watch(folder: RunFolder, read, verified=None) -> list[str]:
         meter = SimpleNamespace(every_s=60.0, begin=nothing, close=nothing, read=read)
         cluster = SimpleNamespace(facilities=lambda: Facilities(meter=meter))
         nemesis = SimpleNamespace(verified=verified or {})
-        async with beside(alone(ReachWatch, cluster=cluster, folder=folder, nemesis=nemesis, warnings=warnings)):
+        async with during_run(alone(ReachWatch, cluster=cluster, folder=folder, nemesis=nemesis, warnings=warnings)):
             pass
 
     warnings = []

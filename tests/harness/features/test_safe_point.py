@@ -113,7 +113,7 @@ def test_the_bounds_of_each_operation_reach_its_client_process():
     async def main():
         workload = BadlyBehaved({}, "run")
         [deep] = Features(make_spec("set", deep=True), [Deep]).each
-        deep.hand_over = lambda process: Bounds(oldest[process])
+        deep.client_context = lambda process: Bounds(oldest[process])
         pool = WorkerPool(workload, "run", 6, 30 * SECOND, wrappers=[deep])
         try:
             await pool.start(("127.0.0.1:1",))

@@ -153,8 +153,8 @@ def test_a_node_that_does_not_serve_stops_the_upgrade_but_not_the_faults():
 def test_the_main_phase_waits_for_a_long_step_but_not_for_attempts_that_fail(targets, goes_on):
     work = each_time(lambda ctx: Op(-1, ctx.time, 0, "invoke", "read"))
     nemesis = SimpleNamespace(generator=lambda: ScheduleGenerator(Schedule((), 100 * SECOND), real=True))
-    feature = alone(Upgrade, spec_of(100), cluster=upgradable(Upgrades()), schedule=planned(LIMIT_S), work=work)
-    feature.run.nemesis = nemesis
+    feature = alone(Upgrade, spec_of(100), cluster=upgradable(Upgrades()), schedule=planned(LIMIT_S), nemesis=nemesis)
+    feature.wrap_generator("paced load", work)
     main = feature.wrap_generator("main", sequence())
 
     def works_at(second: int) -> bool:
@@ -199,7 +199,7 @@ def upgradable(upgrades: Upgrades) -> IdleCluster:
 def upgrade(upgrades: Upgrades, node: str) -> Op:
     cluster, schedule = upgradable(upgrades), planned(LIMIT_S)
     feature = alone(Upgrade, spec_of(LIMIT_S), cluster=cluster, schedule=schedule)
-    nemesis = Nemesis(cluster, schedule, KEYS, SPLIT_KEYS, others=feature.run.nemesis_ops)
+    nemesis = Nemesis(cluster, schedule, KEYS, SPLIT_KEYS, others=feature.nemesis_ops())
     return cluster.run(asyncio.wait_for(nemesis.do(UPGRADE, {"id": 1, "node": node, "from": "v1", "to": "v2"}), 9))
 
 

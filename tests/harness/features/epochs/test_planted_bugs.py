@@ -103,13 +103,13 @@ def test_fail_fast_stops_at_a_loss_of_old_data(tmp_path):
     run = Run(tmp_path, "register", LosesTheFirstEpoch(), fail_fast=True, time_limit=60)
     assert run.results.valid is False
     assert run.saboteur.epoch <= 6
-    assert run.recorded.run.warnings[0].startswith("--fail-fast stopped the run: old-data-changed")
+    assert run.recorded.warnings[0].startswith("--fail-fast stopped the run: old-data-changed")
 
 
 def test_fail_fast_checks_later_epochs(tmp_path):
     run = Run(tmp_path, "bank", LateAndLasting(), fail_fast=True, time_limit=60, epoch_size=300)
     assert run.results.valid is False
-    assert run.recorded.run.warnings[0].startswith("--fail-fast stopped the run in epoch 1")
+    assert run.recorded.warnings[0].startswith("--fail-fast stopped the run in epoch 1")
 
 
 class LateAndLasting(Listener):
