@@ -42,12 +42,18 @@ def sorted_with_order(values: Integers) -> tuple[Longs, Longs]:
 
 
 def stable_order(values: Integers) -> Longs:
-    """Return what a stable ``np.argsort`` returns; faster unless the values are a few sorted runs."""
+    """Return the indices that sort the values, like a stable ``np.argsort``.
+
+    This is faster unless the values are a few sorted runs.
+    """
     return sorted_with_order(values)[1]
 
 
 def distinct(values: NDArray[Any]) -> NDArray[Any]:
-    """Return what ``np.unique`` returns. From numpy 2.3 on, that uses a hash table, which is slow for many values."""
+    """Return the distinct values in ascending order.
+
+    From numpy 2.3 on, ``np.unique`` uses a hash table, which is slow for many values.
+    """
     values = np.sort(values, axis=None)
     return values[first_of_each(values)]
 
@@ -70,7 +76,10 @@ def numbered(values: Integers) -> tuple[Ints, Integers]:
 
 
 def starts_of(number: Integers, size: int) -> Longs:
-    """Return where each number from 0 to ``size`` would begin if they were sorted; all are below ``size``."""
+    """Return where each value from 0 to ``size`` would begin in the sorted array ``number``.
+
+    All entries of ``number`` must be below ``size``.
+    """
     return running_total(np.bincount(number, minlength=size))
 
 
@@ -170,12 +179,12 @@ class Calls(NamedTuple):
 
 
 def f_code(history: HistoryLike, f: str) -> int:
-    """Return the code of ``f`` in the history's column of that name, -1 if no operation has it."""
+    """Return the integer code of the operation name ``f`` in ``history.f``; -1 if no operation has that name."""
     return history.f_names.index(f) if f in history.f_names else -1
 
 
 def calls_of(history: HistoryLike, *f: str) -> Calls:
-    """Return the operations of a ``harness.history.history.History``: all, or those with one of these ``f``."""
+    """Return the clients' operations as arrays: all operations, or only those with one of the given names ``f``."""
     wanted = (history.process >= 0) & (history.type == INVOKE_CODE)
     if f:
         wanted &= np.isin(history.f, [code for code, name in enumerate(history.f_names) if name in f])

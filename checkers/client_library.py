@@ -35,7 +35,7 @@ _ERROR: Final = "lock-timeout"
 
 
 def blame_client(context: CheckContext) -> tuple[Validity, str]:
-    """Return the verdict on commits that are missing in part, and whom the note about them blames."""
+    """Return the validity of a run with half commits, and a phrase that blames tikv-client if that was the client."""
     if context.client == "tikv-client":
         return VERDICTS[context.client_anomalies], ", because of tikv-client and not of TiKV"
     return False, ""
@@ -88,7 +88,7 @@ class DroppedWrites:
     name = CLIENT_ANOMALY
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History``."""
+        """Report the acknowledged commits whose readback shows that writes are missing."""
         calls = calls_of(history, READBACK)
         if not len(calls.invoked):
             return Verdict(self.name, valid=True, note=NOT_READ_BACK)
@@ -153,7 +153,7 @@ class FalseFailures:
                     self.denials[writer] = Denial(op, said["library"], said["error"])
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Look for the writes of the denied transactions in all reads."""
+        """Report transactions that the library reported as failed, although another operation read their writes."""
         shown: dict[Writer, tuple[Op, str]] = {}
         for op in history.ops():
             if op.type == INVOKE:

@@ -35,7 +35,10 @@ class FoundAnomalies:
     """The anomalies that a checker has found: the ``counts`` of all by name, and the first ones with explanations."""
 
     def __init__(self, invocation: Integers | None = None) -> None:
-        """``invocation`` has the positions of the operations if explanations name them by number, not by position."""
+        """Start without anomalies.
+
+        If explanations name operations by number, ``invocation`` maps each number to a position in the history.
+        """
         self.anomalies: list[Anomaly] = []
         self.counts: Counter[str] = Counter()
         self._invocation = invocation
@@ -59,7 +62,7 @@ class FoundAnomalies:
             self.anomalies.append(Anomaly(name, ops, f"{name}: {text}", *cycle, rules_out=rules_out(name)))
 
     def verdict(self, checker: str, doubt: str = "", **fields: Any) -> Verdict:
-        """Return the verdict of a checker that counts each anomaly by itself: invalid if there is one.
+        """Build a verdict from the anomalies found: invalid if there is one, else valid or unknown.
 
         Args:
             checker: the name of the checker.

@@ -189,7 +189,7 @@ class _Evidence:
         self.doubtful = early & self._is_reused
 
     def starts(self, reads: Mask) -> list[Start]:
-        """Return the first few values of these reads, in their order."""
+        """Return the first few distinct values of the selected reads, as candidates for the initial value."""
         places = np.flatnonzero(reads)
         values = self._observed.reads.value
         places = places[np.sort(np.unique(values[places], return_index=True)[1])][: _SHOWN + 2].tolist()

@@ -44,7 +44,7 @@ class Invariant:
         self._finds_all = finds_all
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a history."""
+        """Run the function on the history, and report its findings. If it raises ``Undecided``, nothing is proved."""
         del context
         evidence = FoundAnomalies()
         note = ""

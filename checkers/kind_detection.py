@@ -67,7 +67,10 @@ def detect_kind(ops: Iterable[Op], name: str = "this history") -> Kind:
 
 
 def _finds_nothing(ops: Sequence[Op]) -> bool:
-    """Whether reads returned nil, and all amounts are positive. Then a set has lost what a counter has."""
+    """Whether a read succeeded and all added values are positive integers.
+
+    This decides for a counter when all reads returned nil, so that the history fits a set too.
+    """
     amounts = [op.value[-1] if isinstance(op.value, list) else op.value for op in ops if op.f != READ and op.value]
     return any(op.f == READ and op.type == OK for op in ops) and all(type(it) is int and it > 0 for it in amounts)
 

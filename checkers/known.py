@@ -72,7 +72,7 @@ def _without_known(
 
 
 def _decided_by_rest(verdict: Verdict) -> Verdict:
-    """Return the verdict of a checker that has found nothing else."""
+    """Return the verdict that remains if all anomalies of a checker are accepted: ``verdict.rest`` decides."""
     if verdict.rest is True:
         return replace(verdict, valid=True, note="" if verdict.checker in CLIENT_CHECKERS else verdict.note)
     hidden = f"the known anomalies of {verdict.checker} may hide others"

@@ -74,7 +74,7 @@ OF_REGISTERS: Final = (
 
 
 def _of_table() -> dict[str, tuple[str, ...]]:
-    """For each model of transactions the next one above it, and the next one to its right."""
+    """Map each model in ``TABLE`` to the next stronger models: by isolation level, and by order."""
     found: dict[str, tuple[str, ...]] = {}
     above: tuple[str | None, ...] = (None, None, None)
     for row in reversed(TABLE.values()):

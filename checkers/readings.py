@@ -13,7 +13,7 @@ _NAMED: Final = 2  # anomalies in a sentence
 
 
 def agreed(one: Verdict, other: Verdict, note: str) -> Verdict:
-    """Return the first verdict if both are the same or it is unknown; otherwise an unknown one with this note."""
+    """Return ``one`` if it is unknown or as valid as ``other``; otherwise an unknown verdict with this note."""
     if one.valid in (other.valid, "unknown"):
         return one
     models = {model: valid if other.models.get(model) == valid else "unknown" for model, valid in one.models.items()}
@@ -27,6 +27,6 @@ def withheld(verdict: Verdict, note: str) -> Verdict:
 
 
 def in_words(verdict: Verdict) -> str:
-    """``valid``, ``invalid (G1a)`` or ``undecided``."""
+    """Summarise a verdict as ``valid``, ``invalid (G1a)`` or ``undecided``."""
     names = list(dict.fromkeys(anomaly.name for anomaly in verdict.anomalies))[:_NAMED]
     return _WORDS[verdict.valid] + (f" ({', '.join(names)})" if names and verdict.valid is False else "")

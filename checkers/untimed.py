@@ -33,13 +33,13 @@ class Untimed:
     """Runs another checker, and takes back what it found by real time alone."""
 
     def __init__(self, checker: Checker, models: Sequence[str]) -> None:
-        """``models`` are those that the checker decides."""
+        """Wrap ``checker``, which decides the consistency models named in ``models``."""
         self._models = models
         self.name = checker.name
         self._checker = checker
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History``."""
+        """Run the wrapped checker, and remove from its verdict all that depends on real time."""
 
         def report(verdict: Verdict) -> None:
             context.report(_without_time(verdict, context.models))

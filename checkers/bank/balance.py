@@ -41,12 +41,18 @@ class TotalBalance:
         self._total = total
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``checkers.bank.columns``."""
+        """Check the totals and balances of all reads, and the amounts of all transfers.
+
+        The history needs the columns of ``checkers.bank.columns``.
+        """
         del context
         evidence = FoundAnomalies(history.pair)
 
         def report(name: str, at: Longs, explain: Callable[[Any, Any], str]) -> None:
-            """Report completions; ``explain`` gets the values of the invocation and of the completion."""
+            """Report the anomaly ``name`` for the completion at each position in ``at``.
+
+            ``explain`` gets the values of the invocation and of the completion.
+            """
 
             def explain_completion(position: int) -> Explained:
                 values = [history.op(int(each)).value for each in (history.pair[position], position)]
@@ -159,7 +165,7 @@ class _Reads:
         return self.sum_up(total)
 
     def missing_money_of_closed(self, half: list[HalfCommit], temporary: Longs, expected: Longs) -> Longs:
-        """Return the same for half commits in accounts that the read did not return, because they were closed.
+        """Return for each read how much half commits change its total through closed accounts, which it lacks.
 
         No version shows whether such a read saw the half commit, so the order in time decides. If both ran at the same
         time, the sum of the read decides.
@@ -277,7 +283,10 @@ class RecordedBalance:
     name = TotalBalance.name
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``checkers.bank.columns``."""
+        """Derive the accounts and the expected total, then run ``TotalBalance``. Pass if the total is unknown.
+
+        The history needs the columns of ``checkers.bank.columns``.
+        """
         first = np.flatnonzero(history.rows["version"] == 0)
         accounts, places = np.unique(history.rows["account"][first], return_index=True)
         known = distinct(history.rows["account"])

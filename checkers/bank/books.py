@@ -23,7 +23,7 @@ _CELLS: Final = 1 << 22  # of the table, beyond the balances that the reads have
 
 
 class TotalsEncoder:
-    """The ``RowEncoder`` of such a bank, with a row for each account that a read returned."""
+    """The ``RowEncoder`` of a bank without versions, with a row for each account that a read returned."""
 
     name = "bank-totals"
     version = 2
@@ -161,7 +161,10 @@ class Books:
 
 
 def _spread(count: int, most: int) -> Mask:
-    """Select the first, the last, and evenly others. Reads that leave out most accounts would fill the memory."""
+    """Mark about ``most`` of ``count`` reads, evenly spaced, including the first and the last.
+
+    Without this limit, reads that leave out most accounts would fill the memory.
+    """
     keep = np.zeros(count, bool)
     keep[:: count // max(most, 1) + 1 if count > most else 1] = keep[-1] = True
     return keep

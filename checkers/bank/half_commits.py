@@ -71,7 +71,9 @@ class HalfCommits:
     name = CLIENT_ANOMALY
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``checkers.bank.columns``.
+        """Report the acknowledged transfers whose readback shows that writes are missing.
+
+        The history needs the columns of ``checkers.bank.columns``.
 
         Raises:
             UsageError: see ``transactions_of``.

@@ -101,14 +101,14 @@ def read_back(history: HistoryLike) -> ReadBack:
 
 
 class _Readbacks(NamedTuple):
-    """For each readback the transfer, and the position of the readback's completion."""
+    """The valid readbacks: the transfer that each one read back, and the position of its completion."""
 
     txn: Ints
     completed: Ints
 
 
 class _Written(NamedTuple):
-    """For each write its transfer and its row."""
+    """The writes of transfers: the number of the transfer, and the row of the write in the history."""
 
     txn: Longs
     row: Longs
@@ -141,7 +141,7 @@ def _valid_readbacks(history: HistoryLike, txns: Transactions) -> _Readbacks:
 
 
 def _marked(history: HistoryLike, txns: Transactions, wrote: _Written, flag: int, side: str) -> Mask:
-    """Mark the writes by transfers with this flag to the account on this side, ``from`` or ``to``."""
+    """Mark the writes of transfers that have ``flag``, but only to the account on ``side``: ``from`` or ``to``."""
     completed = txns.completion[wrote.txn]
     fields = history.fields
     return ((fields["flags"][completed] & flag) != 0) & (history.rows["account"][wrote.row] == fields[side][completed])
@@ -193,7 +193,7 @@ def _half_commits(back: _Readbacks, wrote: _Written, found: _Found) -> list[Half
 def _seen_by_others(
     history: HistoryLike, txns: Transactions, row_txn: Ints, writer: Ints, suspects: list[int]
 ) -> set[tuple[int, int]]:
-    """Return the writes of these transfers, by transfer and account, that the records of other operations name."""
+    """Return (transfer, account) for each write of the ``suspects`` that another operation read or replaced."""
     if not suspects:
         return set()
     wanted = txns.marked(suspects)

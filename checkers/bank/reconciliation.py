@@ -70,7 +70,10 @@ class Reconciliation:
         self.conflicts = self._compare_ranges() or self._search()
 
     def _flows(self, positions: Longs, ends: Longs) -> list[Longs]:
-        """Return for each read what left and what reached each account by the transfers before the read's end."""
+        """Return two tables by read and account: the money that left, and the money that arrived.
+
+        A transfer counts for a read if its entry in ``positions`` is below the read's entry in ``ends``.
+        """
         distinct, place = np.unique(ends, return_inverse=True)
         first_end = np.searchsorted(distinct, positions, side="right")
         flows = []
@@ -169,7 +172,7 @@ class Reconciliation:
         return [*ops, *(int(books.transfers.invoked[transfer]) for transfer in causes)], text
 
     def _causes(self, read: int, other: int) -> dict[int, str]:
-        """Return transfers that would each explain the whole difference between two reads, with the words."""
+        """Find the transfers that alone explain the difference between two reads; map each to an explanation."""
         books = self._books
         excess = self._rest[read] - self._rest[other]
         if self._open[read] or self._open[other] or np.count_nonzero(excess) != 2:

@@ -37,7 +37,9 @@ class StrictSerializability:
     name = "strict-serializability"
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``checkers.bank.columns``.
+        """Decide whether the bank's transactions are strictly serializable, and explain the anomalies.
+
+        The history needs the columns of ``checkers.bank.columns``.
 
         Raises:
             UsageError: see ``transactions_of``.
@@ -56,7 +58,7 @@ class StrictSerializability:
         return verdict
 
     def case_of(self, history: HistoryLike, context: CheckContext) -> tuple[Case, Integers]:
-        """Return the transactions, and the position of the invocation of each."""
+        """Return the bank's transactions as input for the dependency graph, and the position of each invocation."""
         del context
         facts = separate_reads(bank_facts(history))
         return _case(history, facts), facts.txns.invocation

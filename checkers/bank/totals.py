@@ -32,12 +32,15 @@ from quorumquake.harness.history.interning import NIL
 
 
 class SameTotal:
-    """The checker. Apart from sorting and a search with a fixed limit, its time is linear in the balances read."""
+    """Checks that all reads of a bank without versions show the same total, and fit the transfers.
+
+    Apart from sorting and a search with a fixed limit, its time is linear in the balances read.
+    """
 
     name = "totals"
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``TotalsEncoder``."""
+        """Check the totals and balances of all reads. The history needs the columns of ``TotalsEncoder``."""
         asked = [model for model in context.models if model in (SERIALIZABLE, STRICT_SERIALIZABLE)]
         reads = calls_of(history, "read")
         at = np.sort(reads.completed[reads.outcome == OK_CODE])
@@ -152,7 +155,10 @@ def _reconcile(books: Books, models: Sequence[str]) -> _Outcome:
 
 
 def _rules(books: Books, models: Sequence[str]) -> Iterator[tuple[str, Longs, Longs]]:
-    """Yield the rules from weak to strong: the anomaly, and ``since`` and ``until`` of a ``Reconciliation``."""
+    """Yield the rules for which transfers a read must include, from weak to strong.
+
+    Each rule is the name of its anomaly, and the arguments ``since`` and ``until`` of a ``Reconciliation``.
+    """
     reads = books.reads
     never = np.full(len(reads.invoked), -1)
     until = reads.completed
@@ -185,7 +191,7 @@ def _named(books: Books) -> Longs:
 
 
 def _unseen_account(books: Books) -> str:
-    """Return a sentence if no read has one of these accounts."""
+    """Return a sentence about the first account that transfers name but no read shows; empty if there is none."""
     named = _named(books)
     unseen = named[~books.shown[named]]
     if len(unseen):

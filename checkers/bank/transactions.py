@@ -88,7 +88,7 @@ class Transactions(NamedTuple):
         return self.f == f_code(history, f)
 
     def marked(self, chosen: Sequence[int] | Ints | Mask) -> Mask:
-        """Mark these transactions in an array that writers can index."""
+        """Return a mask of the ``chosen`` transactions, padded so that ``INITIAL`` and ``UNKNOWN`` index False."""
         marks = np.zeros(len(self.id) + SENTINELS, bool)
         marks[: len(self.id)][chosen] = True
         return marks
@@ -185,7 +185,10 @@ def effects_of(history: HistoryLike, txns: Transactions, missing: list[int]) -> 
 
 
 def _committed(history: HistoryLike, txns: Transactions, doubtful: Mask, named: Named) -> Mask:
-    """Compute the fixed point: a doubtful transfer is committed if a row of a transaction that counts names it."""
+    """Mark the committed transactions: the acknowledged ones, and ``doubtful`` transfers that others saw.
+
+    A transfer was seen if a row of a transaction with a known outcome names it. This repeats until nothing changes.
+    """
     committed = txns.status == OK_CODE
     if not doubtful.any():
         return committed

@@ -85,7 +85,7 @@ class ByKey:
         self._inner = inner
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``KeyEncoder``."""
+        """Run the inner checker on each key, and merge the verdicts. The history needs ``KeyEncoder``'s columns."""
         if (history.fields[KEY] == NIL).all():
             return self._inner.check(history, context)
         verdicts = [each.named(self._inner.check(each, context)) for each in _parts(history)]
@@ -158,7 +158,7 @@ class _OneKey:
         return self.whole.malformed(int(self._places[index]), reason)
 
     def named(self, verdict: Verdict) -> Verdict:
-        """Return the verdict on this key as one on the whole history, with the key in all texts."""
+        """Translate this key's verdict to the whole history: map the positions, and name the key in all texts."""
         key = f"key {shorten(self.whole.op(int(self._places[0])).value[0])}"
         anomalies = [
             replace(

@@ -38,7 +38,7 @@ class Counter:
     name = "counter"
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``CounterEncoder``."""
+        """Check that each read returns a possible sum of the adds. The history needs ``CounterEncoder``'s columns."""
         adds, reads = calls_of(history, "add"), calls_of(history, "read")
         adds = adds.where(adds.outcome != FAIL_CODE)
         reads = reads.where(reads.outcome == OK_CODE)
@@ -79,7 +79,10 @@ class Counter:
 
 
 def _check_direction(history: HistoryLike, adds: Calls, reads: Calls, evidence: FoundAnomalies) -> str:
-    """Add the reads that go back within a process. Return a note if a read goes back behind that of another one."""
+    """If all adds have the same sign, report reads of one process in which the counter moves the other way.
+
+    Return a note if that happens between the reads of different processes.
+    """
     amounts = history.fields["amount"][adds.invoked]
     value = history.fields["amount"][reads.completed]
     if (amounts > 0).any() and (amounts < 0).any():
@@ -106,7 +109,9 @@ def _check_direction(history: HistoryLike, adds: Calls, reads: Calls, evidence: 
 
 
 class _Sums:
-    """What reads may return, if each must count the adds that were acknowledged before its position in ``since``.
+    """The sums that each read of a counter may return.
+
+    A read must count the adds that were acknowledged before its position in ``since``.
 
     Attributes:
         low: the least sum of each read.
@@ -134,7 +139,7 @@ class _Sums:
         )
 
     def impossible(self) -> Mask:
-        """Mark the reads whose value is certainly no such sum."""
+        """Mark the reads whose value is certainly not a possible sum of the adds."""
         wrong = (self._value < self.low) | (self._value > self.high)
         if (np.abs(self._amount) <= 1).all():
             return wrong

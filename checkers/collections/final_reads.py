@@ -37,7 +37,7 @@ class FinalReads(NamedTuple):
 
 
 def final_reads(history: HistoryLike, adds: Calls, reads: Calls) -> FinalReads:
-    """Select the final ones of the successful reads."""
+    """Mark which of the successful ``reads`` are certainly final, and which are likely to be final."""
     late = np.flatnonzero(reads.invoked > adds.completed[adds.outcome == OK_CODE].max(initial=-1))
     certain = np.zeros(len(reads.invoked), bool)
     certain[late] = [is_marked_final(history, reads, at) for at in late.tolist()]

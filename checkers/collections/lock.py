@@ -38,7 +38,7 @@ class LockEncoder:
     row_fields: tuple[str, ...] = ()
 
     def encode(self, op: Op) -> tuple[tuple[int, ...], tuple[int, ...]]:
-        """Return nothing.
+        """Validate an operation on a lock. Return two empty tuples, because locks need no columns.
 
         Raises:
             ValueError: the operation is malformed.
@@ -63,7 +63,7 @@ class Lock:
     name = "lock"
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` of one lock."""
+        """Check that the acquires and releases of one lock have an order with at most one holder at a time."""
         del context
         calls = calls_of(history, ACQUIRE, RELEASE)
         calls = calls.where(calls.outcome != FAIL_CODE)

@@ -37,7 +37,7 @@ class Queue:
     name = "queue"
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``QueueEncoder``."""
+        """Find lost, unexpected and reordered elements. The history needs the columns of ``QueueEncoder``."""
         del context
         takes = calls_of(history, "dequeue", "drain")
         drains = calls_of(history, "drain")
@@ -124,7 +124,10 @@ class _Elements:
         evidence.add_all("duplicated", np.flatnonzero(often), self._explain_duplicated)
 
     def find_disorder(self, evidence: FoundAnomalies, *, all_takes_known: bool) -> None:
-        """Compare each element with the one that was dequeued last among those acknowledged before its enqueue."""
+        """Report ``out-of-order`` for elements that were dequeued before an element that was enqueued earlier.
+
+        With ``all_takes_known``, an earlier element that was never dequeued counts too.
+        """
         dequeue_begun = self._dequeue_begun.copy()
         if all_takes_known:
             dequeue_begun[self.takes == 0] = _NEVER
@@ -141,7 +144,10 @@ class _Elements:
         evidence.add_all("out-of-order", pairs, self._explain_disorder)
 
     def find_overtaken(self, evidence: FoundAnomalies, excused: int) -> None:
-        """Report what was never dequeued although a later element was, unless so many may have been taken unseen."""
+        """Report elements that were never dequeued although a later element was.
+
+        Report nothing if there are at most ``excused`` of them, because so many may have been taken unseen.
+        """
         tried = np.flatnonzero(self.adds.outcome != FAIL_CODE)
         # An element that came out n times came from its nth enqueue or a later one.
         reached = tried[_count_up(self._added[tried]) < self.takes[self._added[tried]]]
@@ -158,7 +164,7 @@ class _Elements:
             evidence.add_all("out-of-order", overtaken, explain)
 
     def missing_at(self, position: int) -> Longs:
-        """Return the enqueues, acknowledged before this position and in that order, for which no dequeue is left."""
+        """Return the enqueues that were acknowledged before ``position`` and have no matching dequeue, in order."""
         early = np.flatnonzero((self.adds.outcome == OK_CODE) & (self.adds.completed < position))
         early = early[np.argsort(self.adds.completed[early])]
         return early[_count_up(self._added[early]) >= self.takes[self._added[early]]]

@@ -47,7 +47,7 @@ class SetElements:
     name = "set"
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``SetEncoder``."""
+        """Find lost, unexpected and duplicated elements. The history needs the columns of ``SetEncoder``."""
         adds, reads = calls_of(history, "add"), calls_of(history, "read")
         reads = reads.where(reads.outcome == OK_CODE)
         owner, rows = rows_of(history, reads.completed)
@@ -92,7 +92,7 @@ class SetElements:
 
 
 class _Found(NamedTuple):
-    """What the reads found, each element once in each read: the numbers of the read, the element and the row."""
+    """The elements that reads returned, as arrays of one length: the numbers of the read, the element and the row."""
 
     read: Longs
     element: Longs
@@ -193,7 +193,7 @@ class _Explanations:
         self._reads = reads
 
     def _read(self, read: int, row: int) -> tuple[int, str]:
-        """Return where a read began, and that it returned the element of this row."""
+        """Return the position of a read's invocation, and a phrase that says which element it returned in ``row``."""
         invoked = int(self._reads.invoked[read])
         return invoked, f"{describe(self._history, invoked)} returned {_element(self._history, self._reads, read, row)}"
 
@@ -262,7 +262,7 @@ class _Disorders:
         self._found = found
 
     def torn(self, read: int) -> Explained:
-        """Another read found something that this one did not, and did not find something that this one found."""
+        """Explain that this read and another read each found an element that the other one lacks."""
         found = self._found
         own = found.element[found.read == read]
         sizes = np.bincount(found.read)
@@ -274,7 +274,7 @@ class _Disorders:
         return sorted(indices), f"{text}: no order of the two adds explains both."
 
     def late(self, pair: list[int]) -> Explained:
-        """An operation began after another had completed, which must have come later."""
+        """Explain that an operation began after another had completed, although the reads order it first."""
         began, ended = pair
         early = int(self._history.pair[ended])
         before = f"{describe(self._history, early)} had completed at index {self._history.number(ended)}"
@@ -291,7 +291,7 @@ class _Disorders:
         return int(np.searchsorted(self._reads.invoked, invoked))
 
     def _missing(self, read: int, other: int) -> str:
-        """Something that a read found and the other one did not."""
+        """Return, as text, an element that ``read`` found and ``other`` did not."""
         found = self._found
         own = found.read == read
         row = int(found.row[own & ~np.isin(found.element, found.element[found.read == other])][0])

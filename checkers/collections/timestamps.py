@@ -24,7 +24,7 @@ class Timestamps:
     name = "timestamps"
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History`` with the columns of ``TimestampEncoder``."""
+        """Find duplicate and decreasing timestamps. The history needs the columns of ``TimestampEncoder``."""
         del context
         calls = calls_of(history, *ORDERED, *UNIQUE)
         calls = calls.where(calls.outcome == OK_CODE)
@@ -47,7 +47,7 @@ class Timestamps:
 
 
 def _find_disorder(history: HistoryLike, calls: Calls, rank: Any, evidence: FoundAnomalies) -> None:
-    """Compare each timestamp with the greatest one that was returned before its request."""
+    """Report ``out-of-order`` for each timestamp below another that was returned before it was requested."""
     order = np.argsort(calls.completed)
     greatest, place = running_maximum(rank[order])
     before = np.searchsorted(calls.completed[order], calls.invoked) - 1

@@ -102,7 +102,9 @@ def decide_visibility(
 
 
 def _members(case: Case, groups: Sequence[Longs]) -> Longs | None:
-    """Return the transactions that matter if the order of all versions is known; None for all.
+    """Return the transactions in the cyclic ``groups`` and the writers that they read from; None means all.
+
+    This selection is enough only if the order of all versions is known.
 
     Then a missed write closes a cycle of dependencies, through the writer of the version that was read instead.
     """
@@ -150,7 +152,10 @@ class MissedWrite:
         return txns, " ".join(text), edges
 
     def _shortest(self) -> tuple[int, list[int]]:
-        """Choose a missed write. Return its place, and why the writer of what was read came before: a path."""
+        """Choose a missed write with a short explanation.
+
+        Return its index, and the path from the writer of the version that was read to the missed writer.
+        """
         scope = self._scope
         missed, given, size, component, _ = self._found
         instead = scope.writer[missed.version]

@@ -33,7 +33,7 @@ CELLS: Final = 1 << 26  # of the table: 128 or 256 MB
 
 
 def missed_causes(scope: Scope, in_process: Edges, reads: Longs, deadline: float) -> Missed:
-    """For each of these reads find the last writer of its key in each line whose effects had reached the reader.
+    """Find the writes that causally precede each of the ``reads`` and that it missed: the last one of each line.
 
     A line is a series of transactions that reach each other, as those of a process do.
 
@@ -56,7 +56,10 @@ def missed_causes(scope: Scope, in_process: Edges, reads: Longs, deadline: float
 
 
 def _lines(scope: Scope, in_process: Edges) -> Longs:
-    """Return the line of each transaction; -1 if its effects have reached no other line."""
+    """Partition the transactions into lines, which are causally ordered series, and return the line of each.
+
+    A transaction whose effects have reached no other line gets -1.
+    """
     # After a transaction of unknown outcome, its process begins a new line.
     process, by_process = sorted_with_order(scope.process)
     starts = first_of_each(process)
@@ -105,7 +108,10 @@ class _Search:
         self._code = (np.cumsum(first) - 1) * n + earlier[self._writer]
 
     def missed(self, clocks: Clocks, part: slice) -> Longs:
-        """Return three rows for a part of the reads of these clocks: the line, the read and the missed writer."""
+        """Find the writers that the reads ``clocks.pairs[part]`` missed, although these causally precede them.
+
+        Return an array of three rows: the line, the read and the missed writer.
+        """
         read = clocks.pairs[part]
         begin = np.searchsorted(self._groups, self._key[read] + clocks.lines.start)
         count = np.searchsorted(self._groups, self._key[read] + clocks.lines.stop) - begin
@@ -125,7 +131,7 @@ class _Search:
 
 
 class Marks(NamedTuple):
-    """The vertices that the clocks count.
+    """The vertices that the vector clocks count.
 
     Attributes:
         vertex: the vertices.
@@ -139,7 +145,7 @@ class Marks(NamedTuple):
 
 
 class Clocks(NamedTuple):
-    """The clocks of some pairs of vertices, for some lines. They are valid until the next ones are requested.
+    """The vector clocks of some pairs of vertices, for some lines. They are valid until the next batch is requested.
 
     Attributes:
         pairs: the numbers of the pairs.
@@ -205,13 +211,16 @@ def _in_order(size: int, parts: Sequence[Edges]) -> tuple[Longs, Longs, Longs]:
 
 
 def _by_block(rank: Longs, blocks: int) -> list[Longs]:
-    """Return the places of the ranks in each block."""
+    """Group the indices of ``rank`` into ``blocks`` arrays; each block covers ``BLOCK`` consecutive ranks."""
     block, order = sorted_with_order(rank // BLOCK)
     return np.split(order, starts_of(block, blocks)[1:-1])
 
 
 def _rows(ranks: Longs, needed: Longs, blocks: int) -> Longs:
-    """Give these ranks a row from their block to the one in which they are last ``needed``; all others get row 0."""
+    """Assign a row of the clock table to each of ``ranks``; return the row of every rank, 0 for the others.
+
+    A row is reused after the block in which its rank is last ``needed``.
+    """
     row = np.zeros(len(needed), np.int64)
     free: list[int] = []
     rows = 1

@@ -180,7 +180,7 @@ class _Walks:
         return found
 
     def _next(self, start: Longs, at: Longs, widest: int = _UNBOUNDED) -> tuple[Longs, Longs]:
-        """Walk on by one edge, to all states that began before the start.
+        """Extend each walk by one edge, to all states whose transaction began no later than the walk's start.
 
         Args:
             start: where the walks started, in ascending order.
@@ -207,7 +207,7 @@ class _Walks:
         return origin[early], target[early].astype(np.int64)
 
     def _closes(self, start: int | Longs, at: Longs) -> Mask:
-        """Whether walks have returned, or real time leads back."""
+        """Mark the walks that close a cycle: they are back at ``start``, or a real-time edge leads there."""
         return self._ended[at % self._n] < self._begun[start % self._n] if self._timed else at == start
 
     def _long(self, states: Longs, bound: Longs) -> Iterator[_Found]:
@@ -246,7 +246,7 @@ class _Walks:
         return [(a, b, label) for (a, b), label in zip(pairs, self._labels(pairs), strict=True)]
 
     def _labels(self, pairs: list[tuple[int, int]]) -> Iterator[str]:
-        """The label of each edge; of several the one that forbids most."""
+        """Yield the label of the edge between each pair of transactions; of several, the label that forbids most."""
         members = np.unique(pairs)
         own = {label: split(edges, [members], self._n)[0] for label, edges in self._edges.items()}
         known = {

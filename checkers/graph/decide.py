@@ -156,7 +156,7 @@ def _name(cell: Cell) -> str:
 
 
 def _is_wanted(cell: Cell, asked: Collection[str]) -> bool:
-    """Whether the verdict on this model counts. An empty ``asked`` means all models."""
+    """Whether the model of ``cell`` is requested, or weaker than a requested one. An empty ``asked`` means all."""
     return not asked or is_below(_name(cell), asked)
 
 

@@ -185,7 +185,7 @@ def realtime_edges(intervals: Intervals) -> tuple[Edges, int]:
 
 
 def _runs_until(invoked: Ints, completed: Ints, length: int) -> Ints:
-    """For each position, the number of runs of completions that have begun, including the position itself."""
+    """Count for each position the runs that have begun up to it. A run is completions with no invocation between."""
     event = np.zeros(length, np.int8)
     event[invoked] = 1
     event[completed] = 2
@@ -264,7 +264,10 @@ def edges_of_pairs(case: Case, earlier: Ints, later: Ints) -> tuple[Edges, Edges
 
 
 def with_orders(graph: Dependencies, orders: tuple[Edges, Edges], label: str = WW) -> Dependencies:
-    """Add the result of ``edges_of_pairs``; ``label`` is that of the edges between the writers."""
+    """Return the graph plus the edges that a version order implies, as ``edges_of_pairs`` returns them.
+
+    The edges between writers get ``label``, and the edges from readers get ``rw``.
+    """
     of_writers, of_readers = orders
     if label == RW:
         return {**graph, RW: _narrow(joined([graph[RW], of_writers, of_readers]))}

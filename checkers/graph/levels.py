@@ -124,7 +124,10 @@ def groups_at(graph: Ordered, level: int) -> list[Longs]:
 
 
 def groups_of(graph: Ordered, size: int, edges: Sequence[Edges]) -> list[Longs]:
-    """Do the same with some of the edges of ``edges_of``."""
+    """Return the transactions of each component that has a cycle, using only ``edges`` between ``size`` vertices.
+
+    The vertices are numbered as in ``edges_of``.
+    """
     labels = components(size, edges, by_networkx=graph.by_networkx)
     if size == graph.n + graph.nodes:
         return cyclic(labels, graph.n)

@@ -76,7 +76,11 @@ def parts_of(graph: Ordered, level: int, at_most: int) -> list[Longs]:
 
 
 def _cycle(graph: Ordered, size: int, edges: Edges, back: Integers, spans: tuple[int, int]) -> Longs:
-    """Find a short cycle. Its edges lead back over at most ``span`` transactions, one over more than ``nearer``."""
+    """Return the transactions of a short cycle.
+
+    ``back`` says over how many transactions each edge leads back. With ``spans = (nearer, span)``, no edge of the cycle
+    leads back over more than ``span``, and one leads back over more than ``nearer``.
+    """
     nearer, span = spans
     kept = back <= span
     within = Edges(edges.source[kept], edges.target[kept])
@@ -181,7 +185,10 @@ class SmallOrders:
         return list(keys.values())
 
     def _problem(self) -> tuple[int, list[Pair], list[Choice], list[Pair]]:
-        """Return the arguments of ``solve``, and the two chains of each choice."""
+        """Build the solver's input: the number of vertices, the certain edges and the choices.
+
+        Also return the two chains that each choice orders.
+        """
         graph = ordered(self._inner, self._intervals, self._process, self._order)
         size, parts = edges_of(graph, self._level)
         edges = [pair for part in parts for pair in zip(part.source.tolist(), part.target.tolist(), strict=True)]
@@ -229,7 +236,7 @@ class SmallOrders:
         return found
 
     def alternatives(self) -> list[Alternative]:
-        """Return the alternatives for each open pair of chains, see ``refutation.argue``."""
+        """Return for each unordered pair of chains their first writers, and the edges that each order would add."""
         touching = self._touching
         return [
             (
@@ -275,7 +282,7 @@ class SmallOrders:
 def taken_out(
     sets: Sequence[set[int]], case: Case, known: Dependencies, touching: Touching, cell: tuple[int, int]
 ) -> list[SmallOrders]:
-    """Form the problems of disjoint sets of transactions."""
+    """Build one version-order problem for each disjoint set of transactions, for the model ``cell``."""
     groups = [np.array(sorted(members), np.int64) for members in sets]
     inner: dict[str, list[Edges]] = {label: split(edges, groups, len(case.process)) for label, edges in known.items()}
     return [
@@ -383,7 +390,10 @@ class Orders:
         groups: Sequence[Longs],
         exchanged: Longs,
     ) -> Longs:
-        """In each group, exchange the two closest neighbours that were not exchanged before."""
+        """In each cyclic group, swap the ``rank`` of the two closest neighbouring chains, in place.
+
+        Skip the pairs in ``exchanged``, and return that array with the new pairs added.
+        """
         group = np.full(len(self._case.process), -1, np.int64)
         for number, members in enumerate(groups):
             group[members] = number

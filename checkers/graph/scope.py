@@ -116,7 +116,7 @@ class Scope:
         return Edges(*(np.concatenate(part).astype(np.int32) for part in (source, target))), len(there)
 
     def forced(self, missed: Missed) -> Edges:
-        """Return the edges that follow from missed writes: to the writers of what was read instead."""
+        """Return an edge from each missed writer to the writer of the version that was read instead."""
         return Edges(missed.writer.astype(np.int32), self.writer[missed.version].astype(np.int32))
 
     def sight(self, writer: int, version: int, order: int, *, causal: bool) -> list[int]:
@@ -143,7 +143,10 @@ class Scope:
         return path if causal else [path[0], path[-1]]
 
     def _missed(self, pairs: Iterable[tuple[Longs, Longs]]) -> Missed:
-        """Given writers and their readers in parts, return what the readers missed: reads of another version."""
+        """Find the writes that a reader missed: it saw the writer, but read another version of a key that this wrote.
+
+        ``pairs`` yields batches of writers and the readers that saw them.
+        """
         writer, reader = self._with_common_keys(pairs)
         begin = starts_of(self.reader, self.n)
         wrote = starts_of(self.writer, self.n)
@@ -178,7 +181,10 @@ class Scope:
         return np.concatenate(writers), np.concatenate(readers)
 
     def _direct(self, reads: Mask, begun: Longs | None = None, ended: Longs | None = None) -> tuple[Longs, Longs]:
-        """Return the writers and readers of the same values; with times only those that overlap."""
+        """Return (writers, readers) for all values read by the transactions that have one of the ``reads``.
+
+        With ``begun`` and ``ended``, leave out the pairs whose writer ended before the reader began.
+        """
         asked = np.zeros(self.n, bool)
         asked[self.reader[reads]] = True
         source, target = (part.astype(np.int64) for part in self.seen)
@@ -199,5 +205,5 @@ def _with(values: Any, last: int) -> Any:
 
 
 def _lines(parent: Integers) -> Longs:
-    """Return for each version the one that its line begins with."""
+    """Return the oldest ancestor of each version, by following ``parent``."""
     return last_of_chains(np.where(parent >= 0, parent, np.arange(len(parent))))

@@ -65,7 +65,10 @@ def moments_of(graph: Dependencies, intervals: Intervals) -> Moments:
 
 
 def groups_in_time(case: Case, graph: Dependencies, moments: Moments, order: int, level: int) -> list[Longs]:
-    """Return what ``groups_at`` returns for these dependencies, with an order and a level."""
+    """Return the transactions of each component with a cycle that ``level`` forbids under ``order``.
+
+    Unlike ``groups_at``, this searches only where dependencies contradict the ``moments``.
+    """
     members = _spanned(moments)
     if not len(members):
         return []

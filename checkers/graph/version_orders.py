@@ -61,7 +61,7 @@ def displace(earliest: Longs, latest: Longs, edges: Edges, length: int) -> tuple
 
 
 def _goes_alone(earliest: Longs, latest: Longs, edges: Edges, contradicts: Integers) -> Mask:
-    """For each contradiction, whether the target can move alone, without transactions that follow it."""
+    """For each edge in ``contradicts``, whether its target can move behind its source without moving successors."""
     others = np.ones(len(edges.source), bool)
     others[contradicts] = False
     after = np.full(len(earliest), np.iinfo(np.int64).max)
@@ -167,7 +167,7 @@ class Windows:
         return Zones(first, last)
 
     def in_time(self, zones: Zones) -> Longs:
-        """Sort the chains by f + s, and by the invocation of their writers if that is equal."""
+        """Return the chains in the order of their zones' midpoints; the invocation of the writer breaks ties."""
         return np.lexsort((self._invoked[self._head_writer], zones.first + zones.last))
 
     def _stale_reads(self) -> Edges:
@@ -187,7 +187,10 @@ class Windows:
         return Edges(reader[stale], writer[done[chain[stale]]])
 
     def _draw_in(self, step: Callable[[], None], times: int = 1) -> None:
-        """Narrow the windows. An empty window is restored, so that it does not spoil the others."""
+        """Call ``step``, which narrows the windows, so many ``times``.
+
+        A window that becomes empty is restored, so that it does not spoil the others.
+        """
         for _ in range(times):
             earliest, latest = self.earliest.copy(), self.latest.copy()
             step()
@@ -360,7 +363,7 @@ class Touching:
         return self._readers[self._reader_start[chain] : self._reader_start[chain + 1]].tolist()
 
     def readers_of(self, chains: Longs) -> tuple[Longs, Ints]:
-        """The same for several chains: the position of the chain in ``chains``, and the reader."""
+        """Find the readers of the last versions of ``chains``. Return the chain's index and the reader of each read."""
         begin = self._reader_start[chains]
         count = self._reader_start[chains + 1] - begin
         return np.repeat(np.arange(len(chains)), count), self._readers[ranges(begin, count)]

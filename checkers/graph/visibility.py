@@ -124,7 +124,11 @@ class Visibility(Scope):
         return Missed(writer[other], version[other])
 
     def _spread(self) -> tuple[Longs, Longs]:
-        """Return by when each transaction must have seen others, and by when it was seen by others."""
+        """Propagate times along the edges from writers to readers.
+
+        Return for each vertex the latest invocation among those that reach it, and the earliest completion among those
+        that it reaches.
+        """
         # The beginning, and versions that nobody read, have no such time.
         rest = np.ones(self._helpers + 1, np.int64)
         begun = greatest_before(np.concatenate((self._begun[:-1], -rest)), self.shown)

@@ -53,7 +53,10 @@ def _closings(history: History) -> Longs:
 
 
 def _add_missed_openings(history: History, txns: Sequence[Txn], writers: Mapping[int, Txn]) -> None:
-    """A read that lacks an open account has read its last closing, at best. Add that if it had to see the opening."""
+    """For each read that lacks an account whose opening it had to see, record a read of the state before.
+
+    That state is the account's last closing, or nothing. This changes ``reads`` of the transactions in place.
+    """
     closings: dict[int, list[int]] = defaultdict(list)
     for at in _closings(history).tolist():
         closings[int(history.fields["from"][at])].append(at)
@@ -90,7 +93,10 @@ def _new_txn(call: Call) -> Txn:
 
 
 def _kept(history: History, writers: Mapping[int, Txn], temporary: set[int]) -> dict[Key, Kept]:
-    """Follow the records of each account back from the final reads. A closed account holds what any closing held."""
+    """Return for each account the writers whose versions survive, by following the records back from the final reads.
+
+    A closed account holds what any of its closings held.
+    """
     flags = history.fields["flags"]
     rows = history.rows
     is_final = (flags & FINAL > 0) & (history.type == OK_CODE)
@@ -131,7 +137,7 @@ def _places(versions: Longs, wanted: Longs) -> Longs:
 
 
 def _walk(parents: list[int], starts: list[int]) -> list[int]:
-    """Return the places of these versions and of all that they build on."""
+    """Return the indices in ``starts`` and all their ancestors by ``parents``, in which -1 means no parent."""
     seen = {-1}
     for start in starts:
         place = start

@@ -104,6 +104,6 @@ def _sentence(fault: InjectedFault) -> str:
 
 
 def _variant(fault: InjectedFault) -> str:
-    """Return the entry of ``_SENTENCES``: the kind, or the kind with the parameter that decides what happens."""
+    """Return a fault's key for ``_SENTENCES``: its kind, followed by the deciding parameter if that has a sentence."""
     variants = (f"{fault.kind} {fault.plan.get(name)}" for name in ("shape", "how", "what"))
     return next((variant for variant in variants if variant in _SENTENCES), fault.kind)

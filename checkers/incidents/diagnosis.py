@@ -125,7 +125,7 @@ class _Diagnosis:
         return {at if history.type[at] == INVOKE_CODE else int(history.pair[at]) for at in places}
 
     def _read(self) -> tuple[Versions, bool]:
-        """Read the transactions, and say whether these are all."""
+        """Read the history's transactions; also return False if the history is so large that only parts were read."""
         history = self._history
         is_run = bool(self._results.workload)
         if history.implied.any() or history.times is not None:  # the order of the entries may not be that of time
@@ -156,7 +156,10 @@ class _Diagnosis:
         return sorted(found, key=lambda at: ops.isdisjoint(self._places[at]))
 
     def _is_near(self, at: int, group: Group) -> bool:
-        """Whether an anomaly contradicts a model at the time of the group. A wrong total stays after a loss."""
+        """Whether anomaly number ``at`` rules out a model and overlaps the group in time.
+
+        A wrong total also counts at any time after a loss.
+        """
         anomaly = self._anomalies[at]
         time = self._history.time
         if not anomaly.rules_out or anomaly.name == "G2-item" or anomaly.start_ns is None or anomaly.end_ns is None:
@@ -205,7 +208,7 @@ class _Diagnosis:
         )
 
     def _general(self, explained: set[str]) -> Iterator[Incident]:
-        """Make an incident for each name of anomalies that is in no proof."""
+        """Yield one general incident for each anomaly name that is not in ``explained``."""
         for name in dict.fromkeys(self._anomalies[at].name for at in self._places):
             if name in explained:
                 continue
@@ -248,7 +251,7 @@ def _kind_of(name: str, history_kind: str) -> str:
 
 
 def _general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[str]:
-    """Return a sentence for anomalies of one name, and those that add to it."""
+    """Describe anomalies of one name: return the main sentence, followed by sentences with details."""
     name = anomalies[0].name
     own = _as_sentence(anomalies[0])
     entry = ANOMALIES.get(name)
@@ -262,7 +265,7 @@ def _general_sentences(anomalies: Sequence[Anomaly], results: Results) -> list[s
 
 
 def _is_about_money(name: str) -> bool:
-    """Whether the explanation of such an anomaly has amounts."""
+    """Whether the explanation of the anomaly with this name contains amounts of money."""
     return name in ANOMALIES and not _OF_MONEY.isdisjoint(ANOMALIES[name].checkers.split(", "))
 
 

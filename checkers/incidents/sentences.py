@@ -29,7 +29,7 @@ _NOUNS: Final = {"transfer": "transfer", "add": "add", "write": "write", "cas": 
 
 
 def has_times(time: Longs) -> bool:
-    """Whether these are times. Some histories have none, or only count their entries."""
+    """Whether the column ``time`` holds real times. Some histories have none, or only count their entries."""
     return len(time) > 0 and int(time[-1] - time[0]) > max(MILLISECOND, 100 * len(time))
 
 
@@ -63,7 +63,7 @@ class Narrator:
         self._is_bank = any(txn.money for txn in versions.txns)
 
     def sentences(self, group: Group) -> list[str]:
-        """Return the main sentence, and those that add to it."""
+        """Describe a group of cases: return the main sentence, followed by sentences with details."""
         tell = {STALE_READS: self._stale, TIMESTAMPS: self._timestamps, FAILED_WRITE: self._failed}.get(group.kind)
         found = (tell or (self._lost if group.cases[0].lost else self._forks))(group.cases)
         if group.kind == LOST_UPDATE and group.cases[0].lost:
@@ -187,7 +187,7 @@ class Narrator:
         return f" at {first}" if first == last else f" between {first} and {last}"
 
     def _keys(self, before: str, cases: Sequence[Case]) -> str:
-        """``before`` and ``accounts 1 and 4``; empty if the history has no keys."""
+        """Name the keys of the cases after the text ``before``: ``to accounts 1 and 4``. Empty if there are no keys."""
         keys = keys_of(cases)
         names = [printable(key, 40) for key in keys[:_NAMED]]
         if len(keys) > _NAMED:

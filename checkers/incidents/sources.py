@@ -68,7 +68,7 @@ def read_versions(history: History, calls: Sequence[Call], kind: str, *, is_run:
 
 
 def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn, Op]]:
-    """Make a transaction of each one that ``ext`` describes."""
+    """Yield each transaction that the clients noted in ``ext``, with its reads and writes, and its operation."""
     made: list[tuple[Txn, Op, SeenTxn]] = []
     for call in calls:
         op = call[1]
@@ -98,13 +98,13 @@ def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn,
 
 
 def _steps(history: History, txn: Txn, op: Op) -> list[Any]:
-    """Return what a transaction in Elle's format did; unless it succeeded, what it was asked to do."""
+    """Return a transaction's micro-operations: from the completion if it succeeded, else from the invocation."""
     value = op.value if op.type == OK else history.op(txn.begin).value
     return [step for step in value if isinstance(step[1], Hashable)] if isinstance(value, list) else []
 
 
 def _add_lists(history: History, made: Sequence[tuple[Txn, Op]]) -> None:
-    """Add what the elements of lists say: each names its writer, and follows the one that it builds on."""
+    """Fill in the reads and writes of list-append transactions, in place. Each element identifies its writer."""
     steps = {txn: _steps(history, txn, op) for txn, op in {op.index: (txn, op) for txn, op in made}.values()}
     appends = [(txn, key, repr(value)) for txn, own in steps.items() for f, key, value in own if f == "append"]
     times = Counter((key, element) for _, key, element in appends)

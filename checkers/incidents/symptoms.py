@@ -31,7 +31,7 @@ NEAR_ON_KEY_NS: Final = 15 * SECOND  # and so do these, if they have a key in co
 
 @dataclass(slots=True)
 class Case:
-    """An operation to which something happened.
+    """An operation that shows a symptom, such as a stale read or a lost write, and the keys concerned.
 
     Attributes:
         others: the operations that show it: the write that a read missed, the read that showed a failed write ...
@@ -78,7 +78,7 @@ def find_groups(versions: Versions, time: Longs) -> list[Group]:
 
 
 def is_whole(case: Case) -> bool:
-    """Whether it concerns all writes of its transaction."""
+    """Whether the case concerns all keys that its transaction wrote."""
     return len(case.keys) == len(case.txn.writes)
 
 
@@ -160,7 +160,10 @@ def _losses(versions: Versions) -> Iterable[Case]:
 
 
 def _kind_of_losses(versions: Versions, cases: list[Case]) -> str:
-    """Return what happened to most of them. An incomplete commit has lost its locks, so it can overwrite others."""
+    """Classify lost writes as a lost update, a partial commit or plain lost writes, by what most cases show.
+
+    An incomplete commit has lost its locks, so it can overwrite others.
+    """
     vanished = [case for case in cases if not case.raced]
     txns = {case.txn for case in vanished}
     if sum(case.raced and txns.isdisjoint(case.others) for case in cases) > len(vanished):
@@ -189,7 +192,10 @@ def _are_concurrent(one: Txn, other: Txn) -> bool:
 
 
 def _overwrote(versions: Versions, key: Key, winner: Txn, loser: Txn) -> bool:
-    """Whether two writes raced, and the later one won. If not, the loser was missing before, or never there."""
+    """Whether ``winner`` overwrote the concurrent write of ``loser`` to ``key``.
+
+    If not, the loser's write was missing before, or was never there.
+    """
     readers = versions.readers.get((key, loser.writes[key] or NOTHING), ())
     # A pessimistic transaction read at some time between its two timestamps.
     missed = any(each.must_see(loser) for each in readers if each.read_ts == each.start_ts)

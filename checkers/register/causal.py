@@ -56,7 +56,7 @@ class Place(NamedTuple):
 
     @property
     def branches(self) -> Mask:
-        """Which operations branch off."""
+        """Mark the operations that branch off from their session, and count as a process of their own."""
         return self.process != self.session
 
 

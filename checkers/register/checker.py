@@ -82,11 +82,11 @@ class RegisterConsistency:
     name = "registers"
 
     def __init__(self, codes: Mapping[str, int] = REGISTER_F) -> None:
-        """See ``operations_of``."""
+        """Take the mapping from each operation name ``f`` to its kind of access: read, write or cas."""
         self._codes = codes
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History``."""
+        """Decide linearizability and the weaker models for a history of registers."""
         code = NIL if context.initial in (None, UNSET) else _code_in(history, context.initial)
         possible, failed = operations_of(history, self._codes, code)
         ops = possible.where(seen(possible, history.n))
@@ -125,7 +125,10 @@ class ReadLevel(RegisterConsistency):
         self._claim = claim
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History``. Its models go to the details: not all reads have them."""
+        """Check the reads of this kind against their claimed model, and keep only the anomalies that break it.
+
+        The verdicts on the models go into ``details``, because they do not hold for all reads.
+        """
         asked = () if self._claim is None else (self._claim,)
         verdict = super().check(history, replace(context, models=asked))
         verdict.details = {MODELS: verdict.models}
@@ -250,7 +253,7 @@ def _beginning_of(history: HistoryLike, ops: Operations, possible: Operations, f
 
 
 def _begin_with(ops: Operations, start: Start) -> Operations:
-    """Return the operations on registers that begin with a value of ``_beginning_of``."""
+    """Return the operations with ``start`` as the initial value of every register."""
     if start.read is None:
         return ops
     shown = np.flatnonzero(ops.access != WRITE)[start.read]

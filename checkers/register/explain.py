@@ -32,7 +32,7 @@ class Narrator:
         self.ops = ops
 
     def op(self, number: int) -> str:
-        """``the write of 5 to key 2 by process 3 (index 40)``."""
+        """Describe an operation: ``the write of 5 to key 2 by process 3 (index 40)``."""
         invoked = int(self.ops.invoked[number])
         op = self._history.op(invoked)
         if _is_read(op):
@@ -62,15 +62,15 @@ class Narrator:
         return f"key {_text(op.value[0])}" if self._keyed(op) else "the register"
 
     def indices(self, numbers: Sequence[int]) -> list[int]:
-        """The positions of their invocations in the history."""
+        """Return the position in the history at which each of these operations was invoked."""
         return [int(self.ops.invoked[number]) for number in numbers]
 
     def begun(self, number: int) -> str:
-        """``was invoked at index 12``."""
+        """Say where an operation began: ``was invoked at index 12``."""
         return f"was invoked at {self.place(int(self.ops.invoked[number]))}"
 
     def done(self, number: int) -> str:
-        """``had completed at index 14``."""
+        """Say where an operation ended: ``had completed at index 14``."""
         return f"had completed at {self.place(int(self.ops.completed[number]))}"
 
     def listed(self, numbers: Sequence[int], most: int = _LISTED) -> str:

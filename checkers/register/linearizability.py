@@ -94,7 +94,7 @@ class Blocks(NamedTuple):
 
 
 class Zones(NamedTuple):
-    """The contradictions. There are none if every key is linearizable. ``broken`` marks the other keys."""
+    """The blocks of all keys, and their contradictions. ``broken`` marks the keys that are not linearizable."""
 
     blocks: Blocks
     disorders: list[Disorder]
@@ -288,7 +288,10 @@ def verdict_on(
 
 
 def search_calls(ops: Operations, own: Any, n: int) -> list[Call]:
-    """Prepare operations for a search. Values are slots."""
+    """Convert the operations that ``own`` selects to calls for ``linearize``, with slots as their values.
+
+    ``n`` is the length of the history.
+    """
     columns = (ops.access, ops.slot, ops.old_slot, ops.invoked, ops.completed)
     rows = list(zip(*(column[own].tolist() for column in columns), strict=True))
     last_seen = _last_seen(rows, n)
@@ -428,7 +431,7 @@ class KvLinearizability:
     name = "linearizability"
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History``."""
+        """Decide whether the gets, puts and appends on each key are linearizable."""
         ops, _ = operations_of(history, KV_F)
         narrator = Narrator(history, ops)
         evidence = FoundAnomalies()

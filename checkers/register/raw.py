@@ -39,7 +39,7 @@ class RawRegisters:
     name = "registers"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Judge the history with all attempts."""
+        """Decide linearizability, allowing each repeated attempt of a write to take effect."""
         judged = _Registers(history, with_repeats=True).judge(context)
         verdict = verdict_on(self.name, judged.evidence, {LINEARIZABLE: judged.valid}, {}, context)
         verdict.details, verdict.note = judged.details, judged.note

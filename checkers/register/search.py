@@ -155,7 +155,7 @@ class _Memo:
         self._count = 0
 
     def add(self, config: _Config) -> bool:
-        """Remember a configuration; return whether it is new. More covered writes allow more, so less is not new."""
+        """Remember a configuration; return False if an equal one was tried that covers at least the same writes."""
         before = self._by_event.setdefault(config.event, {}).setdefault((config.mask, config.state), [])
         if any(config.covered & ~each == 0 for each in before):
             return False

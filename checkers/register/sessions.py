@@ -88,7 +88,7 @@ class SessionCheck:
         return (at >= 0) & (self._reflected[np.maximum(at, 0), column] >= needed)
 
     def _of_others(self, missed_by: Callable[[int, Longs], tuple[Longs, Longs]], *, with_writer: bool) -> Misses:
-        """For each process, find how far its writes had been read, and what the observer had to reflect therefore.
+        """Find the observers that miss a write implied by what their session had read from each process.
 
         ``missed_by`` gets the number of its operations before such a write, or ``with_writer`` up to it.
         """

@@ -63,7 +63,7 @@ class Shown(msgspec.Struct):
     first_error: str = ""
 
     def __add__(self, later: Shown) -> Shown:
-        """Add an epoch. Whether it has finished is not the question here, but that of the checker ``epochs``."""
+        """Add the figures of a later epoch. ``unfinished`` is dropped, because the checker ``epochs`` judges that."""
         times = [*self.span, *later.span]
         modes = Counter(self.modes) + Counter(later.modes)
         return Shown(
@@ -122,7 +122,7 @@ class Coverage:
         self._overlap = overlap
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History``."""
+        """Measure the operations and faults of a history; return unknown if they prove too little, else valid."""
         del context
         return self.judge(self.measure(history), faults_of(history) if self._faults else [])
 
@@ -149,7 +149,7 @@ class Coverage:
         )
 
     def judge(self, shown: Shown, injected: Sequence[InjectedFault]) -> Verdict:
-        """Judge what the clients did, and the faults."""
+        """Return unknown, with the reasons, if the operations or the verified faults are too few; else valid."""
         main = shown.main
         final = shown.final
         modes = shown.modes
@@ -207,7 +207,7 @@ _MODES: Final = {
 
 
 def modes_missed(used: Mapping[str, int], modes: Sequence[str]) -> list[str]:
-    """Return the words for those of these ways to commit and to read that never happened; see ``modes_used``."""
+    """Describe each of the commit and read ``modes`` that is missing from ``used``, the result of ``modes_used``."""
     return [_MODES[mode] for mode in modes if mode not in used]
 
 

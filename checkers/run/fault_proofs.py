@@ -83,7 +83,7 @@ class FaultProofs:
         return [f"nothing proves that the fault {kind} was in force" for kind in dict.fromkeys(unproved)]
 
     def _doubts_by_name(self) -> list[str]:
-        """Doubt a run in which a fault broke down, or in which most faults are unverified."""
+        """Return the reasons to doubt a run: a fault broke down, or most faults are unverified."""
         errors = {
             fault.kind: fault.removal[ERROR_IN_FORCE] for fault in self._injected if ERROR_IN_FORCE in fault.removal
         }

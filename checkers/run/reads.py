@@ -30,7 +30,7 @@ READ_MEASURES: Final = (*(f"{prefix}-{name}" for prefix in _PREFIXES for name in
 
 
 class Reads(msgspec.Struct):
-    """The reads of one way. Times are in ns.
+    """The latency and staleness of the reads in one read mode. Times are in ns.
 
     Attributes:
         latencies: how many reads took each time.
@@ -47,7 +47,7 @@ class Reads(msgspec.Struct):
     served_as: dict[str, int] = {}
 
     def __add__(self, other: Reads) -> Reads:
-        """Return the reads of both."""
+        """Merge the statistics of two sets of reads."""
         return Reads(
             Counter(self.latencies) + Counter(other.latencies),
             Counter(self.stalenesses) + Counter(other.stalenesses),
@@ -104,7 +104,10 @@ def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[st
 
 
 def measure_reads(by_way: Mapping[str, Reads]) -> dict[str, float]:
-    """Return those of ``READ_MEASURES`` for which there are reads, in seconds. ``staleness`` is the worst one."""
+    """Return the latency quantiles of all reads and of each read mode, and the worst staleness, in seconds.
+
+    The keys are the names in ``READ_MEASURES``. Modes without reads are left out.
+    """
     every = sum(by_way.values(), Reads())
     found = {"staleness": every.worst_staleness / SECOND} if by_way else {}
     for prefix, reads in zip(_PREFIXES, (every, *map(by_way.get, WAYS)), strict=True):

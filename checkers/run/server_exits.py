@@ -33,7 +33,7 @@ class ServerExits:
         self._exits = exits
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Judge the exits.
+        """Return invalid if a server crashed or lost its data, and unknown if one ended for another unexpected reason.
 
         A crash is no failure if it follows a fault that TiKV does not promise to survive. A server that gives up while
         it starts has not crashed: TiKV does so when PD has no leader, and relies on being started again.
@@ -118,7 +118,7 @@ class DiskExits:
         )
 
     def doubts(self, ended: ServerExit) -> bool:
-        """Whether the disk had filled by itself by then, so that the server may not be to blame."""
+        """Whether the server's disk had filled without a fault before this exit, so the server may not be to blame."""
         return ended.node in self._full and self._full[ended.node] <= ended.time + _LATE_NS
 
     def cannot_start(self, ended: ServerExit) -> bool:
@@ -152,5 +152,8 @@ class DiskExits:
 
 
 def _last_in_force(fault: InjectedFault) -> int:
-    """The removal of a fault waits for the server, so a start after its beginning already meets a sound machine."""
+    """Return the time in ns when the removal of a fault began; without a removal, when the fault ended.
+
+    The removal waits for the server, so a start during the removal already meets a sound machine.
+    """
     return fault.end_ns if fault.removal_ns is None else fault.removal_ns

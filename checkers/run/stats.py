@@ -34,7 +34,7 @@ class Stats:
     name = "stats"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Measure a ``harness.history.history.History``."""
+        """Return a valid verdict whose ``details`` hold the history's outcomes, latencies and availability."""
         del context
         details = {"operations": outcomes(history), "by_f": by_kind(history), "errors": count_errors(history)}
         return Verdict(self.name, valid=True, details=details | availability(history))

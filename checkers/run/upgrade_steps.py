@@ -140,7 +140,10 @@ def _between(spans: Sequence[Span], end: int) -> list[Span]:
 
 
 def _load(begun: Longs, ended: Longs, spans: Sequence[Span], *, whole: bool = False) -> Load | None:
-    """Measure the operations that were under way in these times, or the ``whole`` of which lies in one of them."""
+    """Return latency and throughput of the operations that overlap the ``spans``; None if they are too few.
+
+    With ``whole``, the latency counts only operations that lie completely within one span.
+    """
     chosen = np.zeros(len(begun), np.bool_)
     completed = 0
     for begin, end in spans:

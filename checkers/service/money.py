@@ -182,7 +182,10 @@ def _explain(history: HistoryLike, transfers: _Transfers, initial: Balances, las
 
 
 def _suspects(transfers: _Transfers) -> Iterator[_Guess]:
-    """Return what may have gone wrong. Requests that were sent again are the first to suspect."""
+    """Yield guesses that a transfer was executed twice, lost, or executed although refused, each with a cost.
+
+    Requests that were sent again are the first to suspect, so they cost least.
+    """
     for op in (*transfers.done, *transfers.accepted, *transfers.unknown):
         yield _Guess(op, 1, 2 if len(answers(op)) > 1 else 15, "executed-twice", "was executed twice")
     for op in transfers.done:

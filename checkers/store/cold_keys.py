@@ -74,7 +74,7 @@ def _in_words(version: int) -> str:
 
 
 def steps_of(history: History) -> list[Op]:
-    """Return the invocations and the completions of the steps."""
+    """Return the invocations and completions of all operations on the cold keys."""
     return [op for op in history.nemesis_ops() if op.f == COLD_KEYS] if COLD_KEYS in history.f_names else []
 
 
@@ -86,7 +86,7 @@ def find_changed_keys(history: History) -> Iterator[Finding]:
 
 
 def what_was_missed(steps: list[Op]) -> str:
-    """Return a warning if the steps have shown less than they should; else nothing."""
+    """Return a warning if the cold keys were never written, or not read at the end; else an empty string."""
     done = [op for op in steps if "ts" in op.value and op.error is None]
     if not any(op.value["do"] == "put" for op in done):
         return f"the cold keys could not be written in {count(len(steps) // 2, 'step')}"

@@ -44,7 +44,10 @@ class LastState(msgspec.Struct):
 
     @staticmethod
     def of(kind: str, closing: Mapping[int, tuple[Op, Op]], undecided: Iterable[Op]) -> LastState:
-        """Make it from the invocation and the completion of each closing read, and the invocations of the others."""
+        """Build an epoch's last state from its closing reads and its operations of unknown outcome.
+
+        ``closing`` has the invocation and the completion of each read; ``undecided`` has invocations.
+        """
         reads = [closing[part] for part in range(len(closing))]
         return LastState(
             kind,
@@ -55,7 +58,7 @@ class LastState(msgspec.Struct):
 
     @staticmethod
     def in_history(kind: str, history: History) -> LastState | None:
-        """Make it from the history of the epoch; None if that was not closed."""
+        """Extract the last state from an epoch's history; None if the epoch was not closed."""
         closing, parts = closing_reads(history)
         calls = calls_of(history)
         undecided = map(history.op, calls.invoked[calls.outcome == INFO_CODE].tolist())
@@ -97,7 +100,10 @@ class OldEpoch:
         return len(keys)
 
     def _explains(self, key: Any, before: Any, now: Any) -> bool:
-        """Whether the key is unchanged, or undecided writes have changed it. These are used up."""
+        """Whether a key's value is unchanged, or writes of unknown outcome explain the change.
+
+        Each such write can explain only one change.
+        """
         if before == now:
             return True
         kind = self._state.kind

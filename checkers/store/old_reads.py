@@ -36,7 +36,7 @@ def count_dropped(history: History, verdicts: Sequence[Verdict]) -> None:
 
 
 def dropped_warnings(verdicts: Sequence[Verdict]) -> list[str]:
-    """Return a sentence about that number, unless it is 0."""
+    """Return a warning that says how many reads were dropped for being below the safe point; none if no read was."""
     dropped = sum(verdict.details.get(DROPPED, 0) for verdict in verdicts if verdict.checker == CLIENT_ANOMALY)
     reads = "1 read of an old snapshot was" if dropped == 1 else f"{dropped:,} reads of old snapshots were"
     return [f"{reads} dropped: garbage collection had moved the safe point past the timestamp"] if dropped else []
@@ -50,7 +50,10 @@ class UnconfirmedReads:
 
     @cached_property
     def completions(self) -> list[int]:
-        """Their completions. The safe point never falls, so the answer for a later operation also counts."""
+        """The positions of the completions of reads whose snapshot may have been below the safe point.
+
+        The safe point never falls, so the answer for a later operation also counts.
+        """
         history = self._history
         if not _mentions(history, UNCONFIRMED_TS):
             return []
@@ -68,7 +71,7 @@ class UnconfirmedReads:
         return [position for position, ts in found if ts < at_most[position]]
 
     def matter(self, verdicts: Sequence[Verdict]) -> bool:
-        """Return whether these verdicts have anomalies that may rest on such reads."""
+        """Return whether the verdicts have anomalies, and the history has unconfirmed reads that may cause them."""
         return any(verdict.counts or verdict.valid is False for verdict in verdicts) and bool(self.completions)
 
     def settle(self, verdicts: list[Verdict], check: Callable[[History], list[Verdict]]) -> list[Verdict]:
@@ -93,7 +96,7 @@ class UnconfirmedReads:
 
 
 def _in_words(verdict: Verdict) -> str:
-    """Also name the anomalies for which the client library is blamed."""
+    """Summarise a verdict in a few words, naming also the anomalies for which the client library is blamed."""
     return in_words(replace(verdict, valid=False) if verdict.counts and verdict.valid is not True else verdict)
 
 
@@ -112,7 +115,7 @@ class _Without(Derived):
                 self.type[position] = INFO_CODE if any("commit_ts" in it for it in transactions_in(op)) else FAIL_CODE
 
     def op(self, index: int) -> Op:
-        """See ``History``."""
+        """Return the entry at ``index``; an emptied completion has an error instead of its result."""
         if index not in self._emptied:
             return self._original.op(index)
         invocation = self._original.op(int(self.pair[index]))

@@ -52,7 +52,7 @@ class Write(NamedTuple):
     commit_ts: int | None = None
 
     def precedes(self, other: Write) -> bool:
-        """Return whether it certainly committed before another one did."""
+        """Return whether this write certainly committed before ``other``."""
         if self.commit_ts and other.commit_ts:
             return self.commit_ts < other.commit_ts
         return self.outcome == OK and self.end < other.begin
@@ -63,7 +63,7 @@ _SETUP: Final = Write(-1, -1, OK)
 
 @dataclass(slots=True)
 class Read:
-    """What a successful operation has learnt in one way.
+    """The result of one successful get or scan.
 
     Attributes:
         op: its completion.
@@ -82,13 +82,13 @@ class Read:
     is_scan: bool = False
 
     def must_see(self, write: Write) -> bool:
-        """Return whether a write certainly came before it."""
+        """Return whether the write certainly committed before this read, so that the read must reflect it."""
         if self.ts and write.commit_ts and write.commit_ts <= self.ts:
             return True
         return write.outcome == OK and write.end < self.begin and self.op.f != STALE_READ
 
     def may_see(self, write: Write) -> bool:
-        """Return whether a write can have come before it."""
+        """Return whether the write can have committed before this read."""
         is_later = self.ts and write.commit_ts and write.commit_ts > self.ts
         return write.outcome != FAIL and write.begin < self.op.index and not is_later
 

@@ -99,7 +99,7 @@ class UnknownDeletions:
         self._history = history
 
     def explain(self, key: Key, txn: SeenTxn) -> bool:
-        """Whether such an operation began before the end of a transaction, which found the key absent."""
+        """Whether a deletion of unknown outcome can explain that ``txn`` found ``key`` absent."""
         return min(self._since.get(key, _NEVER), self._since.get(None, _NEVER)) < txn.position
 
     @functools.cached_property
@@ -135,12 +135,12 @@ class _Shared(dict[Any, Any]):
 
 
 class Snapshots:
-    """The checker of timestamps."""
+    """Checks that a read at a timestamp returns exactly the versions committed at or before that timestamp."""
 
     name = "snapshots"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History``. Anomalies that the requested models allow are no failure."""
+        """Compare all reads with the commit timestamps. Anomalies that the requested models allow are no failure."""
         timelines = Timelines()
         txns = []
         named = False

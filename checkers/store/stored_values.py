@@ -20,7 +20,7 @@ DAMAGED: Final = "damaged-value"
 
 
 def failed_at_values(history: History) -> list[Op]:
-    """Return the completions of the operations that met such a value, in order."""
+    """Return the completions of the operations that ended with an error about a lost or damaged value, in order."""
     failed = (op for outcome in (FAIL_CODE, INFO_CODE) for op in history.ops(outcome))
     return sorted((op for op in failed if op.error_word in (LOST, DAMAGED)), key=lambda op: op.index)
 

@@ -54,7 +54,7 @@ BLOCK: Final = 8192
 
 
 class StreamingBank:
-    """The checker. ``observe`` takes the entries of the history in their order.
+    """Checks the bank for strict serializability during the run. ``observe`` takes the entries in their order.
 
     Attributes:
         violation: the first violation, or None.
@@ -162,7 +162,10 @@ class StreamingBank:
             self._fold(window, facts, graph, intervals)
 
     def _taken(self) -> tuple[Longs, Longs]:
-        """Take the new operations and their rows, and with them the operations of unknown outcome that they name."""
+        """Empty the buffer of new operations; return their table and their rows.
+
+        The result includes earlier operations of unknown outcome that these rows name as writers.
+        """
         table = np.array(self._fresh, np.int64).reshape(-1, WIDTH)
         content = np.array(self._fresh_rows, np.int64).reshape(-1, ROW_WIDTH - 1)
         owner = np.repeat(table[:, INVOKED], np.array(self._row_counts, np.int64))

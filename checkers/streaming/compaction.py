@@ -387,7 +387,10 @@ def _below(name: str, one: Any, row: Any, floor: int) -> Anomaly:
 
 
 def foldable(window: Window, facts: BankFacts, graph: Dependencies, intervals: Intervals, cut: int) -> Mask:
-    """Mark the transactions F that may be forgotten; ``cut`` is c."""
+    """Mark the transactions before the position ``cut`` that the checker may forget.
+
+    The proof at the top of this module calls them F, and the cut c.
+    """
     table = window.table
     ok = table[:, STATUS] != INFO_CODE  # failed operations have only reads
     fit = ok & (table[:, COMPLETED] < cut)
@@ -414,7 +417,11 @@ def foldable(window: Window, facts: BankFacts, graph: Dependencies, intervals: I
 
 
 def latest_cut(window: Window, known: set[int], low: int) -> int:
-    """Return the greatest possible c; ``low`` is L. It is below 0 if the window lacks one of the ``known`` accounts."""
+    """Return the latest position from which on every account still has an operation that succeeded before ``low``.
+
+    The result is below 0 if the window lacks one of the ``known`` accounts. The proof at the top of this module calls
+    the result c, and ``low`` L.
+    """
     table = window.table
     rows = window.raw
     closed = (table[:, STATUS] == OK_CODE) & (table[:, COMPLETED] < low) & (table[:, FLAGS] & OLD_SNAPSHOT == 0)

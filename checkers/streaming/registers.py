@@ -138,7 +138,7 @@ class _Call(NamedTuple):
 
 
 class StreamingRegisters:
-    """The checker. ``observe`` takes the entries of the history in their order.
+    """Checks registers for linearizability during the run. ``observe`` takes the entries in their order.
 
     Attributes:
         violation: the first violation, or None.
@@ -245,14 +245,14 @@ class StreamingRegisters:
             self._kept = folded(table, is_open, known, decided, self._low())
 
     def _low(self) -> Longs:
-        """Return L of each key."""
+        """Return for each key where its earliest open operation began, or else the history's length: L in the proof."""
         low = np.full(len(self._keys), self._entries, np.int64)
         for call in self._open.values():
             low[call.key] = min(low[call.key], call.invoked)
         return low
 
     def _asked_for(self, table: Longs) -> list[_Call]:
-        """Take the operations of unknown outcome whose values these operations may have observed."""
+        """Remove and return the set-aside writes of unknown outcome whose values ``table`` may have observed."""
         if not self._unseen:
             return []
         observed = np.where(table[:, ACCESS] == READ, table[:, VALUE], table[:, OLD])

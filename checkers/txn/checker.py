@@ -46,7 +46,7 @@ class _TxnChecker(ABC):
     name: str
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``History``."""
+        """Find the anomalies of the transactions and decide the models, for each plausible initial value."""
         from_nil, begin, code = self._beginning(history, context)
         return judge_from(begin, lambda start, own: self._check_from(code(start), history, from_nil, own), context)
 
@@ -61,7 +61,10 @@ class _TxnChecker(ABC):
     def _beginning(
         self, history: HistoryLike, context: CheckContext
     ) -> tuple[_Read, Beginning, Callable[[Start], int]]:
-        """Return what ``_read`` finds if the keys begin with nil, the initial values, and the code of each."""
+        """Analyse the history as if the keys began with nil, and derive the possible initial values.
+
+        Return the analysis, the initial values, and a function that gives the integer code of such a value.
+        """
         txns = transactions_of(history)
         from_nil = case, _, narrator = self._read(history, txns, micro_ops_of(history, txns))
         if case.prefix or context.initial is not UNSET:
@@ -69,7 +72,10 @@ class _TxnChecker(ABC):
         return from_nil, _beginning_of(history, narrator), lambda start: _code_derived(start, narrator.facts)
 
     def _read_from(self, initial: int, history: HistoryLike, from_nil: _Read) -> tuple[_Read, RepeatedValues]:
-        """Return what ``_read`` finds if the keys begin with the value that has this code, and the ambiguous reads."""
+        """Analyse the history with the initial value whose code is ``initial``; also return the ambiguous reads.
+
+        ``from_nil`` is the analysis for keys that begin with nil.
+        """
         facts = from_nil[2].facts
         read = from_nil if initial == NIL else self._read(history, facts.txns, _begin_with(initial, facts))
         return read, RepeatedValues(read[2].facts, of_lists=read[0].prefix, initial=initial)
@@ -85,7 +91,7 @@ class _TxnChecker(ABC):
 
     @abstractmethod
     def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Read:
-        """The versions, what is odd without any cycle, and the words for both."""
+        """Analyse the history: return the input of the graph, the anomalies that need no cycle, and a narrator."""
 
 
 class ListAppend(_TxnChecker):
@@ -136,7 +142,7 @@ def _code_given(value: Any, narrator: TxnNarrator) -> int:
 
 
 def _code_derived(start: Start, facts: Facts) -> int:
-    """Return the code of a value of ``_beginning_of``."""
+    """Return the integer code of an initial value that was derived from the reads."""
     return NIL if start.read is None else int(facts.ops.value[_committed_reads(facts)[start.read]])
 
 

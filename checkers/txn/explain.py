@@ -55,11 +55,11 @@ class TxnNarrator(Narrator):
         self.facts = facts
 
     def name(self, txn: int) -> str:
-        """``T40``."""
+        """Return the short name of a transaction, such as ``T40``."""
         return f"T{self._index(txn)}"
 
     def describe(self, txn: int) -> str:
-        """``T40 (index 40, process 3: read key 7 as [1 2], append 3 to key 7)``."""
+        """Describe a transaction: ``T40 (index 40, process 3: read key 7 as [1 2], append 3 to key 7)``."""
         txns = self.facts.txns
         shown = [micro_op_text(each) for each in self._value(txn)]
         if len(shown) > _MICRO_OPS:
@@ -71,7 +71,7 @@ class TxnNarrator(Narrator):
         return self.history.number(int(self.invocation[txn]))
 
     def micro_op(self, row: int) -> list[Any]:
-        """The micro-operation of a row; for an element that of its list."""
+        """Return the micro-operation of a row. For a list element, that is the read which returned the list."""
         ops = self.facts.ops
         txn = ops.txn[row]
         place = -1
@@ -128,7 +128,7 @@ class TxnNarrator(Narrator):
         return int(self.facts.written.row[self.facts.version_write[version]])
 
     def written(self, version: int) -> str:
-        """``wrote 3 to key 7``."""
+        """Describe the write of a version, such as ``wrote 3 to key 7``."""
         row = self.row_of(version)
         return f"{self.wrote} {self.value(row)} to {self.key(row)}"
 

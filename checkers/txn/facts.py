@@ -14,7 +14,7 @@ from quorumquake.harness.history.columns import INFO_CODE, OK_CODE
 
 
 class Facts(NamedTuple):
-    """The facts of a history.
+    """The committed transactions, the versions and the reads of a history of lists or registers.
 
     Attributes:
         committed: whether each transaction is committed.
@@ -40,7 +40,7 @@ class Facts(NamedTuple):
     odd: dict[str, Integers]
 
     def case(self, length: int) -> Case:
-        """What the graph engine decides, of a history with so many entries."""
+        """Convert the facts to the input of the dependency graph. ``length`` counts the entries of the history."""
         txns = self.txns
         # Only committed transactions constrain anything. One of unknown outcome may take effect at any later time.
         invoked = np.where(self.committed, txns.invocation, NEVER).astype(np.int32)

@@ -104,7 +104,10 @@ class _Reads(ABC):
 
 
 class _ListReads(_Reads):
-    """Leaves out lists that contradict the longest one of their key. Read committed forbids these anyway."""
+    """The reads of lists to check for staleness.
+
+    Lists that contradict the longest list of their key are left out, because read committed forbids them anyway.
+    """
 
     def __init__(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> None:
         facts, lists, _ = append_facts(txns, ops)
@@ -122,7 +125,10 @@ class _ListReads(_Reads):
 
 
 class _RegisterReads(_Reads):
-    """Leaves out reads of own writes, and of values that no transaction can have committed by then."""
+    """The reads of registers to check for staleness.
+
+    Reads of own writes are left out, and so are values that no transaction can have committed by then.
+    """
 
     def __init__(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> None:
         super().__init__(history, register_facts(txns, ops).facts)
@@ -186,7 +192,7 @@ _READS: Final[Mapping[str, type[_ListReads | _RegisterReads]]] = {
 
 
 class Freshness:
-    """Checks the same histories as the checker with the name ``beside``: ``list-append`` or ``rw-register``."""
+    """Finds reads that miss an acknowledged write. ``beside`` is ``list-append`` or ``rw-register``."""
 
     name = "freshness"
 
@@ -194,7 +200,7 @@ class Freshness:
         self._reads = _READS[beside]
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Judge a ``History``."""
+        """Report the reads that miss a write which was acknowledged before their transaction began."""
         del context
         txns = transactions_of(history)
         reads = self._reads(history, txns, micro_ops_of(history, txns))

@@ -181,7 +181,7 @@ def odd_lists(here: ListReads) -> Odd:
 
 
 def _showing(here: ListReads, odd: Mask, diverging: Integers) -> Integers:
-    """Reads of committed transactions that contain one of these elements."""
+    """Return the rows of the committed reads whose list contains an element that ``odd`` marks."""
     if not odd.any():
         return np.zeros(0, np.int64)
     ops = here.ops
@@ -251,7 +251,7 @@ def _own_order(here: ListReads) -> Integers:
 
 
 def _hides(ops: MicroOps) -> Mask:
-    """Of each key, whether it is open who wrote some of its elements."""
+    """Mark the keys that have an element whose writer is undecided."""
     found = np.zeros(len(ops.keys), bool)
     found[ops.key[ops.what == HIDDEN]] = True
     return found

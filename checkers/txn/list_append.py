@@ -254,7 +254,7 @@ class AppendNarrator(TxnNarrator):
         return list(zip(rows.tolist(), self.facts.written.seen[rows].tolist(), strict=True))
 
     def duplicates(self, row: int) -> Explained:
-        """A list with a duplicate."""
+        """Explain that the list read in ``row`` contains an element twice."""
         passed: set[int] = set()
         for element, write in self._writes(row):
             if write in passed:
@@ -263,12 +263,12 @@ class AppendNarrator(TxnNarrator):
         raise AssertionError("a duplicate was found before")
 
     def garbage(self, row: int) -> Explained:
-        """A list with an element that no transaction appended."""
+        """Explain that the list read in ``row`` has an element that no transaction appended."""
         element = next(element for element, write in self._writes(row) if write < 0)
         return [self._txn(row)], f"{self._read(row)}, but no transaction appended {self.element(element)} to it."
 
     def aborted(self, row: int) -> Explained:
-        """A list with an element of a failed transaction."""
+        """Explain that the list read in ``row`` has an element of a failed transaction."""
         wrote = self.facts.written
         status = self.facts.txns.status
         write = next(w for _, w in self._writes(row) if w >= 0 and status[wrote.txn[w]] == FAIL_CODE)
@@ -278,7 +278,7 @@ class AppendNarrator(TxnNarrator):
         return [self._txn(row), writer], text
 
     def intermediate(self, row: int) -> Explained:
-        """A list that ends between two appends of one transaction."""
+        """Explain that the list read in ``row`` ends between two appends of one transaction."""
         write = self._writes(row)[-1][1]
         writer = int(self.facts.written.txn[write])
         what = self.value(int(self.facts.written.row[write]))
@@ -286,7 +286,7 @@ class AppendNarrator(TxnNarrator):
         return [self._txn(row), writer], text
 
     def diverging(self, row: int) -> Explained:
-        """Two lists of one key, neither of which is a prefix of the other."""
+        """Explain that of two lists of one key, neither is a prefix of the other."""
         ops = self.facts.ops
         lists = self._lists
         agreed = int(lists.common[row])
@@ -298,7 +298,7 @@ class AppendNarrator(TxnNarrator):
         return [self._txn(row), self._txn(other)], text
 
     def own_order(self, pair: list[int]) -> Explained:
-        """Two appends of one transaction in the wrong order."""
+        """Explain that a list shows two appends of one transaction in the wrong order."""
         ops = self.facts.ops
         wrote = self.facts.written
         line = self._lists.timelines
@@ -315,7 +315,7 @@ class AppendNarrator(TxnNarrator):
         return [self._txn(first), self._txn(read)], text
 
     def dirty_update(self, pair: list[int]) -> Explained:
-        """An element of a failed transaction, followed by one of a committed transaction."""
+        """Explain that an element of a committed transaction follows an element of a failed one."""
         wrote, ops = self.facts.written, self.facts.ops
         failed, above = (int(wrote.seen[element]) for element in pair)
         txns = [int(wrote.txn[failed]), int(wrote.txn[above])]
@@ -329,7 +329,7 @@ class AppendNarrator(TxnNarrator):
         return txns, text
 
     def lost_update(self, rows: np.ndarray) -> Explained:
-        """Transactions that read the same list and appended to it."""
+        """Explain that several transactions read the same list and appended to it."""
         txns = [self._txn(row) for row in rows]
         text = (
             f"{len(txns)} transactions read {self.key(int(rows[0]))} as {self.value(int(rows[0]))}, and "
@@ -338,7 +338,7 @@ class AppendNarrator(TxnNarrator):
         return txns, text
 
     def future(self, row: int) -> Explained:
-        """A list with an element that its reader appended later."""
+        """Explain that the list read in ``row`` has an element that its reader appended later."""
         ops = self.facts.ops
         found = contradictions(self._beside(row), ops, self._lists)
         value = next(values[0] for name, at, values in found if name == "future-read" and at == row)
@@ -346,7 +346,7 @@ class AppendNarrator(TxnNarrator):
         return [self._txn(row)], f"{self._read(row)}, which contains {self.value(later)}, but it appended that later."
 
     def internal(self, row: int) -> Explained:
-        """A list that contradicts earlier reads and appends of its transaction."""
+        """Explain that the list read in ``row`` contradicts earlier reads and appends of its transaction."""
         before = [each for each in self._beside(row) if each < row]
         is_write = [bool(self._lists.what[each] == WRITE) for each in before]
         last = next((at for at in reversed(range(len(before))) if not is_write[at]), 0)

@@ -283,7 +283,10 @@ class _Search:
         return anomalies[0]
 
     def _try_each(self, given: Mapping[int, Sequence[int]], number: int) -> Anomaly | None:
-        """Try one write after the other for a read. The one that has just led to anomalies comes last."""
+        """Try each candidate write for the ambiguous read ``number``; return None if one fits, else an anomaly.
+
+        The write that has just led to anomalies comes last.
+        """
         anomaly = None
         for write in (*given[number][1:], given[number][0]):
             anomaly = self.refute({**given, number: [write]})

@@ -209,7 +209,7 @@ class RegisterNarrator(TxnNarrator):
         return int(self.facts.written.txn[self.facts.written.seen[row]])
 
     def cycle(self, versions: list[int]) -> Explained:
-        """Versions that replaced each other in a cycle."""
+        """Explain that these versions replaced each other in a cycle."""
         writer = self.facts.versions.writer
         txns = [int(writer[version]) for version in versions]
         steps = " ".join(
@@ -219,7 +219,7 @@ class RegisterNarrator(TxnNarrator):
         return txns, f"versions of one key replaced each other in a cycle. {steps}"
 
     def backwards(self, pair: list[int]) -> Explained:
-        """A version that would have to precede the initial one, because a later read returned that."""
+        """Explain that a version would have to precede the initial version, which a later read returned."""
         facts = self.facts
         version, initial = pair
         row = self.row_of(version)
@@ -229,7 +229,7 @@ class RegisterNarrator(TxnNarrator):
         return [writer], f"{self.describe(writer)} had written {wrote} when it was read as {self.value(read)}."
 
     def lost_update(self, versions: list[int]) -> Explained:
-        """Transactions that read the same version and replaced it."""
+        """Explain that several transactions read the same version and replaced it."""
         facts = self.facts
         txns = [int(facts.versions.writer[version]) for version in versions]
         cycle = self.rw_cycle(*txns[:2])
@@ -243,27 +243,27 @@ class RegisterNarrator(TxnNarrator):
         return txns, text, cycle
 
     def aborted(self, row: int) -> Explained:
-        """A value of a failed transaction."""
+        """Explain that the read in ``row`` returned a value of a failed transaction."""
         writer = self._writer_of_read(row)
         text = f"{self._read(row)}, but {self.describe(writer)} wrote that and failed."
         return [self._txn(row), writer], text
 
     def garbage(self, row: int) -> Explained:
-        """A value that no transaction wrote."""
+        """Explain that the read in ``row`` returned a value that no transaction wrote."""
         return [self._txn(row)], f"{self._read(row)}, but no transaction wrote {self.value(row)} to it."
 
     def intermediate(self, row: int) -> Explained:
-        """A value that its writer overwrote in the same transaction."""
+        """Explain that the read in ``row`` returned a value that its writer overwrote in the same transaction."""
         writer = self._writer_of_read(row)
         text = f"{self._read(row)}, but {self.describe(writer)} overwrote that before it ended."
         return [self._txn(row), writer], text
 
     def future(self, row: int) -> Explained:
-        """A value that its reader wrote later."""
+        """Explain that the read in ``row`` returned a value that its own transaction wrote later."""
         return [self._txn(row)], f"{self._read(row)}, but it wrote that later."
 
     def internal(self, pair: list[int]) -> Explained:
-        """A value that contradicts an earlier read or write of its transaction."""
+        """Explain that a read contradicts an earlier read or write of its transaction."""
         row, before = pair
         did = "read it as" if self.facts.ops.what[before] == READ else "written"
         return [self._txn(row)], f"{self._read(row)}, after it had {did} {self.value(before)}."

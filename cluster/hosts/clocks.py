@@ -39,7 +39,7 @@ class ServerClocks:
         servers.on_end = self._forget
 
     def _forget(self, pid: int) -> None:
-        """The next process has true time."""
+        """Forget the clock changes of a process that has ended. The server's next process has true time."""
         self._clocks.forget(pid)
         self._steps = {node: steps for node, steps in self._steps.items() if steps[0] != pid}
 
@@ -78,7 +78,7 @@ class ServerClocks:
         return await self._change(node, step, undone=False)
 
     async def _restart(self, node: str) -> Evidence:
-        """A running process must not see its monotonic clock go back, and a new process has true time."""
+        """Kill and start a server to reset its clocks: a running process must not see its monotonic clock go back."""
         await self._servers.kill(node)
         return await self._servers.start(node)
 

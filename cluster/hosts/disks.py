@@ -93,7 +93,7 @@ class ServerDisks:
         return evidence
 
     def unhindered(self, node: str) -> contextlib.AbstractAsyncContextManager[None]:
-        """See ``NodeDisk.unhindered``."""
+        """Return a context in which the node's disk is neither stalled nor slowed."""
         return self._disks()[node].unhindered()
 
     async def overflows(self, origin_ns: int) -> list[ServerExit]:
@@ -142,7 +142,7 @@ class NodeDisk:
         self._waiting_write: subprocess.Popen[bytes] | None = None
 
     async def call(self, function: Callable[..., T], *arguments: Any) -> T:
-        """Call a function of ``files``.
+        """Call a blocking method of ``files`` in this disk's thread, and return its result.
 
         Raises:
             EnvironmentFailure: it fails.
@@ -151,7 +151,7 @@ class NodeDisk:
             return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
 
     def create(self, size: int, reserve: int) -> None:
-        """See ``LoopDisk.create``. Blocks."""
+        """Create and mount a disk of ``size`` bytes, of which the server wants ``reserve`` to stay free. Blocks."""
         with self._explaining():
             self.files.create(size, reserve)
 
@@ -164,7 +164,10 @@ class NodeDisk:
 
     @contextlib.asynccontextmanager
     async def unhindered(self) -> AsyncIterator[None]:
-        """Lift a stall and a limit meanwhile: a thread that waits for its disk can be neither killed nor stopped."""
+        """Suspend the disk's stall and write limit while the block runs.
+
+        A thread that waits for its disk can be neither killed nor stopped.
+        """
         self._lifts += 1
         try:
             await self._apply()
@@ -178,7 +181,10 @@ class NodeDisk:
         await self.call(self._reconcile, pid)
 
     def _reconcile(self, pid: int) -> None:
-        """Bring the disk into the state that is wanted by now. A new process has a new control group."""
+        """Freeze or thaw the file system, and limit the writes of process ``pid``, as the faults in force demand.
+
+        The limit is set anew each time, because a new process has a new control group.
+        """
         if self._limit is not None:
             self._limit.set(0)
             self._limit = None
@@ -246,7 +252,7 @@ class NodeDisk:
         return Evidence(refuses, {"reserve_mb": reserve // MB, "free_mb": steps, "refuses_writes": refuses})
 
     async def free(self) -> Evidence:
-        """Undo ``fill``; verified by a write."""
+        """Give back the space that ``fill`` has taken; verified by a write."""
         async with self.unhindered():
             await self.call(self.files.repair)
             await self.call(self.files.free)

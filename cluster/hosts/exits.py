@@ -57,13 +57,13 @@ class OrderedStops:
         self._periods: dict[str, list[tuple[int, float]]] = {}  # by node, in ns since 1970
 
     def begin(self, node: str) -> None:
-        """The harness is about to stop the server."""
+        """Record that the harness is about to stop the server, so that its exit is expected."""
         periods = self._periods.setdefault(node, [])
         if not periods or periods[-1][1] < math.inf:
             periods.append((time.time_ns(), math.inf))
 
     def end(self, node: str) -> None:
-        """The harness is about to start the server."""
+        """Record that the harness is about to start the server, so that later exits are unexpected."""
         periods = self._periods.get(node)
         if periods and periods[-1][1] == math.inf:
             periods[-1] = (periods[-1][0], time.time_ns())

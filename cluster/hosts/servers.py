@@ -193,7 +193,7 @@ class Servers:
         return True
 
     async def check(self, report: Callable[[str], None]) -> None:
-        """Do the same as ``watch`` while the cluster starts; ``report`` receives a sentence about each failed start.
+        """While the cluster starts, restart the servers that gave up, and pass a sentence about each to ``report``.
 
         Raises:
             EnvironmentFailure: a server cannot start, or it has ended after it had served. The message contains the
@@ -245,7 +245,7 @@ class Server:
 
     @property
     def host_port(self) -> str:
-        """Where it listens now."""
+        """The ``HOST:PORT`` at which the server listens now."""
         return f"{self.host.address}:{self.host.port}"
 
     async def order(self, order: Order) -> ServerState:
@@ -269,7 +269,10 @@ class Server:
             await asyncio.sleep(0.02)
 
     async def _give(self, order: Order) -> None:
-        """Note and give an order in one turn, because an earlier call may still be stopping or starting the server."""
+        """Record an order for the watch of exits, and pass it to the host if the server's state needs it.
+
+        Both happen in one turn, because an earlier call may still be stopping or starting the server.
+        """
         given_in, follows = _ORDERS[order]
         if order == "start":
             self._stops.end(self.name)
@@ -302,7 +305,7 @@ class Server:
             return False
 
     async def alone(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Use the host, one call at a time.
+        """Run ``work`` while no other call uses the host, and return its result.
 
         A node completes an order even if its caller is cancelled. The next call waits for that; otherwise a slow stop
         could end a server that the healing has found running.

@@ -85,7 +85,7 @@ class Queue:
         self._socket.setblocking(False)
 
     def fileno(self) -> int:
-        """For ``select``."""
+        """Return the descriptor of the queue's socket, so that ``select`` can wait for it."""
         return self._socket.fileno()
 
     def _take(self) -> int | None:
@@ -137,7 +137,7 @@ def serve(harness: socket.socket) -> None:
 
 
 def main(address: str, port: str) -> None:
-    """Connect, and go on in the background, so that the command ends."""
+    """Connect to the harness, then fork and delay packets in the background, so that the starting command ends."""
     harness = socket.create_connection((address, int(port)), source_address=(address, 0))
     if os.fork():
         return

@@ -78,7 +78,7 @@ class DelayProcess:
         self.failure = ""
 
     async def serve(self, delays_ms: Mapping[str, int]) -> None:
-        """Let the program serve the queues of a table, too. Raises EnvironmentFailure."""
+        """Make the delay program serve a queue for each delay in ``delays_ms``, too. Raises EnvironmentFailure."""
         async with self._lock:
             await self._serve([ms for ms in delays_ms.values() if ms])
 

@@ -65,7 +65,9 @@ class Delays:
             await self._apply()
 
     async def degrade(self, nodes: Sequence[str], how: Degradation) -> Evidence:
-        """See ``NodeNetworks.degrade``. With queues, the evidence also has what ``measure`` returns.
+        """Replace the degradation of these nodes, and verify it. Without netem, queues provide the delay.
+
+        With queues, the evidence also has the round trips that ``measure`` returns.
 
         Raises:
             EnvironmentFailure: this machine does not support it.

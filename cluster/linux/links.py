@@ -67,7 +67,7 @@ class LinkResult(msgspec.Struct):
 
     @property
     def is_silent(self) -> bool:
-        """Whether it was tested, and nothing arrived."""
+        """Whether the link was tested, and nothing arrived."""
         return not self.arrived if self.sent else bool(self.connection) and not self.answered
 
     @property

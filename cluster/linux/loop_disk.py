@@ -179,7 +179,7 @@ class LoopDisk:
         return os.path.exists(self.mount_point / _FILLER)  # noqa: PTH110 (it never raises)
 
     def reserve(self) -> int:
-        """Return what was given to ``create``."""
+        """Return how many bytes the disk's server wants to stay free, as given to ``create``."""
         return int(self._reserve.read_text())
 
     def space(self) -> tuple[int, int]:

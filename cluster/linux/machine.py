@@ -24,7 +24,7 @@ class CommandResult(msgspec.Struct, frozen=True):
 
     @property
     def complaint(self) -> str:
-        """The last line of its output."""
+        """The last line of the command's output, for an error message."""
         lines = [line.strip() for line in (self.err or self.out).splitlines() if line.strip()]
         return lines[-1].removeprefix("Error: ").rstrip(".") if lines else f"exit code {self.status}"
 

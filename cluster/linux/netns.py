@@ -67,7 +67,10 @@ class Namespace:
     port: int
 
     async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
-        """Run it by nsenter, which gets the namespace as an open file, because another process may reuse the pid."""
+        """Run a program of this machine in the node's network namespace.
+
+        nsenter gets the namespace as an open file, because another process may reuse the pid.
+        """
         enter = find_program("nsenter")
         try:
             program = find_program(command[0])

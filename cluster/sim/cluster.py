@@ -50,7 +50,7 @@ _START_LIMIT_S: Final = 60
 
 
 class SimCluster:
-    """Implements ``cluster.api.Cluster``.
+    """A simulated cluster of PD members and TiKV servers, on virtual time. Implements ``cluster.api.Cluster``.
 
     Args:
         nodes: number of TiKV servers, at least 3.
@@ -112,7 +112,7 @@ class SimCluster:
         return self.faults.capabilities() | unsupported | supported | {PLACE_REPLICAS: no_rules}
 
     def facilities(self) -> Facilities:
-        """Return what counts the events of the simulation, and what frees its memory."""
+        """Return the simulation's optional parts: its meter, its pruner, and the counts of the rare states reached."""
         return Facilities(meter=self.meter, pruner=self.pruner, reached=self.reached)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:

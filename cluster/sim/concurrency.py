@@ -42,7 +42,7 @@ class Concurrency:
         return None
 
     def search(self, command: wire.ScanLocks) -> bool:
-        """Choose later commit timestamps above that of the search; return whether it would miss a memory lock."""
+        """Raise ``max_ts`` for a scan of locks; return whether the scan would miss a lock that is only in memory."""
         self.raise_max_ts(command.max_ts)
         return any(key >= command.start and lock.start_ts <= command.max_ts for key, lock in self._locks.items())
 
@@ -56,7 +56,7 @@ class Concurrency:
         self._locks.update(evaluation.early)
 
     def unlock(self, evaluation: Evaluation) -> None:
-        """Release these locks, because the command is applied or lost."""
+        """Release the memory locks of a command that is now applied or lost."""
         for key, lock in evaluation.early:
             # After a split, a command of the new region may have replaced the lock of one that the split discards.
             if self._locks.get(key) is lock:

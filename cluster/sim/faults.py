@@ -67,7 +67,7 @@ class Probes:
 
 
 class SimFaults(Leaders):
-    """Implements ``cluster.api.Faults``."""
+    """Injects faults into the simulated cluster, and verifies them. Implements ``cluster.api.Faults``."""
 
     restart_resets_clocks = False
 

@@ -28,7 +28,7 @@ from quorumquake.harness.core.virtual_time import VirtualLoop
 
 
 class Machine:
-    """What the tasks of a service see.
+    """The clocks and the randomness that the tasks of a simulated service see.
 
     Args:
         name: of the service, for errors.

@@ -337,7 +337,7 @@ class PdMember(RaftNode):
             raise TypeError(f"{self.name} does not serve {request!r}")
 
     def _replicate(self, change: object, reply: Reply, answer: Callable[[PdState], object]) -> None:
-        """Reply with the answer for the state after a change."""
+        """Replicate a change through Raft, then reply with ``answer(state)``, or with ``PdNotLeader`` if that fails."""
         self._raft.propose(change, lambda done: reply(answer(self._machine.state) if done else wire.PdNotLeader(None)))
 
     # Timestamps.

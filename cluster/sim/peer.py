@@ -194,7 +194,10 @@ class Peer:
         return None if self.machine.merging is None else _MERGING
 
     def _epoch_error(self, region: wire.Region) -> wire.EpochNotMatch:
-        """Include the regions that were split off: the client may know of them before PD does."""
+        """Build the ``EpochNotMatch`` error, with this region and the regions that were split off from it.
+
+        Thus the client may know of the new regions before PD does.
+        """
         others = [self._server.region(region_id) for region_id in self.split_off]
         return wire.EpochNotMatch((region, *(other for other in others if other is not None)))
 

@@ -131,7 +131,7 @@ class ReplicaReads:
 
 
 def _answer(reply: Reply, served_as: wire.ReadFrom, answer: Any) -> None:
-    """Wrap a result or a key error, but no region error."""
+    """Send the answer to a read: a region error as it is, anything else in a ``ReplicaAnswer`` with ``served_as``."""
     reply(answer if isinstance(answer, wire.RegionError) else wire.ReplicaAnswer(served_as, answer))
 
 

@@ -46,7 +46,7 @@ _CLIENT: Final = httpx.AsyncClient(base_url="http://service", transport=httpx.As
 
 
 class SimService:
-    """Implements ``cluster.service.Service``.
+    """Runs an ASGI application inside the simulation. Implements ``cluster.service.Service``.
 
     Args:
         path: ``MODULE:APP``.

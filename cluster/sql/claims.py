@@ -25,7 +25,7 @@ WITH_LOCKS: Final = "strict-serializable"
 
 
 class LevelClaim(NamedTuple):
-    """A row of the table.
+    """What one isolation level of a database promises.
 
     Attributes:
         product: the database.

@@ -98,13 +98,13 @@ class SqlCluster(ExternalCluster):
         self.session = session
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Return that the harness can kill its clients and cut their connections."""
+        """Return which faults are possible: the harness can only kill its clients and cut their connections."""
         lacking = {name: Capability(False, reason) for name, reason in _LACKING.items()}
         cuts = Capability(bool(tcp_addresses(self.session.url)), "the proxy needs a URL with a host")
         return {**super().capabilities(), **lacking, api.CUT_CONNECTIONS: cuts}
 
     def facilities(self) -> Facilities:
-        """Return how the clients connect."""
+        """Return the proxy and the SQL session through which the clients connect."""
         return Facilities(proxy=self.proxy, session=self.session)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:

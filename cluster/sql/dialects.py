@@ -96,7 +96,7 @@ class Dialect(ABC):
 
 
 class Postgresql(Dialect):
-    """PostgreSQL."""
+    """The SQL dialect of PostgreSQL."""
 
     _upsert = f"INSERT INTO {TABLE} AS t (k, v) VALUES (%s, %s) ON CONFLICT (k) DO UPDATE SET v ="
     put = f"{_upsert} %s"
@@ -186,7 +186,7 @@ class Tidb(Mysql):
     has_timestamps = True
 
     async def prepare(self, connection: Connection) -> None:
-        """Also turn off retries, which repeat the writes of a transaction without its reads."""
+        """Set up a new connection as for MySQL, and turn off TiDB's retries, which repeat writes without the reads."""
         await super().prepare(connection)
         await connection.execute("SET tidb_retry_limit = 0")
 

@@ -101,7 +101,10 @@ def ignored_parameters(*urls: str) -> list[str]:
 
 
 def _seconds(value: str) -> float:
-    """In libpq, 0 means no limit. A run cannot wait for ever, so it gets the default."""
+    """Parse ``connect_timeout`` as seconds; raise a UsageError if it is no integer.
+
+    In libpq, 0 or less means no limit. A run cannot wait for ever, so it gets the default.
+    """
     if not re.fullmatch(r"-?\d{1,6}", value):
         raise UsageError(f"connect_timeout must be a number of seconds, not {value!r}")
     return float(value) if int(value) > 0 else CONNECT_S

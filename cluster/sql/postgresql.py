@@ -130,7 +130,10 @@ def _numbered(statement: str) -> str:
 
 
 class _Postgresql(Connection):
-    """Leaves nothing in the session unless it is ``direct``: behind a pooler, other applications get that next."""
+    """A connection to PostgreSQL by asyncpg.
+
+    It leaves no state in the session unless it is ``direct``: behind a pooler, other applications get the session next.
+    """
 
     def __init__(self, raw: Any, host: str, schema: str, silence_s: float | None, *, direct: bool) -> None:
         super().__init__(raw, host)
@@ -155,7 +158,7 @@ class _Postgresql(Connection):
         return await self._send(self._raw.execute, statement)
 
     async def _send(self, call: Any, *arguments: Any) -> Any:
-        """Outside of a transaction, begin one if the statement needs the schema."""
+        """Run a call of the driver and return its result; wrap it in a transaction if the schema must be set for it."""
         if not self._local or self.in_transaction:
             return await self._answer(call(*arguments))
         await self.execute("BEGIN")

@@ -114,7 +114,7 @@ class _Table:
         return tuple(re.sub(r"bigint\(\d+\)", "bigint", row[0]) for row in rows)  # some versions add a display width
 
     async def _fill(self, numbers: Sequence[int]) -> None:
-        """Insert the first rows of all trials, if searches use the index."""
+        """Insert the first rows of all trials. Raise ``_Unusable`` if the searches would not use the index."""
         for predicate in PREDICATES:
             plan = await self._alone(f"EXPLAIN {self._statement('search', predicate, numbers[0])}")
             cells = [str(cell) for row in plan for cell in row]
@@ -183,7 +183,7 @@ def _add(trial: Trial, number: int, who: int) -> str:
 
 
 def _contradiction(trial: Trial) -> str:
-    """Return a failure if T3 has not found the committed rows, as on a server that lags: nothing follows from it."""
+    """Return why a trial proves nothing if T3 missed committed rows, as on a server that lags; else an empty text."""
     added = len({step.transaction for step in trial.steps if step.action == "add"} & trial.committed())
     found = len(trial.reads(3)[0])
     return "" if found == added else f"the last search found {found} of {added} committed rows"

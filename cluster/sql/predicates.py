@@ -61,7 +61,7 @@ class Trial(msgspec.Struct):
 
 
 class PredicateAnomaly(NamedTuple):
-    """An anomaly.
+    """An anomaly on predicates, with the schedule that provokes it.
 
     Attributes:
         heading: its name in words.

@@ -99,7 +99,7 @@ class SqlStore:
             lease.release(now_ms is not None)
 
     async def collect_garbage(self, safe_point: int) -> int:  # noqa: ARG002
-        """Refuse."""
+        """Raise RefusedByServer, because an SQL database collects its garbage by itself."""
         raise RefusedByServer("an SQL database collects its garbage by itself")
 
     async def close(self) -> None:

@@ -40,7 +40,7 @@ class Access:
 
     @staticmethod
     def of(spec: RunSpec) -> Access:
-        """Return how a run connects."""
+        """Return the certificates and the keyspace with which the run of ``spec`` connects."""
         zone = (spec.client_zone or spec.zones.partition(",")[0]) if spec.client == "client-go" else ""
         if spec.cluster_choice.in_kubernetes and MOUNTED.is_dir():
             files = (str(MOUNTED / name) for name in ("ca.crt", "tls.crt", "tls.key"))

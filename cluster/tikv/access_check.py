@@ -73,7 +73,10 @@ async def check_access(addresses: Sequence[str], access: Access, *, for_clients:
 
 
 async def _check_names(api: ScopedPdApi) -> None:
-    """Refuse only if all servers of a role have unknown names, because clients may not need the others."""
+    """Raise an EnvironmentFailure if this machine can resolve the name of no PD member, or of no store.
+
+    Some unknown names are allowed, because clients may not need those servers.
+    """
     servers = await api.servers()
     for role, words in (("pd", "PD"), ("tikv", "a store")):
         hosts = [server.address for server in servers if server.role == role]

@@ -38,7 +38,7 @@ def cut_capability(client: str, proxy: Proxy | None) -> Capability:
 
 
 class ClientLinks:
-    """Implements ``cluster.api.faults.ClientNetwork``.
+    """Cuts the harness's clients off from nodes, by a proxy. Implements ``cluster.api.faults.ClientNetwork``.
 
     Attributes:
         proxy: None if the clients connect directly.

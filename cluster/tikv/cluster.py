@@ -64,7 +64,7 @@ class TikvCluster(HostCluster):
         return Facilities(meter=self.meter, proxy=links.proxy, routes=links.routes, names=self.access.names)
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Add what PD and the client library can do."""
+        """Return which faults and abilities are available, from the hosts, from PD and from the client library."""
         found = {**super().capabilities(), **dict.fromkeys((KILL_CLIENT, *ABILITIES), Capability(available=True))}
         found |= self.client_links.capabilities(self._client)
         if len(self.pd_addresses) == 1:

@@ -18,14 +18,14 @@ _SIZE: Final = re.compile(r"(\d+(?:\.\d+)?) *(?:([KMGTP])i?)?B?")
 
 
 class DiskSize(NamedTuple):
-    """Both in bytes. With less free space than its reserve, TiKV refuses writes."""
+    """The size of a disk and its reserve, in bytes. With less free space than the reserve, TiKV refuses writes."""
 
     size: int
     reserve: int
 
 
 def with_reserve(config: bytes) -> bytes:
-    """Give a reserve to our configuration of TiKV, which has none to spare the machine's disk."""
+    """Return our configuration of TiKV with reserved disk space. By default it has none, to save space."""
     return _NO_RESERVE.sub(_OUR_RESERVE, config)
 
 

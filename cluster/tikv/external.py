@@ -83,7 +83,7 @@ class ExternalCluster:
         return run_in_real_time(main)
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Return that only the harness's own clients can be killed or cut off."""
+        """Return which faults and abilities are available. Faults can hit only the harness's own clients."""
         names = (*INJECTIONS, *ASPECTS, *ABILITIES)
         unsupported = {name: Capability(available=False, reason=REASON) for name in names}
         of_library = library.abilities(self._client)
@@ -99,7 +99,9 @@ class ExternalCluster:
         return Facilities(meter=self.meter, proxy=self.proxy, routes=self.routes, names=self.access.names)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
-        """Ask PD for what ``describe`` returns. Whether the cluster serves, ``probe`` finds out.
+        """Check the access, fetch versions and stores from PD, and route the stores through the proxy if there is one.
+
+        This does not test whether the cluster serves; ``probe`` does.
 
         Ignores ``split_keys``: the harness does not change the regions of an external cluster.
 

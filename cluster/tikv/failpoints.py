@@ -115,7 +115,10 @@ class StoreFailpoints:
         return ""
 
     async def _remove(self, node: str, matches: Callable[[str], bool]) -> None:
-        """Remove the points with such actions. Another fault may have replaced the action of a point since."""
+        """Remove the failpoints of a store whose current actions satisfy ``matches``.
+
+        Another fault may have replaced the actions of a point since it was set.
+        """
         for name, actions in (await self._list(node) or {}).items():
             if matches(actions):
                 await self._request(node, "DELETE", name)

@@ -69,7 +69,7 @@ class _Store:
     gained: int | None = None
 
     def note(self, page: MetricsPage) -> _Process:
-        """Take the counts of a page; return its process."""
+        """Record the counters of a page of metrics; return the record of the store's process that served the page."""
         counts = page.counts()
         process = self.processes.setdefault(page.started, _Process({} if self.from_zero else counts))
         process.counts |= {row: max(number, process.counts.get(row, 0)) for row, number in counts.items()}
@@ -80,13 +80,13 @@ class _Store:
         return process
 
     def count(self, row: str) -> int | None:
-        """Return the number of a row since the start of the main phase."""
+        """Return how many events of the kind ``row`` the store has had since the main phase began; None if unknown."""
         found = (each for each in self.processes.values() if row in each.counts)
         numbers = [each.counts[row] - each.before.get(row, 0) for each in found]
         return sum_known([*numbers, self.gained if row == LONG_VALUES else None])
 
     def has_gap(self, just_read: _Process | None) -> bool:
-        """Return whether a part of its work may be missing."""
+        """Return whether the store's counts may be incomplete: it was first read late, or a process ended unread."""
         whole = all(each.read_at_end or each is just_read for each in self.processes.values())
         return self.is_late or not self.processes or not whole
 
@@ -231,7 +231,7 @@ class MetricsPage:
         return self._sum("process_start_time_seconds") or 0
 
     def counts(self) -> dict[str, int]:
-        """Return the rows that the page shows, counted since the process started.
+        """Return how many elections, splits and other events the page shows since the process started.
 
         Elections are requests for votes here, and merges and long values count on each replica: see ``per_event``.
         """
@@ -276,7 +276,10 @@ class MetricsPage:
         return reach.sum_known(round(value) for found, value in self._series.get(name, ()) if wanted <= found)
 
     def _late(self, name: str, **labels: str) -> int | None:
-        """Add series that appear with their first event. Until then they are 0, if the storage engine reports."""
+        """Sum a metric that appears only with its first event.
+
+        If the metric is absent, return 0 if the storage engine reports other metrics, and else None.
+        """
         found = self._sum(name, **labels)
         return 0 if found is None and "tikv_engine_estimate_num_keys" in self._series else found
 
@@ -288,6 +291,6 @@ class MetricsPage:
 
 
 def per_event(row: str, replicas: int) -> int:
-    """Return by how much one event raises the sum of all stores."""
+    """Return by how much one event of the kind ``row`` raises its metric, summed over all stores."""
     asked_for_votes = max(replicas - 1, 1)
     return {reach.ELECTIONS: asked_for_votes, reach.MERGES: replicas, reach.LONG_VALUES: replicas}.get(row, 1)

@@ -144,7 +144,7 @@ class PdApi:
         self._key_prefix = None if access.keyspace else b""
 
     def use_keys_of(self, access: Access) -> None:
-        """Take keys from now on as those of clients with this ``keyspace`` and ``raw``."""
+        """Encode keys from now on as clients do that have the ``keyspace`` and the ``raw`` mode of ``access``."""
         self.access = replace(self.access, keyspace=access.keyspace, raw=access.raw)
         self._key_prefix = None if access.keyspace else b""
 
@@ -343,7 +343,7 @@ class PdApi:
         await self._ask("POST", "/schedulers", {"name": _EVICT, "store_id": store_id})
 
     async def stop_evicting(self, store_id: int) -> None:
-        """Let a store lead again, the only one that must not."""
+        """Undo ``evict_leaders``, so that the store may lead again. It must be the only evicted store."""
         if _EVICT in await self.schedulers():
             await self._ask("DELETE", f"/schedulers/{_EVICT}-{store_id}")
 

@@ -71,7 +71,7 @@ class PdFaults:
                     await spread_leaders(self._api, self._borders)
 
     async def close(self) -> None:
-        """Keep the borders no longer."""
+        """Stop the background task of ``keep_borders``, and wait for its end."""
         keeper, self._keeper = self._keeper, None
         if keeper is not None:
             keeper.cancel()

@@ -147,7 +147,7 @@ async def spread_leaders(api: PdApi, keys: Sequence[bytes]) -> None:
 
 
 class TikvProfile(ServerProfile):
-    """The profile of both servers."""
+    """How PD and TiKV servers start and crash, as far as the harness must know."""
 
     # TiKV logs a panic as [FATAL] with a backtrace and exits with 1. PD logs it as [FATAL] [panic], or leaves it to Go,
     # which prints "panic: " and exits with 2. [FATAL] alone can be an error such as a wrong configuration.
@@ -163,22 +163,31 @@ class TikvProfile(ServerProfile):
         self._meter = meter
 
     def has_served(self, log: Sequence[str]) -> bool:
-        """TiKV logs these words, and so does PD's etcd."""
+        """Return whether the log says "ready to serve", as both TiKV and PD's etcd do after their start."""
         return any("ready to serve" in line for line in log)
 
     def gave_up(self, log: Sequence[str]) -> bool:
-        """PD opens most of its files only after its etcd serves."""
+        """Return whether the end of the log says that the server's start failed.
+
+        PD can fail even after its etcd serves, because it opens most of its files only then.
+        """
         return any("run server failed" in line for line in log[-_LAST_LINES:])
 
     async def is_up(self, role: str, host_port: str) -> bool:
-        """PD's port is that of its etcd."""
+        """Return whether a server with an open port has completed its start.
+
+        Only PD is asked, because its etcd opens the port earlier. A store always counts as up.
+        """
         return role != "pd" or await self._api.is_up(host_port)
 
     async def may_start(self, role: str) -> bool:
-        """TiKV panics if it starts while PD has no leader ("failed to get timestamp from PD")."""
+        """Return whether a server may start now: PD always, a store only while PD has a leader.
+
+        Otherwise TiKV panics with "failed to get timestamp from PD".
+        """
         return role == "pd" or bool(await self._api.leader())
 
     async def before_order(self, node: str, order: Order) -> None:
-        """The metrics of a store end with its process."""
+        """Let the meter read a store's metrics before an order ends its process, which would lose them."""
         if self._meter is not None:
             await self._meter.before_order(node, order)

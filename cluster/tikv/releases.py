@@ -53,7 +53,7 @@ def older_store(described: Mapping[str, Any], release: Release) -> str:
 
 
 def lacking(described: Mapping[str, Any], names: Iterable[str], since: Mapping[str, Release]) -> list[str]:
-    """Return those of the names that a store is too old for."""
+    """Return the ``names`` of features that some store is too old for. ``since`` has the first release of each."""
     return [name for name in names if name in since and older_store(described, since[name])]
 
 

@@ -43,7 +43,7 @@ class ScopedPdApi(PdApi):
         return self.name_at(urlsplit(urls[0]).netloc) if urls else None
 
     async def resign_leader(self) -> None:
-        """Refuse if the leader is not in the file."""
+        """Make PD elect another leader; raise PdError if the current leader is not in the hosts file."""
         if (leader := await self.leader()) not in self._file.nodes:
             raise PdError(f"PD's leader, {leader}, is not in the hosts file")
         await super().resign_leader()
@@ -141,6 +141,6 @@ def _is_other_engine(store: dict[str, Any]) -> bool:
 
 
 def _server(role: str, addresses: Sequence[str]) -> NodeEntry:
-    """TiUP names the unit after role and port."""
+    """Draft the hosts-file entry of a server at these addresses. Its unit is ``ROLE-PORT.service``, as in TiUP."""
     ports = tuple(int(address.rpartition(":")[2]) for address in addresses if address)
     return NodeEntry(role, addresses[0].rpartition(":")[0], ports, "", f"{role}-{ports[0]}.service")

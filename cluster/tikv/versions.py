@@ -63,7 +63,7 @@ def _stage(text: str) -> tuple[int, str, int] | tuple[()]:
 
 
 def check_tags(old: str, new: str) -> None:
-    """Refuse an upgrade that can be seen to be none before the images are there.
+    """Refuse an upgrade whose tags alone show that it changes nothing or is a downgrade.
 
     Raises:
         UsageError: the tags are the same, or those of releases in the wrong order.
@@ -103,7 +103,7 @@ def refuse_downgrade(layout: Layout, tag: str, versions: dict[str, tuple[Program
 
 
 async def read_versions(run: RunOnce, layout: Layout, tag: str) -> dict[str, ProgramVersion]:
-    """Ask the programs of the images with this tag.
+    """Run ``-V`` in the images of PD and TiKV with this tag; return the version by role.
 
     Raises:
         EnvironmentFailure: one does not start.

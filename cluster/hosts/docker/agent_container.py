@@ -103,7 +103,10 @@ class AgentContainer:
         raise EnvironmentFailure(f"the helper container {self._name} does not answer{reason}")
 
     async def ask(self, **request: Any) -> dict[str, Any]:
-        """Return the answer to a request; to an empty one it is ``time_ns``. Raises like ``open``."""
+        """Send one request to the agent, and return its answer. Raises like ``open``.
+
+        The answer to an empty request has the agent's ``time_ns``.
+        """
         channel, answer = await self.open(request)
         channel.close()
         return answer

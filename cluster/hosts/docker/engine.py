@@ -66,7 +66,7 @@ class Engine:
 
     @property
     def is_rootless(self) -> bool:
-        """Whether it runs without root. Its networks are then in a namespace of their own. Blocks like ``info``."""
+        """Whether the engine runs without root, with its networks in a namespace of their own. Blocks like ``info``."""
         return any("name=rootless" in each.split(",") for each in self.info.get("SecurityOptions") or ())
 
     def close(self) -> None:

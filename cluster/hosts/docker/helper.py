@@ -180,7 +180,7 @@ def _close_sockets(sockets: Any) -> None:
 
 
 def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[CommandResult]:
-    """Implements ``TryCommands``; without root, in a helper that belongs to no node.
+    """Try commands in a throwaway network namespace; without root, in a helper that belongs to no node.
 
     Raises:
         EnvironmentFailure: helper containers do not work here.
@@ -251,7 +251,10 @@ class HelpedNamespace:
             self._folder = None
 
     async def _in_helper(self, work: Callable[[HelperContainer], T]) -> T:
-        """Do the work in a thread. A cancelled call waits for it, so that it cannot overlap with the next call."""
+        """Call ``work`` with the helper container, in a thread, and return its result.
+
+        A cancelled call waits for the thread, so that it cannot overlap with the next call.
+        """
         self._folder = self._folder or temporary_folder()
         async with self._lock:
             task = asyncio.create_task(asyncio.to_thread(self._work, Path(self._folder.name), work))

@@ -287,7 +287,7 @@ class DockerHost:
 
 
 def find_events(engine: Engine, cluster: str, since: int, until: int) -> list[Event]:
-    """Implements ``Events`` for the servers of a cluster.
+    """Return the starts and exits of a cluster's servers between two times, from the events of the engine.
 
     The engine keeps its last 256 events. Asking once a second therefore misses nothing, not even a server that was
     started again at once.

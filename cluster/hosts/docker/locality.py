@@ -57,7 +57,10 @@ def _socket_path(engine: Engine) -> str:
 
 
 def _listens_here(engine: Engine) -> bool:
-    """The quick answer for the usual engine: it opened its socket beside this process, or systemd did that for it."""
+    """Whether root's dockerd or systemd listens on the engine's socket, with our process ids and our network.
+
+    This proves quickly that the usual engine shares this machine.
+    """
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
         connection.connect(_socket_path(engine))
         pid, user, _ = _CREDENTIALS.unpack(

@@ -93,7 +93,7 @@ def _describe(
 
 
 def _parts(cluster: str, part: str, containers: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """The containers of a cluster that are this part of a node."""
+    """Select the containers whose labels name this cluster and this part of a node, such as its server."""
     return [each for each in containers if (each["Labels"][CLUSTER], each["Labels"].get(PART)) == (cluster, part)]
 
 

@@ -87,7 +87,7 @@ def lock_name(cluster: str) -> str:
 
 
 def lock_state(engine: Engine, cluster: str) -> str:
-    """The state of that container, such as ``running``; empty if there is none. Blocks."""
+    """Return the state of a cluster's lock container, such as ``running``; empty if there is none. Blocks."""
     try:
         return engine.call_blocking(engine.api.inspect_container, lock_name(cluster))["State"]["Status"]
     except docker.errors.NotFound:

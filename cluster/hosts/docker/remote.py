@@ -54,7 +54,7 @@ class RemoteHost(DockerHost):
     open_sockets = None  # type: ignore[assignment]  # so it is no ``SharesSockets``
 
     async def state(self) -> ServerState:
-        """Leave out the process id, which would name another process here."""
+        """Return the server's state without its process id, which would name another process on this machine."""
         return msgspec.structs.replace(await super().state(), pid=0)
 
     async def _enter_network(self, pause_container: dict[str, Any]) -> None:
@@ -110,7 +110,7 @@ class RemoteLock:
             raise
 
     def _read_clock(self) -> tuple[int, int]:
-        """Return the duration of a reading, and how far the clock is ahead."""
+        """Read the engine's clock; return how long that took, and how far that clock is ahead of ours, in ns."""
         before = time.time_ns()
         there = self._container.submit(self._container.ask()).result()["time_ns"]
         after = time.time_ns()
@@ -168,7 +168,10 @@ class RemoteAccess:
             tunnel.close()
 
     def find_events(self, since: int, until: int) -> list[Event]:
-        """Implements ``Events`` by our clock, so that an exit falls into the time for which it was ordered."""
+        """Return the starts and exits of the servers, with the engine's times converted to our clock.
+
+        Thus an exit falls into the time for which it was ordered.
+        """
         ahead = self.ahead_ns
 
         def read_log(event: Event, since: int, until: int, lines: int) -> bytes:
@@ -185,7 +188,7 @@ class RemoteAccess:
 
 
 def try_commands(engine: Engine, commands: Sequence[Sequence[str]]) -> list[CommandResult]:
-    """Implements ``TryCommands`` by a helper that belongs to no node.
+    """Try commands in a helper container that belongs to no node, and return their results.
 
     Raises:
         EnvironmentFailure: helper containers do not work on this engine.
@@ -204,7 +207,10 @@ def disk_space(engine: Engine) -> tuple[int, int]:
 
 
 def possible_faults(engine: Engine, found: Mapping[str, Capability]) -> dict[str, Capability]:
-    """Take away the faults that need the processes or the sockets of the nodes, or cgroups that the engine lacks."""
+    """Return the capabilities ``found``, with the faults that a remote engine cannot have marked as unavailable.
+
+    These faults need the processes or the sockets of the nodes, or cgroups that the engine lacks.
+    """
     left = {name: NEEDS_THIS_MACHINE if name in _NEED_THIS_MACHINE else each for name, each in found.items()}
     return left | ({"pause": _NO_FREEZER} if engine.info.get("CgroupDriver") == "none" else {})
 
@@ -256,7 +262,7 @@ class Tunnel:
         self._undo.enter_context(tunnels.route(self._subnet, server.sockets[0].getsockname()[1]))
 
     def close(self) -> None:
-        """Undo all that. Blocks."""
+        """Remove the route, and stop the proxy and the helper. Blocks."""
         self._undo.close()
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

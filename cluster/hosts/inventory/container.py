@@ -85,7 +85,10 @@ class ContainerHost(InventoryHost):
         return ProcessState(ServerState(status, state["Pid"] if runs else 0, state["ExitCode"]), state["StartedAt"])
 
     async def _new_log(self, *, skip: bool) -> bytes:
-        """All times are the engine's, whose clock may differ from ours."""
+        """Return what the container and its log files have logged since the last call; with ``skip``, discard that.
+
+        All times are the engine's, whose clock may differ from ours.
+        """
         until = _seconds((await self._call("info"))["SystemTime"])
         since, self._log_time = self._log_time, until
         files = [await self._engine().call(self._new_text, path) for path in self.log_files()]
@@ -123,7 +126,10 @@ class ContainerHost(InventoryHost):
         return int(ends[-1]["Actor"]["Attributes"]["exitCode"]) if ends else UNKNOWN_EXIT
 
     def job_for(self, order: Order) -> LeasedJob:
-        """The job kills or stops the container through the engine, which then does not restart it."""
+        """Return the job that kills, stops or pauses the container, and later undoes that.
+
+        The job acts through the engine, which then does not restart the container.
+        """
         post = f"{_CURL} -X POST {self._url}"
         start = f"{post}/start"
         resume = f"{post}/unpause || {_CURL} {self._url}/json | grep -q '\"Paused\":false'"
@@ -136,7 +142,7 @@ class ContainerHost(InventoryHost):
         return LeasedJob(self.job_prefix + order, apply, f"{undo} || {is_gone}", "server")
 
     def own_job(self, name: str, start: str, stop: str) -> LeasedJob:
-        """The commands run in the server's container, as its user."""
+        """Return the job for a user-defined fault, whose commands run in the server's container, as its user."""
         return LeasedJob(f"{self.job_prefix}own-{name}", self._in_server(start), self._in_server(stop), "commands")
 
     def _in_server(self, command: str) -> str:
@@ -148,7 +154,7 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
 """
 
     async def run_own(self, command: str) -> CommandResult:
-        """It runs in the server's container, as its user."""
+        """Run a shell command of the user in the server's container, as the container's user."""
         return await self._execute(self._container, ["sh", "-c", command])
 
     async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
@@ -180,7 +186,10 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
         return CommandResult(status, out.decode(errors="replace"), err.decode(errors="replace"))
 
     async def missing_prerequisites(self) -> dict[str, str]:
-        """Try a helper with the engine's socket."""
+        """Return for ``kill``, ``stop`` and ``pause`` why each cannot work; an empty text if it can.
+
+        This starts a trial helper with the engine's socket.
+        """
         name = f"{self.job_prefix}tools-{secrets.token_hex(3)}"
         lease = Lease(self, LeasedJob(name, f"{_CURL} {self._url}/json >/dev/null", controls="commands"))
         reason = ""
@@ -194,13 +203,13 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
         return {"kill": reason or removed or "", "stop": reason or removed or "", "pause": reason}
 
     async def jobs(self) -> list[str]:
-        """Helpers for commands do not count."""
+        """Return the names of this server's job containers, without the helpers that only run commands."""
         found = await self._call("containers", all=True, filters={"label": f"{JOB}={self._container}"})
         names = [each["Names"][0].removeprefix("/") for each in found if each["Names"]]
         return [name for name in names if not name.startswith(f"{self.job_prefix}tools-")]
 
     async def start_job(self, job: LeasedJob) -> None:
-        """Create and start a helper."""
+        """Start a job in a new helper container."""
         await self._engine().call(self._start_job, self._engine(), job)
 
     def _start_job(self, engine: Engine, job: LeasedJob) -> None:
@@ -245,13 +254,13 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
         api.start(job.name)
 
     async def job_output(self, name: str) -> str:
-        """Return the last lines of the helper."""
+        """Return the last lines that a job's container has printed; empty if the container is gone."""
         with contextlib.suppress(docker.errors.NotFound):
             return (await self._call("logs", name, tail=20)).decode(errors="replace")
         return ""
 
     async def renew_job(self, name: str) -> bool:
-        """A helper that was started again has lost its lease."""
+        """Renew a job's lease by SIGUSR1; return False if its container has ended or was restarted."""
         try:
             found = await self._call("inspect_container", name)
             if not found["State"]["Running"] or found["RestartCount"]:
@@ -262,7 +271,10 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
         return True
 
     async def end_job(self, name: str) -> None:
-        """Undo it from here, which shows the result. A helper that has ended has done that itself."""
+        """Undo a job's fault, and remove its container.
+
+        The harness runs the undo command to see its result. A container that has ended has run the command itself.
+        """
         with contextlib.suppress(docker.errors.NotFound):
             found = await self._call("inspect_container", name)
             if found["State"]["Running"] and "UNDO=:" not in found["Config"]["Env"]:
@@ -272,7 +284,7 @@ run=http://engine/exec/$({post} {order} {self._url}/exec | sed 's/.*"Id":"\\([0-
         await self._engine().call(remove_container, self._engine(), name)
 
     async def close(self) -> None:
-        """Also remove the helper for commands."""
+        """Stop renewing leases, remove the helper that runs commands, and close the connection to the engine."""
         await super().close()
         with contextlib.suppress(EnvironmentFailure):  # it ends by itself
             await self._end_tools()

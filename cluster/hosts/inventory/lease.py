@@ -133,7 +133,7 @@ class Lease:
             self._renewed = sent
 
     def abandon(self) -> None:
-        """Renew it no more, so that the job ends by itself."""
+        """Stop renewing the lease, so that the job undoes its fault and ends by itself."""
         if self._renewing is not None:
             self._renewing.cancel()
 

@@ -42,7 +42,7 @@ iptables -w -S INPUT >/dev/null
 
 
 class PortNetworks:
-    """Implements ``Network``."""
+    """Injects partitions and packet loss between the nodes of a hosts file. Implements ``Network``."""
 
     def __init__(self, hosts: Mapping[str, InventoryHost]) -> None:
         self._hosts = hosts
@@ -99,7 +99,7 @@ class PortNetworks:
             await asyncio.sleep(0.3)
 
     def _first_at(self, node: str) -> str:
-        """The node that stands for all at its address."""
+        """Return the first node with the same address as ``node``. It represents all nodes at that address."""
         return next(name for name, host in self._hosts.items() if host.address == self._hosts[node].address)
 
     def _ports_at(self, node: str) -> list[int]:
@@ -121,7 +121,7 @@ class PortNetworks:
         await all_of(lease.begin() for lease in self._leases)
 
     async def _end(self) -> dict[str, Any]:
-        """End all jobs; return ``ERROR_IN_FORCE`` if rules had gone before."""
+        """End all network jobs and remove their rules. Return ``{ERROR_IN_FORCE: reason}`` if the fault ended early."""
         hosts = [self._hosts[lease.node.name] for lease in self._leases]
         try:
             await all_of(host.state() for host in hosts)  # a container that has started again has a new network

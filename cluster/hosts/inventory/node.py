@@ -42,7 +42,7 @@ class ProcessState(NamedTuple):
 
     @property
     def runs(self) -> bool:
-        """Whether it has a process."""
+        """Whether the server has a process."""
         return self.state.status in ("running", "paused")
 
 

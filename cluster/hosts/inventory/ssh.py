@@ -76,7 +76,7 @@ class Ssh:
 
 
 def _place(parts: re.Match[str]) -> dict[str, Any]:
-    """What the URL leaves out comes from the user's configuration."""
+    """Convert a parsed SSH URL to options of asyncssh. What the URL leaves out comes from the user's configuration."""
     return {"host": parts["host"], "port": int(parts["port"] or 0) or (), "username": parts["user"] or (), "config": ()}
 
 

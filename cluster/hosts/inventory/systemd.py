@@ -124,12 +124,12 @@ class SystemdHost(InventoryHost):
             )
 
     def require_usable(self) -> None:
-        """Refuse an old systemd, and a listed log that does not exist."""
+        """Raise an EnvironmentFailure if the host's systemd is too old, or a listed log file does not exist."""
         if self._problem:
             raise EnvironmentFailure(self._problem)
 
     def log_files(self) -> list[str]:
-        """Return the listed ones, and those that the server had open."""
+        """Return the paths of the logs that the hosts file lists, and of the logs that the server had open."""
         return list(self._log_sizes)
 
     async def _new_log(self, *, skip: bool) -> bytes:
@@ -150,7 +150,10 @@ class SystemdHost(InventoryHost):
         return code_or_signal if found[1] == b"exited" else 128 + code_or_signal
 
     def job_for(self, order: Order) -> LeasedJob:
-        """A killed unit is stopped, too: else systemd would start it again before the fault ends."""
+        """Return the job that kills, stops or pauses the unit, and later undoes that.
+
+        A killed unit is stopped, too: else systemd would start it again before the fault ends.
+        """
         unit = shlex.quote(self._unit)
         kill = f"systemctl kill -s KILL {unit}"
         stop = f"systemctl stop {unit}"
@@ -164,28 +167,34 @@ class SystemdHost(InventoryHost):
         return LeasedJob(self.job_prefix + order, apply, undo, "server")
 
     def own_job(self, name: str, start: str, stop: str) -> LeasedJob:
-        """The commands run as root."""
+        """Return the job for a user-defined fault, whose commands ``start`` and ``stop`` run as root."""
         return LeasedJob(f"{self.job_prefix}own-{name}", start, stop, "commands")
 
     async def run_own(self, command: str) -> CommandResult:
-        """It runs as root."""
+        """Run a shell command of the user on the host, as root and with a timeout."""
         return await self.run(["timeout", f"{APPLY_S:g}", "sh", "-c", command], limit_s=APPLY_S + COMMAND_S)
 
     async def missing_prerequisites(self) -> dict[str, str]:
-        """The watchdog of a unit would end a frozen server by SIGABRT, which looks like a crash."""
+        """Return for ``kill``, ``stop`` and ``pause`` which setting of the unit prevents each; else an empty text.
+
+        The watchdog of a unit would end a frozen server by SIGABRT, which looks like a crash.
+        """
         shown = await self._script('systemctl show -p WatchdogUSec,RefuseManualStop -- "$0"', self._unit)
         stops = f"{self._unit} has RefuseManualStop" if "RefuseManualStop=yes" in shown else ""
         watched = not re.search(r"WatchdogUSec=(0|infinity)$", shown, re.MULTILINE)
         return {"kill": stops, "stop": stops, "pause": f"{self._unit} has a watchdog" if watched else ""}
 
     async def jobs(self) -> list[str]:
-        """Each has a folder."""
+        """Return the names of this server's jobs, by listing their folders in ``/run``."""
         return (
             await self._script('cd /run; for job in "$0"*; do [ ! -d "$job" ] || echo "$job"; done', self.job_prefix)
         ).split()
 
     async def start_job(self, job: LeasedJob) -> None:
-        """The scripts are files, because systemd would replace $ and % in them."""
+        """Start a job as a transient unit, which undoes the fault when it stops. Raises ``JobExists``, too.
+
+        The scripts are files, because systemd would replace $ and % in them.
+        """
         folder = f"/run/{job.name}"
         undo = f"sh -c {shlex.quote(job.undo)} >{folder}/out 2>&1 </dev/null && rm -r {folder}"
         script = f"""
@@ -201,11 +210,11 @@ systemd-run -q --unit "$1" -p "ExecStopPost=-/bin/sh $0/undo" /bin/sh "$0/job" |
             raise failure(f"cannot start the job {job.name} on {self.name}: {result.complaint}")
 
     async def job_output(self, name: str) -> str:
-        """Return its last lines."""
+        """Return the last lines that a job has printed."""
         return (await self.run(["tail", "-n", "20", f"/run/{name}/out"])).out
 
     async def renew_job(self, name: str) -> bool:
-        """Only the main process gets the signal."""
+        """Renew a job's lease by SIGUSR1 to its main process; return False if the job does not run."""
         script = """
 pid=$(systemctl show -p MainPID "$0") || exit
 if [ "$pid" != MainPID=0 ] && kill -USR1 "${pid#*=}"; then echo renewed; fi
@@ -213,7 +222,7 @@ if [ "$pid" != MainPID=0 ] && kill -USR1 "${pid#*=}"; then echo renewed; fi
         return bool(await self._script(script, f"{name}.service"))
 
     async def end_job(self, name: str) -> None:
-        """If systemd's attempt to undo it has failed, try again."""
+        """Stop a job's unit, which undoes the fault. If that attempt has failed, run the undo script again."""
         script = """
 systemctl stop "$0.service" 2>/dev/null
 systemctl reset-failed "$0.service" 2>/dev/null
@@ -223,6 +232,6 @@ sh "/run/$0/undo" || { tail -n 1 "/run/$0/out" >&2; exit 1; }
         await self._script(script, name, limit_s=APPLY_S)
 
     async def close(self) -> None:
-        """Also close the connection, which other nodes of this host share."""
+        """Stop renewing leases, and close the SSH connection, which other nodes of this host share."""
         await super().close()
         await self._ssh.close()

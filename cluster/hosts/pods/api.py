@@ -34,7 +34,9 @@ class Refusal(EnvironmentFailure):
 
 
 class Namespace:
-    """Connects at its first use. Each method raises an EnvironmentFailure if it fails.
+    """A client for one namespace of Kubernetes.
+
+    It connects at its first use. Each method raises an EnvironmentFailure if it fails.
 
     Attributes:
         context: that of the kubeconfig; if it is empty, connecting sets it to the current one.
@@ -71,7 +73,10 @@ class Namespace:
             raise EnvironmentFailure(f"cannot use Kubernetes: {str(error) or type(error).__name__}{hint}") from None
 
     async def call(self, method: str, path: str, body: Any = None, **query: Any) -> Any:
-        """Ask for a path such as ``pods/NAME``; return the answer, for a log as bytes. Raises ``Refusal``, too."""
+        """Send a request to the Kubernetes API, at a path such as ``pods/NAME``.
+
+        Return the decoded answer, or the bytes of a log. Raise ``Refusal`` if the API answers with an error.
+        """
         kind = path.partition("/")[0]
         request = {
             "version": _VERSIONS.get(kind, "v1"),
@@ -92,7 +97,7 @@ class Namespace:
             return response.content if path.endswith("/log") else response.json()
 
     async def find(self, kind: str, **selectors: str) -> list[dict[str, Any]]:
-        """List objects."""
+        """List the objects of a kind, such as ``pods``, that match the selectors."""
         return (await self.call("GET", kind, **selectors))["items"]
 
     async def may(self, verb: str, resource: str) -> bool:
@@ -144,12 +149,12 @@ class Pod:
 
     @property
     def name(self) -> str:
-        """Its name, which a replacement has too."""
+        """The pod's name, which its replacement has too."""
         return self.raw["metadata"]["name"]
 
     @property
     def uid(self) -> str:
-        """Its id, which no replacement has."""
+        """The pod's unique id, which no replacement has."""
         return self.raw["metadata"]["uid"]
 
     @property
@@ -191,7 +196,7 @@ class Pod:
 
     @property
     def why_no_deletion(self) -> str:
-        """Why it must not be deleted; empty if it may."""
+        """Why the pod must not be deleted; empty if it may."""
         if "persistentVolumeClaim" not in self.volume_at(f"/var/lib/{self.role}"):
             return f"its pod has no persistent volume at /var/lib/{self.role}, so a deletion could lose data"
         owners = self.raw["metadata"].get("ownerReferences", ())
@@ -199,7 +204,7 @@ class Pod:
 
     @property
     def why_no_restart(self) -> str:
-        """Why its server must not end; empty if it may."""
+        """Why the pod's server must not end; empty if it may."""
         if not self.volume_at(f"/var/lib/{self.role}"):
             return f"it has no volume at /var/lib/{self.role}, so a restart could lose data"
         if self.raw["spec"].get("restartPolicy") != "Always":
@@ -208,6 +213,6 @@ class Pod:
 
     @property
     def why_no_pause(self) -> str:
-        """Why its server must not be frozen; empty if it may."""
+        """Why the pod's server must not be frozen; empty if it may."""
         reason = self.why_no_restart if "livenessProbe" in self.container else ""
         return reason and f"its liveness probe may end it, and {reason}"

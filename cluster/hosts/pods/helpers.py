@@ -50,11 +50,11 @@ class Helper(NamedTuple):
         return result.out
 
     async def jobs(self) -> list[str]:
-        """Return the names of its jobs."""
+        """Return the names of the jobs in this container."""
         return (await self.script(f"ls {_JOBS} 2>/dev/null || :")).split()
 
     async def start_job(self, job: LeasedJob) -> None:
-        """Start it in a session of its own, so that it outlives this command."""
+        """Start a job in this container, in a session of its own, so that it outlives the starting command."""
         script = f"""
 mkdir -p {_JOBS} && cd {_JOBS} || exit
 mkdir "$0" || exit {_EXISTS}
@@ -67,15 +67,18 @@ echo "$!" >"$0/pid"
         await self.script(script, job.name, f'{job.script()}rm {folder}/pid; wait "$applying"; sh {folder}/undo', undo)
 
     async def job_output(self, name: str) -> str:
-        """Return its last lines."""
+        """Return the last lines that a job has printed."""
         return (await self.run(["tail", "-n", "20", f"{_JOBS}/{name}/out"])).out
 
     async def renew_job(self, name: str) -> bool:
-        """A job removes its file ``pid`` before it undoes the fault."""
+        """Renew a job's lease by SIGUSR1; return False if the job has ended or is undoing its fault.
+
+        A job removes its file ``pid`` before it undoes the fault.
+        """
         return not (await self.run(["sh", "-c", f'kill -USR1 "$(cat {_JOBS}/$0/pid)"', name])).status
 
     async def end_job(self, name: str) -> None:
-        """If the job does not undo its fault, try that from here."""
+        """Terminate a job, and wait until it has undone its fault. If it does not, run its undo script directly."""
         script = f"""
 job={_JOBS}/$0
 if kill "$(cat "$job/pid")"; then for _ in $(seq 100); do [ -d "$job" ] || break; sleep 0.05; done; fi 2>/dev/null
@@ -112,7 +115,7 @@ class Helpers:
         return Helper(self.space, pod.name, name)
 
     async def on_node(self, pod: Pod) -> Helper:
-        """Return the pod that sees the processes on the node of this one."""
+        """Return the helper that can signal processes on the node of ``pod``. Start it at the first use."""
         node = pod.raw["spec"]["nodeName"]
         async with self._one_at_a_time:
             if node not in self._on_nodes:

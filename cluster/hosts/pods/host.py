@@ -59,7 +59,7 @@ class PodHost(InventoryHost):
         self._ended_at = ""  # the time of the exit whose log is read next
 
     async def _look(self) -> bool:
-        """Return whether the pod exists. One with its name but without its labels does not count."""
+        """Refresh ``pod`` and ``address``; return False if no pod has this name and these labels."""
         selectors = {"labelSelector": self.pod.selector, "fieldSelector": f"metadata.name={self.name}"}
         pods = await self.space.find("pods", **selectors)
         if not pods:
@@ -92,7 +92,7 @@ class PodHost(InventoryHost):
         return self._end_of(self._last.began if self._last else "").get("exitCode", UNKNOWN_EXIT)
 
     async def _note_exit(self, at: int, ended: ProcessState | None) -> None:
-        """An exit is no finding if the kubelet says that it has ended the server while our fault failed its probe."""
+        """Record an exit of the server, unless the kubelet ended it because our fault failed its liveness probe."""
         process = ended or self._last
         end = self._end_of(process.began if process else "")
         is_oom = end.get("reason") == "OOMKilled"
@@ -121,7 +121,10 @@ class PodHost(InventoryHost):
         return any(words in each["message"] and (each.get("lastTimestamp") or "") > began for each in events)
 
     async def _new_log(self, *, skip: bool) -> bytes:
-        """At an exit, this is the log of the container that has ended. All times are the node's."""
+        """Return what the server has logged since the last call; with ``skip``, discard that.
+
+        After an exit, this is the log of the container that has ended. All times are the node's.
+        """
         ended = self._ended_at.encode()[:_SECONDS]
         self._ended_at = ""
         if skip:
@@ -159,14 +162,17 @@ class PodHost(InventoryHost):
         await self.space.call("DELETE", f"pods/{self.name}", options)
 
     def job_for(self, order: Order) -> LeasedJob:
-        """Only a pause lasts. Kubernetes itself undoes a kill and a deletion."""
+        """Return the job that pauses and resumes the server. Kubernetes itself undoes a kill and a deletion."""
         assert order == "pause"
         if reason := self.pod.why_no_pause:
             raise EnvironmentFailure(f"{self.name} is not paused: {reason}")
         return LeasedJob(self.job_prefix + order, self._on_processes(_PAUSE), self._on_processes(_RESUME), "server")
 
     async def missing_prerequisites(self) -> dict[str, str]:
-        """Start the helper for signals, which Pod Security may refuse."""
+        """Return for ``kill`` and ``pause`` why signals cannot be sent; empty texts if they can.
+
+        This starts the helper for signals, which Pod Security may refuse.
+        """
         reason = ""
         try:
             await (await self._helpers.on_node(self.pod)).script(self._on_processes("send 0"))
@@ -187,27 +193,30 @@ class PodHost(InventoryHost):
         return await (await self._tools()).run(["timeout", "15", *command])
 
     async def jobs(self) -> list[str]:
-        """Those that send signals end with the run that has started them."""
+        """Return the names of the jobs in the pod's ephemeral container.
+
+        Jobs that send signals are left out: they end with the run that has started them.
+        """
         return await (await self._tools()).jobs()
 
     async def start_job(self, job: LeasedJob) -> None:
-        """Start it in the helper that has the rights for it."""
+        """Start a network job in the pod's ephemeral container, and any other job in the helper on its node."""
         place = await (self._tools() if job.controls == "network" else self._helpers.on_node(self.pod))
         self._places[job.name] = place
         self._disturbed = time.monotonic()
         await place.start_job(job)
 
     async def job_output(self, name: str) -> str:
-        """See ``RunsJobs``."""
+        """Return the last lines that a job has printed; empty if its helper is gone."""
         return await self._places[name].job_output(name) if await self._holds(name) else ""
 
     async def renew_job(self, name: str) -> bool:
-        """See ``RunsJobs``."""
+        """Renew a job's lease; return False if the job or its helper no longer runs."""
         self._disturbed = time.monotonic()
         return await self._holds(name) and await self._places[name].renew_job(name)
 
     async def end_job(self, name: str) -> None:
-        """See ``RunsJobs``."""
+        """Undo a job's fault and remove the job, if its helper still runs."""
         if name not in self._places and name.endswith("network"):  # of an earlier run
             self._places[name] = await self._tools()
         if await self._holds(name):

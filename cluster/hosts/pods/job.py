@@ -55,7 +55,13 @@ class RunJob:
         self._uid = ""
 
     async def create(self, image: str, order: str, secret: tuple[str, str] | None) -> None:
-        """Create it. ``secret`` is the name of one, and the path at which the program finds it."""
+        """Create the Kubernetes Job; raise an EnvironmentFailure if another run has one for this cluster.
+
+        Args:
+            image: the image of quorumquake.
+            order: what the Job's program must do; it gets this text in an environment variable.
+            secret: the name of a Secret with certificates, and the path at which to mount it.
+        """
         fields = {OWN_POD: "metadata.name", OWN_UID: "metadata.uid"}
         variables = {ORDER: order.replace("$", "$$"), "HOME": WORK, "TMPDIR": WORK, "MPLCONFIGDIR": f"{WORK}/plots"}
         container = {
@@ -98,7 +104,7 @@ class RunJob:
         return Pod(found[0], NAME) if found else None
 
     async def wait_for_start(self, stop: Callable[[], bool]) -> None:
-        """Wait until its program has started.
+        """Wait until the Job's program has started.
 
         Raises:
             KeyboardInterrupt: ``stop`` has returned True.
@@ -122,7 +128,9 @@ class RunJob:
         raise KeyboardInterrupt
 
     async def follow(self, say: Callable[[str], None], stop: Callable[[], bool]) -> bytes:
-        """Pass on its lines, and an interrupt once ``stop`` returns True; return ``ARCHIVE`` when it is there.
+        """Pass the Job's log lines to ``say`` until the run ends; return the archive of the run folder.
+
+        Once ``stop`` returns True, send SIGINT to the Job's program.
 
         Raises:
             EnvironmentFailure: it has ended without one, or cannot be reached.
@@ -158,7 +166,7 @@ class RunJob:
         raise EnvironmentFailure(f"the Job has ended without a result ({how}); its faults end by their leases")
 
     async def delete(self) -> None:
-        """Delete it with its helpers, if we have created it, and wait for that."""
+        """Delete the Job and its helpers, if this object created the Job, and wait until it is gone."""
         options = {"propagationPolicy": "Foreground", "preconditions": {"uid": self._uid}}
         deadline = time.monotonic() + 60
         with contextlib.suppress(EnvironmentFailure):  # it is gone, or goes by itself

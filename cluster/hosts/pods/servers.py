@@ -53,7 +53,10 @@ class PodServers(InventoryServers):
         return await self._end(node, grace_s=STOP_S)
 
     async def _end(self, node: str, grace_s: int | None) -> Evidence:
-        """Only this one exit is excused: the server may start again, and crash, before the fault ends."""
+        """Kill a server, or delete its pod if ``grace_s`` is given; verified when its container has ended.
+
+        Only this one exit is excused: the server may start again, and crash, before the fault ends.
+        """
         host = self._pod_host(node)
         server = self[node]
         before = host.pod
@@ -125,7 +128,10 @@ class PodInventory(Inventory):
         """Do nothing."""
 
     async def residue(self, name: str) -> str:
-        """Remove the rules that an earlier run has left. A pod without a helper has none, and gets no helper here."""
+        """Remove the jobs and rules that an earlier run has left in a pod, and return an empty string.
+
+        A pod without a helper has none, and gets no helper here.
+        """
         host = self.pods[name]
         if own_containers(host.pod) and await host.space.may("create", "pods/exec"):
             for job in await host.jobs():
@@ -134,7 +140,10 @@ class PodInventory(Inventory):
         return ""
 
     async def missing_prerequisites(self, name: str, needs: Collection[str]) -> dict[str, str]:
-        """Start only the helpers that these faults need."""
+        """Return for the faults in ``needs`` why each cannot work on a pod; an empty text if it can.
+
+        This starts only the helpers that these faults need.
+        """
         pod = self.pods[name].pod
         kill = pod.why_no_deletion if pod.backs_off_long else pod.why_no_restart
         found = {"kill": kill, "stop": pod.why_no_deletion, "pause": pod.why_no_pause}

@@ -168,7 +168,7 @@ _MILLION = 1_000_000
 
 
 class Row(msgspec.Struct, frozen=True):
-    """The numbers of one clock; all 0: the clock is true."""
+    """The offset and the drift of one clock. If all fields are 0, the clock shows true time."""
 
     offset_ns: int = 0
     since_ns: int = 0
@@ -186,19 +186,19 @@ class Row(msgspec.Struct, frozen=True):
         return true_ns + self.offset_ns + self.drift(true_ns)
 
     def simplified(self, true_ns: int) -> Row:
-        """The same row without its rate, if the drift has reached its limit on the coarse clocks, too."""
+        """Return this clock without its rate, if the drift has reached its limit on the coarse clocks, too."""
         end = self.limit_ns if self.ppm > 0 else -self.limit_ns
         if self.ppm and self.drift(true_ns - LONGEST_TICK_NS) != end:
             return self
         return Row(self.offset_ns + self.drift(true_ns))
 
     def moved(self, by_ns: int) -> Row:
-        """The same row with a larger offset."""
+        """Return a copy whose offset is larger by ``by_ns``."""
         return msgspec.structs.replace(self, offset_ns=self.offset_ns + by_ns)
 
 
 class Clocks(msgspec.Struct, frozen=True):
-    """The numbers of all clocks of a process.
+    """The offsets and drifts of all clocks of a process.
 
     Attributes:
         rows: the rows by the number of the clock.
@@ -211,7 +211,7 @@ class Clocks(msgspec.Struct, frozen=True):
     monotonic_ns: int = 0
 
     def simplified(self, true_ns: Mapping[int, int]) -> Clocks:
-        """The same clocks without rates that have reached their limits. ``true_ns``: the true time of each clock."""
+        """Return a copy without the rates that have reached their limits. ``true_ns`` is each clock's true time."""
         return self._replaced({clock: self.rows[clock].simplified(_at(true_ns, clock)) for clock in CLOCKS})
 
     def with_wall(self, offset_ns: int) -> Clocks:

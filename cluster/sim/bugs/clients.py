@@ -28,7 +28,10 @@ _PD_PATIENCE_NS: Final = SECOND
 async def _begin_again_without_pd(
     right: Callable[[Committer], Awaitable[int | None]], committer: Committer
 ) -> int | None:
-    """The values were read at the old start_ts, so at the new one they overwrite what was committed in between."""
+    """Commit an optimistic transaction with a new start_ts if PD does not answer in time.
+
+    The values were read at the old start_ts, so the writes overwrite what was committed in between.
+    """
     connection = committer._connection
     if not committer._for_update_ts:
         try:
@@ -75,7 +78,7 @@ ASYNC_LOCKS_STAY.replaces(Committer, "_commit_secondaries")(circumstances.die_af
 
 @ASYNC_LOCKS_STAY.replaces(client_locks, "_finish_async_commit")
 async def _wait_for_the_dead(right: Callable[..., Any], _: Any, lock: wire.Locked, *about: Any) -> wire.TxnStatus:
-    """Take the transaction for alive, for another second."""
+    """Report the lock's transaction as alive for another second, without asking its primary key."""
     del right
     _, now, _ = about
     return wire.TxnStatus(ttl_ms=wire.physical_ms(now) - wire.physical_ms(lock.start_ts) + 1000)

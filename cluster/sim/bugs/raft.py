@@ -26,7 +26,10 @@ AGAINST_TIME: Final = tuple(
 
 
 def in_tikv(wrong: Callable[..., Any]) -> Callable[..., Any]:
-    """Use the right version for members of PD. The second argument is the ``Raft`` or the ``Leadership``."""
+    """Restrict a wrong Raft function to TiKV servers: members of PD keep the right version.
+
+    The function's second argument must be the ``Raft`` or the ``Leadership``.
+    """
 
     @functools.wraps(wrong)
     def choose(right: Callable[..., Any], member: Raft | Leadership, *args: Any, **kwargs: Any) -> Any:
@@ -120,6 +123,6 @@ def _count_only_who_answers(right: Callable[..., Any], leadership: Leadership) -
 @MINORITY_LEADER.replaces(Leadership, "_heartbeat_tick")
 @in_tikv
 def _commit_after_each_heartbeat(right: Callable[..., None], leadership: Leadership) -> None:
-    """The followers that count may have changed."""
+    """After each heartbeat, try to advance the commit index, because the followers that count may have changed."""
     right(leadership)
     leadership._advance_commit()

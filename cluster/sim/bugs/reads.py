@@ -67,7 +67,7 @@ _FIRST_TERM: Final = 6  # of a region's first leader
 
 @OLD_READ_INDEX.replaces(ReplicaReads, "_read_index")
 def _last_entry_on_disk(right: Callable[..., int], reads: ReplicaReads) -> int:
-    """Return the last entry on disk until that is one of this term, if the leadership has moved here."""
+    """Return too low a read index on a new leader: its last flushed entry, until it flushes one of its own term."""
     peer = reads._peer
     leadership = peer.raft.leadership
     flushed = peer.machine.flushed()
@@ -160,7 +160,7 @@ FUTURE_TIMESTAMP: Final = Bug(
 async def _snapshot_of_the_future(
     right: Callable[..., Awaitable[SimSnapshot]], store: SimStore, ts: int, read_from: ReadFrom = "leader"
 ) -> SimSnapshot:
-    """Add so much to the time of a stale read that it is a second ahead. The replicas refuse it, but not the leader."""
+    """Move the timestamp of a stale read one second into the future. The replicas refuse it, but not the leader."""
     if read_from == "stale":
         ts = await store.current_timestamp() + wire.compose_ts(1000, 0)
     return await right(store, ts, read_from)

@@ -47,7 +47,10 @@ DELETE_MARK_DROPPED: Final = Bug(
 
 @DELETE_MARK_DROPPED.replaces(TikvServer, "_report_all")
 def _compact_wrongly(right: Callable[[TikvServer], None], server: TikvServer) -> None:
-    """Compact at each round of heartbeats. The record stays as that of a lock, so its transaction stays committed."""
+    """Drop the newest record of each key if it is a deletion, at each round of heartbeats, so the old value returns.
+
+    The record becomes that of a lock, so its transaction stays committed.
+    """
     for peer in server._peers.values():
         for records in peer.machine.data.write.values():
             if records and records[-1].kind == "delete":
@@ -78,7 +81,10 @@ def _remember_the_border(
 async def _stop_at_the_old_border(
     right: Callable[..., Awaitable[Any]], snapshot: SimSnapshot, route: Route, command: wire.Read, *others: Any
 ) -> Any:
-    """In client-go the merge must fall between two requests to PD. Here the first scan after the merge is wrong."""
+    """End the first reverse scan after a merge at the former border of the regions, so that it skips keys.
+
+    In client-go the merge must fall between two requests to PD.
+    """
     if not (isinstance(command, wire.Scan) and command.reverse):
         return await right(snapshot, route, command, *others)
     borders = _borders[snapshot._connection.cache]

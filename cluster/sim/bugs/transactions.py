@@ -42,7 +42,10 @@ DROP_SECONDARY: Final = Bug(
 async def _prewrite_without_one_region(
     right: Callable[..., Awaitable[None]], committer: Committer, keys: list[bytes], budget: Budget
 ) -> None:
-    """Leave out a region without the primary. In tikv-client this needs a region or a PD without a leader."""
+    """Now and then drop the writes to one region, not that of the primary key, from a commit.
+
+    In tikv-client this needs a region or a PD without a leader.
+    """
     connection = committer._connection
     shares = await connection.cache.group(committer._to_commit, budget)
     if len(shares) > 1 and connection.stream.chance(1, 32):
@@ -66,7 +69,7 @@ ROLLBACK_IGNORED: Final = Bug(
 def _prewrite_after_rollback(
     right: Callable[..., Any], mvcc: Mvcc, changes: list[Change], command: wire.Prewrite, mutation: wire.Mutation
 ) -> Any:
-    """Lock the key again, as if its lock had only been lost."""
+    """Accept a prewrite although its transaction was rolled back or has lost its pessimistic lock."""
     error = right(mvcc, changes, command, mutation)
     if type(error) in {wire.AlreadyRolledBack, wire.PessimisticLockNotFound}:
         unlocked = replace(mutation, pessimistic=False)
@@ -90,7 +93,7 @@ ROLLBACK_COLLAPSED.replaces(PessimisticLocks, "_lifetime_ms")(circumstances.shor
 def _replace_the_previous_one(
     right: Callable[..., None], mvcc: Mvcc, changes: list[Change], key: bytes, start_ts: int
 ) -> None:
-    """Put a record without any meaning in its place."""
+    """Record a rollback, and overwrite the key's previous record with a meaningless one if that is a rollback too."""
     earlier = [record for record in mvcc.write.get(key, ()) if record.commit_ts < start_ts]
     if earlier and earlier[-1].kind == "rollback":
         changes.append((WRITE, key, Write(earlier[-1].commit_ts, "lock", 0)))
@@ -111,7 +114,7 @@ CONFLICT_WITH_ITSELF.replaces(Committer, "_prewrite")(circumstances.lose_prewrit
 def _ignore_own_commit(
     right: Callable[..., Any], mvcc: Mvcc, changes: list[Change], command: wire.Prewrite, mutation: wire.Mutation
 ) -> Any:
-    """Look for newer writes only. The newest one may be the commit of this transaction."""
+    """Answer a repeated prewrite of a committed transaction with a conflict, which may be with its own commit."""
     error = right(mvcc, changes, command, mutation)
     if type(error) is wire.Committed:
         return percolator._conflict(mvcc, command, mutation) or error
@@ -135,7 +138,10 @@ COMMITTED_TWICE.replaces(PessimisticLocks, "_lifetime_ms")(circumstances.shorten
 def _lock_after_commit(
     right: Callable[..., Any], mvcc: Mvcc, changes: list[Change], command: wire.Prewrite, mutation: wire.Mutation
 ) -> Any:
-    """Treat the key like an entry of an index, which needs no pessimistic lock and is not checked for newer writes."""
+    """Let a repeated prewrite lock a key again after its transaction has committed.
+
+    This treats the key like an entry of an index, which needs no pessimistic lock and is not checked for newer writes.
+    """
     error = right(mvcc, changes, command, mutation)
     key = mutation.key
     if type(error) is not wire.Committed or key in mvcc.lock:
@@ -175,7 +181,10 @@ ROLLBACK_TAKEN_FOR_COMMIT.replaces(Committer, "_prewrite")(circumstances.delay_s
 def _take_any_record_for_a_commit(
     right: Callable[..., Any], mvcc: Mvcc, changes: list[Change], command: wire.Prewrite, mutation: wire.Mutation
 ) -> Any:
-    """The record of a rollback has the start_ts as its commit_ts."""
+    """Answer the prewrite of a rolled-back transaction with "committed".
+
+    The commit_ts in the answer is the start_ts, as in the record of a rollback.
+    """
     error = right(mvcc, changes, command, mutation)
     if type(error) is wire.AlreadyRolledBack:
         return wire.Committed(command.primary, command.start_ts, command.start_ts)

@@ -55,7 +55,7 @@ class OpenStore(Protocol):
     """Returns a new client, which calls ``before_commit`` right before it sends a commit."""
 
     def __call__(self, before_commit: Callable[[], None] = ...) -> Store:
-        """See above."""
+        """Return a new client, which calls ``before_commit`` right before it sends a commit."""
         ...
 
 
