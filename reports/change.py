@@ -33,7 +33,7 @@ class Change(msgspec.Struct, frozen=True):
 
 
 def measure_change(groups: Sequence[tuple[Sequence[float], Sequence[float]]], error: float) -> Change:
-    """Compare A with B in each group. The interval misses the change with probability ``error``.
+    """Return the ratio of B's median to A's, with an interval that misses it with probability ``error``.
 
     A group has independent values that measure the same, at least one of each side.
     """
@@ -64,12 +64,12 @@ def rounded(value: float) -> float:
 
 
 def percent(ratio: float) -> str:
-    """``+4 %``, ``-12 %``, ``15 x``: by how much B differs from A."""
+    """Format a ratio as a change: ``+4 %``, ``-12 %``, or ``15 x`` for a large one."""
     return f"{ratio:,.0f} x" if ratio >= _FOLD else f"{(ratio - 1) * 100:+.0f} %".replace("-0 ", "+0 ")
 
 
 def geometric_mean(values: Sequence[float]) -> float:
-    """Return the mean that gives each value the same weight in a ratio."""
+    """Return the geometric mean. Values near or below zero count as a tiny positive number."""
     return math.exp(sum(math.log(max(value, _LEAST)) for value in values) / len(values))
 
 
@@ -91,7 +91,10 @@ def is_more_frequent(a: int, of_a: int, b: int, of_b: int, error: float) -> bool
 
 @cache
 def _distribution(sizes: tuple[tuple[int, int], ...]) -> Floats:
-    """Return the probability of each number of pairs in which B is below A, if both are alike in groups this large."""
+    """Return the null distribution of Mann-Whitney's U, summed over groups with these sizes of A and B.
+
+    U is the number of pairs in which B is below A. Large groups get a normal approximation.
+    """
     total = sum(a * b for a, b in sizes)
     if total <= _EXACT:
         return reduce(np.convolve, (_distribution_of_group(a, b) for a, b in sizes))
@@ -101,7 +104,10 @@ def _distribution(sizes: tuple[tuple[int, int], ...]) -> Floats:
 
 
 def _distribution_of_group(count_a: int, count_b: int) -> Floats:
-    """Return the distribution for one group. The highest value is A's or B's, and the rest is a smaller group."""
+    """Return the exact null distribution of Mann-Whitney's U for samples of these sizes.
+
+    The recurrence removes the highest value, which is A's or B's.
+    """
     without_last_a: list[Floats] = [np.ones(1)] * (count_b + 1)
     for a in range(1, count_a + 1):
         found: list[Floats] = [np.ones(1)]

@@ -73,7 +73,7 @@ class Difference(msgspec.Struct):
     Attributes:
         measure: the key in ``ComparedRun.measures``.
         a: the median of the runs of A, in seconds or operations per second; see ``reports.change.medians``.
-        b: that of B.
+        b: the median of the runs of B.
         change: the ratio of ``b`` to ``a``.
         state: ``worse``, ``better``, ``no difference`` or ``too few seeds``.
     """
@@ -153,7 +153,10 @@ class Comparison(msgspec.Struct):
 def compare_sides(
     a: Side, b: Side, notes: Sequence[str] = (), *, is_cost: bool = False, upgrade: Upgrade | None = None
 ) -> Comparison:
-    """Compare two sides, whose runs did the same tests. Equal releases differ with probability ``ERROR``."""
+    """Compare the measures and anomalies of two sides that did the same tests, and decide whether B is worse.
+
+    Equal releases seem to differ with probability ``ERROR``.
+    """
     common = _common_measures(a, b)
     names = sorted({name for side in (a, b) for run in side.runs for name in run.anomalies})
     error = ERROR / max(len(common) + len(names), 1)

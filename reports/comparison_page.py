@@ -66,7 +66,7 @@ def comparison_text(comparison: Comparison, page: Path | None = None) -> str:
 
 
 def summary(comparison: Comparison) -> str:
-    """Say in a sentence or two why the comparison ended so."""
+    """Explain the verdict of a comparison in a sentence or two: what is worse, what is undecided, or neither."""
     if comparison.worse:
         return f"Worse {'with the upgrade' if comparison.is_cost else 'in B'}: {listed(comparison.worse)}."
     if comparison.undecided:

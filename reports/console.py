@@ -37,16 +37,16 @@ def say(text: str) -> None:
 
 
 def text_cell(text: str) -> str:
-    """Return a cell that shows this text. Control characters become escapes."""
+    """Escape a text for a cell of a Markdown table. Control characters become escapes."""
     # Parsers disagree about a bar behind several backslashes, but not about its number.
     return _MARKUP.sub(r"\\\g<0>", escaped(text)).replace("|", "&#124;")
 
 
 def code_cell(text: str) -> str:
-    """Return a cell that shows this text as code, or as plain text if it would end the code or the cell."""
+    """Format a text as code for a Markdown table, or as plain text if it would end the code or the cell."""
     return text_cell(text) if not text or "`" in text or "|" in text else f"`{escaped(text)}`"
 
 
 def table_row(cells: Iterable[str]) -> str:
-    """Return a line of a table. The cells come from ``text_cell`` or ``code_cell``."""
+    """Join cells from ``text_cell`` or ``code_cell`` into a row of a Markdown table."""
     return f"| {' | '.join(cells)} |"

@@ -21,7 +21,8 @@ def invalid_epochs(results: Results) -> list[int]:
 
 def epoch_lines(results: Results) -> list[str]:
     """Say how many epochs were judged, and what was read again; nothing if the run has no epochs."""
-    chain, old = results.details_of(EPOCHS), results.details_of(old_data.NAME)
+    chain = results.details_of(EPOCHS)
+    old = results.details_of(old_data.NAME)
     if not chain or not old:
         return []
     states = (("with an anomaly", "invalid"), ("unknown", "unknown"), ("not closed", "not_closed"))

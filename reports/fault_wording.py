@@ -42,14 +42,15 @@ def outage_faults(outage: Outage) -> str:
     coming = [fault for fault in outage.faults if fault.start_ns > outage.begin]
     began = f"under {first}" if first else "without a fault"
     if not first and coming and (gap_ns := coming[0].start_ns - outage.begin) <= _AT_ONCE_NS:
-        began, coming = f"with {fault_names(coming[:1])}, {duration(gap_ns)} after the last success", coming[1:]
+        began = f"with {fault_names(coming[:1])}, {duration(gap_ns)} after the last success"
+        coming = coming[1:]
     elif outage.last is not None:
         began = f"{duration(outage.begin - outage.last.end_ns)} after {fault_names([outage.last])} had ended"
     return f"it began {began}" + (f"; later came {fault_names(coming)}" if coming else "")
 
 
 def fault_names(faults: Sequence[InjectedFault | FaultSpan]) -> str:
-    """``kill of kv1 and partition of 8 nodes``; empty without faults."""
+    """List faults with their targets: ``kill of kv1 and partition of 8 nodes``; empty without faults."""
     names = list(dict.fromkeys(_fault_name(fault) for fault in faults))
     return listed([*names[:_NAMES], *([f"{len(names) - _NAMES} more"] if len(names) > _NAMES else [])])
 
@@ -85,7 +86,7 @@ def measurement_words(fault: InjectedFault) -> list[tuple[str, str]]:
 
 
 def recovery_words(recovery: ThreadRecovery) -> str:
-    """``12 threads: the first after 10 ms, half of them after 62 ms, the last (number 4) after 2 s``."""
+    """Say how fast the clients recovered: ``12 threads: the first after 10 ms, half of them after 62 ms, ...``."""
     if None in (recovery.first_ns, recovery.median_ns, recovery.last_ns):
         return ""
     first, middle, last = (duration(time or 0) for time in (recovery.first_ns, recovery.median_ns, recovery.last_ns))
@@ -139,7 +140,7 @@ def _joined(first: Mapping[str, Any], second: Mapping[str, Any], depth: int = _D
 
 
 def _mapping(facts: Mapping[Any, Any], depth: int = _DEPTH) -> str:
-    """Word an object, keys with equal contents together: ``dead pd1, dead kv1 and dead kv2 (state dead)``."""
+    """Describe a nested dict in words, keys with equal contents together: ``pd1 and kv1 (state dead)``."""
     if not depth:
         return printable(facts)
     groups: dict[str, list[str]] = {}

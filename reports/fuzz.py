@@ -65,7 +65,9 @@ class Finding(msgspec.Struct):
     def __post_init__(self) -> None:
         _, step, _ = self.trace.rows()[self.violation.steps[0] - 1]
         self.anomaly = self.violation.anomaly_in(self.trace)
-        blamed = ("client-go" if self.violation.by_library else "TiKV") + ", partly shrunk" * self.partly_shrunk
+        blamed = "client-go" if self.violation.by_library else "TiKV"
+        if self.partly_shrunk:
+            blamed += ", partly shrunk"
         kinds = " ".join(sorted(self.trace.program.kinds)) if self.repeated else "not shrunk"
         self.signature = f"{self.anomaly} in {step.call} by {blamed} [{kinds}]"
 
@@ -77,7 +79,7 @@ class Finding(msgspec.Struct):
 
     @property
     def frequency(self) -> str:
-        """How often it showed."""
+        """A phrase that says in how many repetitions and programs the finding showed."""
         return f"again in {self.shown} of {count(self.repeated, 'repetition')}; in {count(self.programs, 'program')}"
 
     def table(self) -> list[tuple[str, str, str, str]]:
@@ -85,18 +87,17 @@ class Finding(msgspec.Struct):
         rows = self.trace.rows()
         table = []
         for number, step, outcome in rows:
-            who = f"T{step.who}" if step.who else "servers" if step.call in ORDERS else "reader"
+            who = f"T{step.txn}" if step.txn else "servers" if step.call in ORDERS else "reader"
             overtaken = [other for other, _, later in rows[number:] if later.began < outcome.ended]
             result = _result(step, outcome) + (f" (pending until step {overtaken[-1]})" if overtaken else "")
             label = "end" if number == len(rows) else ""
-            table.append(
-                (f"{'!' * (number in self.violation.steps)}{number}", label or who, _call(number, step), result)
-            )
+            mark = "!" if number in self.violation.steps else ""
+            table.append((f"{mark}{number}", label or who, _call(number, step), result))
         return table
 
     @property
     def setting(self) -> str:
-        """What the table does not say."""
+        """Sentences on the program's initial keys, its region border and its pessimistic transactions."""
         names = listed([f"T{who}" for who in self.trace.program.pessimistic])
         locks = f" Pessimistic: {names}." if self.trace.program.pessimistic else ""
         return f"At the start a = c = 0, and b and d are absent. A new region begins at c.{locks}"
@@ -104,11 +105,11 @@ class Finding(msgspec.Struct):
 
 def _call(number: int, step: Step) -> str:
     if step.call in AIMED_FAULTS:
-        request = "commit or rollback" if step.how == "decision" else step.how
+        request = "commit or rollback" if step.mode == "decision" else step.mode
         verb = {"hold": "hold its", "lose": "lose the answer to", "abandon": "die before its"}[step.call]
         return f"{verb} {request}" + (f" of {step.keys}" if step.keys else "")
     value = f"= {number}" if step.call in ("put", "insert") else ""
-    return " ".join(filter(None, (step.call, " ".join(step.keys), value, _HOW.get(step.how, step.how))))
+    return " ".join(filter(None, (step.call, " ".join(step.keys), value, _HOW.get(step.mode, step.mode))))
 
 
 def _result(step: Step, outcome: Outcome) -> str:
@@ -164,7 +165,8 @@ class FuzzResult(msgspec.Struct):
             examples = [Anomaly(each.anomaly, [], each.signature) for each in covered]
             self.known.append(AcceptedAnomaly.of(entry, len(described), examples))
             for each in covered:
-                each.known, each.exit_code = entry.label, ExitCode.VALID
+                each.known = entry.label
+                each.exit_code = ExitCode.VALID
         self.warnings += filter(None, (entry.warning() for entry in entries_of([self.known])))
         new = [each for each in self.findings if not each.known]
         for each in new:
@@ -179,7 +181,7 @@ class FuzzResult(msgspec.Struct):
             (any(each.exit_code for each in new), ExitCode.UNKNOWN, "Unknown: client-go gave a wrong answer"),
             (2 * self.judged <= self.drawn, ExitCode.UNKNOWN, "Unknown: too few programs ran to their end"),
             (not self.steps, ExitCode.UNKNOWN, "Unknown: no step succeeded"),
-            (True, ExitCode.VALID, "Valid: no anomaly found" + " but the accepted ones" * bool(self.findings)),
+            (True, ExitCode.VALID, "Valid: no anomaly found" + (" but the accepted ones" if self.findings else "")),
         )
         self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
 
@@ -228,7 +230,7 @@ def fuzz_text(result: FuzzResult) -> str:
 
 
 def render_fuzz(result: FuzzResult) -> str:
-    """Return the same as an HTML page."""
+    """Return the verdict, the facts and the findings of a fuzz run as an HTML page."""
     findings = [(each, Path(each.folder).name, repeat_command(result, each)) for each in result.findings]
     return render_page("fuzz", result.headline, ExitCode(result.exit_code), result=result, findings=findings)
 

@@ -59,12 +59,12 @@ class Row(msgspec.Struct):
 
     @property
     def shown_verdict(self) -> str:
-        """The verdict; that a promise holds says less if nothing tried to break it."""
+        """The verdict for the table, with a remark if the promise held without any fault."""
         return self.verdict + (_WITHOUT_FAULTS if self.verdict == "holds" and not self.fault_words else "")
 
     @property
     def shown_reason(self) -> str:
-        """The reason, unless the promise holds or is still tested; then what limits the verdict."""
+        """The reason for the table. For a promise that holds or is still tested, the caveats take its place."""
         if self.verdict not in ("holds", WAITING):
             return printable(self.reason, _REASON)
         calm = "The cluster itself had no faults." if self.fault_words and not self.faults else ""

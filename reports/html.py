@@ -76,22 +76,26 @@ def write_run_report(folder: RunFolder, history: History, sections: Sections, tr
         UsageError: the options or the results of the run are damaged.
         EnvironmentFailure: the report cannot be written.
     """
-    spec, results = _read(folder.spec, dict[str, Any]) or {}, _read(folder.results, Results) or Results()
+    spec = _read(folder.spec, dict[str, Any]) or {}
+    results = _read(folder.results, Results) or Results()
     spec |= {"trace_url": trace_url} if trace_url else {}
     added = sections(results, folder)
     if isinstance(history, LongHistory):
         page = _render_long_run(folder, results, history, spec, added)
     else:
-        leaders, logs = read_leaders(folder.leaders), NodeLogs.open(folder)
+        leaders = read_leaders(folder.leaders)
+        logs = NodeLogs.open(folder)
         page = render_report(results, history, spec, leaders, logs, facts=run_facts(folder), sections=added)
     write_whole(folder.report, page.encode())
     return folder.report
 
 
 def write_epoch_report(epoch: EpochFolder, results: Results, history: History, sections: Sections) -> Path:
-    """Write the report on one epoch of a long run into its folder, and return its path. It raises the same."""
-    spec, facts = _read(epoch.run.spec, dict[str, Any]), {"epoch": str(epoch.number), **run_facts(epoch.run)}
-    logs, added = NodeLogs.open(epoch.run), sections(results, epoch.run)
+    """Write the report on one epoch of a long run into its folder, and return its path."""
+    spec = _read(epoch.run.spec, dict[str, Any])
+    facts = {"epoch": str(epoch.number), **run_facts(epoch.run)}
+    logs = NodeLogs.open(epoch.run)
+    added = sections(results, epoch.run)
     write_whole(epoch.report, render_report(results, history, spec, (), logs, facts=facts, sections=added).encode())
     return epoch.report
 
@@ -135,7 +139,8 @@ def render_report(
     spec = spec or {}
     threads = _threads(spec)
     seen = overview(history, threads)
-    done, begin = completed(history), begin_of_epoch(history)
+    done = completed(history)
+    begin = begin_of_epoch(history)
     windows = LogWindows(logs)
     traces = Traces.of_run(spec)
     evidence = show_anomalies(history, results, windows, traces)
@@ -176,7 +181,8 @@ def _render_long_run(
     folder: RunFolder, results: Results, history: LongHistory, spec: Mapping[str, Any], sections: Sequence[Section]
 ) -> str:
     """Return the report on a run with epochs. It has no operations: the reports on single epochs have them."""
-    seen, outline = overview(history, _threads(spec)), history.outline
+    seen = overview(history, _threads(spec))
+    outline = history.outline
     moves = leader_moves(leader_terms(read_leaders(folder.leaders)), seen.causes)
     absent = ("story", "window", "logs_left_out", "balances")
     return _render(
@@ -208,7 +214,7 @@ def _threads(spec: Mapping[str, Any]) -> int:
 def _render(
     results: Results, seen: Overview, spec: Mapping[str, Any], sections: Sequence[Section], **values: Any
 ) -> str:
-    """Add the parts that need no operations."""
+    """Render the report's HTML from the results, the overview, the features' sections and further ``values``."""
     placed: dict[str, list[tuple[Section, Markup]]] = defaultdict(list)
     for section in sections:
         template = _environment().from_string('{% import "parts.html.j2" as parts %}' + section.template)

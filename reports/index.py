@@ -101,14 +101,16 @@ def _read_run(folder: RunFolder, base: Path) -> IndexedRun:
     run = IndexedRun(name, quote(os.fsencode(f"{name}/{REPORT}")) if os.path.isfile(folder.report) else "")  # noqa: PTH113 (it never raises)
     try:
         spec = _read(folder.spec, dict[str, Any])
-        run.workload, run.facts = printable(spec.get("workload", ""), _NAME), run_facts(folder)
+        run.workload = printable(spec.get("workload", ""), _NAME)
+        run.facts = run_facts(folder)
         run.about = _about(spec, run.facts)
         results = _read(folder.results, Results) if os.path.lexists(folder.results) else Results()
     except UsageError as error:
         run.sentence = f"{error}."
         return run
     if results.schema_version > Results().schema_version:
-        run.verdict, run.sentence = "unknown", "A newer version of quorumquake has written its results."
+        run.verdict = "unknown"
+        run.sentence = "A newer version of quorumquake has written its results."
         return run
     run.verdict = verdict_of(results.exit_code) if results.stage == "judged" else "unfinished"
     run.findings = _findings(results)

@@ -71,12 +71,12 @@ class PredicateRow(msgspec.Struct):
 
     @property
     def is_breach(self) -> bool:
-        """Whether it was found although the level forbids it."""
+        """Whether the anomaly was found although the level forbids it."""
         return self.result == FOUND and not self.permitted
 
 
 def predicate_rows(claim: LevelClaim, trials: Sequence[Trial]) -> list[PredicateRow]:
-    """Return a row for each anomaly."""
+    """Summarise the trials of an isolation level in one row for each anomaly on predicates."""
     return [_row(claim, name, [trial for trial in trials if trial.anomaly == name]) for name in ANOMALIES]
 
 
@@ -85,10 +85,13 @@ def _row(claim: LevelClaim, name: str, trials: Sequence[Trial]) -> PredicateRow:
     row = PredicateRow(name, ANOMALIES[name].heading, NOT_FOUND, permits(claim, name), tries)
     row.evidence = f"{claim.level}/{EVIDENCE}" if trials else ""
     if shown := next(filter(shows_anomaly, trials), None):
-        row.result, row.example, row.steps = FOUND, story_of(shown), shown.steps
+        row.result = FOUND
+        row.example = story_of(shown)
+        row.steps = shown.steps
     elif not tries:
         reason = trials[0].failure if trials else "the test ended before it had finished the predicates"
-        row.result, row.reason = NOT_TESTED, f"{upper_first(reason).rstrip('.')}."
+        row.result = NOT_TESTED
+        row.reason = f"{upper_first(reason).rstrip('.')}."
     return row
 
 
@@ -156,7 +159,7 @@ class LevelRow(msgspec.Struct):
 
 
 class Survey(msgspec.Struct):
-    """The levels of a database."""
+    """The results of testing each isolation level of one database."""
 
     url: str
     server: str
@@ -183,7 +186,7 @@ def level_row(claim: LevelClaim, runs: Sequence[LevelRun], trials: Sequence[Tria
     models = closed(models | {_RULES_OUT[row.name]: False for row in predicates if row.result == FOUND})
     if (breaches := [row.heading.lower() for row in predicates if row.is_breach]) and code != ExitCode.ANOMALY:
         code = ExitCode.UNKNOWN if claim.assumed else ExitCode.ANOMALY
-        doubt = " No source says that this product does." * claim.assumed
+        doubt = " No source says that this product does." if claim.assumed else ""
         reasons = [f"Found {listed(breaches)}, which {claim.product} must prevent at this level.{doubt}"]
     return LevelRow(
         level=claim.level,
@@ -217,13 +220,14 @@ def _examples(runs: Sequence[LevelRun], claim: str, boundary: Sequence[str]) -> 
         name = anomaly.name
         is_telling = not name.endswith(_VARIANTS) or not {claim, *boundary}.isdisjoint(anomaly.rules_out)
         if is_telling and name not in examples:
-            heading, permitted = describe_anomaly(name)[0], claim not in anomaly.rules_out and name != MISSED_COMMIT
+            heading = describe_anomaly(name)[0]
+            permitted = claim not in anomaly.rules_out and name != MISSED_COMMIT
             examples[name] = Example(name, heading, permitted, in_short(anomaly), anomaly.explanation, folder)
     return sorted(examples.values(), key=lambda example: (example.permitted, rank(example.name)))
 
 
 def in_short(anomaly: Anomaly) -> str:
-    """Say what happened, without the other operations of the transactions and their places in the history."""
+    """Return a short explanation of an anomaly, without indices, and with its transactions numbered from T1."""
     text = " ".join(edge.why for edge in anomaly.cycle) or anomaly.explanation.removeprefix(f"{anomaly.name}: ")
     if anomaly.cycle and anomaly.name == "lost-update":
         text += " One update is lost."

@@ -17,7 +17,9 @@ _CAVEAT: Final = "A longer test may find rarer anomalies."
 def _headline(survey: Survey) -> tuple[str, ExitCode]:
     """Return a line about the worst verdict, and the exit code of this verdict."""
     untested = [each.result == NOT_TESTED for row in survey.levels for each in row.predicates]
-    gap = f"; predicates were not {'' if all(untested) else 'fully '}tested" * any(untested)
+    gap = ""
+    if any(untested):
+        gap = "; predicates were not tested" if all(untested) else "; predicates were not fully tested"
     if broken := [row.level for row in survey.levels if row.verdict == BROKEN]:
         return f"{survey.server} broke its promise at {listed(broken)}{gap}", ExitCode.ANOMALY
     if unknown := [row.level for row in survey.levels if row.verdict == UNKNOWN]:
@@ -27,19 +29,19 @@ def _headline(survey: Survey) -> tuple[str, ExitCode]:
 
 
 def held_words(row: LevelRow) -> str:
-    """``serializable held in 20,000 transactions``."""
+    """Say which models held at a level: ``serializable held in 20,000 transactions``."""
     if row.verdict == UNKNOWN and not row.held:
         return "unknown"
     return f"{listed(row.held) or 'no model'} held in {count(row.transactions, 'transaction')}"
 
 
 def standing(level: LevelRow, *, permitted: bool) -> str:
-    """Return what an anomaly is at a level. Only a source can forbid it."""
+    """Rate an anomaly at a level: ``permitted``, ``FORBIDDEN``, or ``unexpected`` if the claim is only assumed."""
     return "permitted" if permitted else "unexpected" if level.assumed else "FORBIDDEN"
 
 
 def predicate_words(level: LevelRow, row: PredicateRow) -> str:
-    """``found, permitted``, ``not found in 4 tries`` or ``not tested``."""
+    """Say how the trials of an anomaly ended: ``found, permitted``, ``not found in 4 tries`` or ``not tested``."""
     if row.result == FOUND:
         return f"found, {standing(level, permitted=row.permitted)}"
     return f"not found in {count(row.tries, 'try', 'tries')}" if row.result == NOT_FOUND else NOT_TESTED
@@ -50,11 +52,11 @@ def _why_untested(survey: Survey) -> list[str]:
 
 
 def survey_text(survey: Survey) -> str:
-    """Return a section for each level, and then the tables."""
+    """Return the results for the terminal: a section for each isolation level, and then the tables."""
     page = Page()
     for row in survey.levels:
         page.blank()
-        page.add(f"{row.level}{' (the default)' * (row.level == survey.default_level)}", style="bold")
+        page.add(f"{row.level} (the default)" if row.level == survey.default_level else row.level, style="bold")
         page.entry("promise", f"{row.promise} Required: {row.claim}.")
         page.entry("result", held_words(row))
         if row.reason:

@@ -34,7 +34,7 @@ class KnownEntry(msgspec.Struct):
         return self.runs > 0 and not self.entry.expired
 
     def words(self, runs: int) -> str:
-        """Say how often there were such anomalies in so many runs, and how long they are accepted."""
+        """Say how many anomalies matched the entry, in how many of ``runs`` runs, and until when it is accepted."""
         found = count(self.anomalies, "anomaly", "anomalies") + (f" in {self.runs} of {runs} runs" if runs > 1 else "")
         return f"{found}, accepted until {self.entry.until}"
 
@@ -53,7 +53,7 @@ class KnownEntry(msgspec.Struct):
 
 
 def entries_of(runs: Iterable[Sequence[AcceptedAnomaly]]) -> list[KnownEntry]:
-    """Merge what the entries had to do with each run."""
+    """Add up the matches of each ``--known`` entry over several runs, and keep the first example of each."""
     merged: dict[tuple[str, str, str, str], KnownEntry] = {}
     for run in runs:
         for each in run:

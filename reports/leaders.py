@@ -100,7 +100,7 @@ def leader_moves(terms: dict[str, list[Term]], faults: Sequence[InjectedFault]) 
 def _in_force_during(
     faults: Sequence[InjectedFault], spans: Sequence[tuple[int, int]]
 ) -> Iterator[tuple[int, tuple[InjectedFault, ...]]]:
-    """Yield the number of each span, and what ``in_force`` returns for it, in one pass over the faults."""
+    """Yield the position of each time span with the faults in force during it, in one pass over the faults."""
     starts = sorted((fault.start_ns, place) for place, fault in enumerate(faults) if fault.error is None)
     begun = 0
     lasting: list[tuple[int, int]] = []  # a heap of the ends and the places of the faults that have begun
@@ -117,9 +117,9 @@ def _in_force_during(
 
 
 def leaders_words(moves: Sequence[LeaderMove]) -> str:
-    """``2 of PD, 7 of regions; up to 12 s without a leader``; empty without moves."""
+    """Count the leader changes: ``2 of PD, 7 of regions; up to 12 s without a leader``; empty without any."""
     of_pd = sum(move.group == "pd" for move in moves)
     of_regions = len(moves) - of_pd
-    parts = [f"{of_pd:,} of PD"] * bool(of_pd) + [f"{of_regions:,} of regions"] * bool(of_regions)
+    parts = [f"{number:,} of {group}" for group, number in (("PD", of_pd), ("regions", of_regions)) if number]
     longest = max((move.without_leader or 0 for move in moves), default=0)
     return ", ".join(parts) + (f"; up to {longest / SECOND:.0f} s without a leader" if longest >= SECOND else "")

@@ -45,7 +45,7 @@ class EpochsSection(msgspec.Struct):
 
 
 def epochs_section(folder: RunFolder, results: Results, outline: Outline) -> EpochsSection:
-    """Return the section."""
+    """Build the report's section on epochs: a summary, links to their reports, and a sample with verdicts."""
     chain = results.details_of(EPOCHS)
     states = dict.fromkeys([*chain.get("unknown", ()), *chain.get("not_closed", ())], "unknown")
     states |= dict.fromkeys(invalid_epochs(results), "anomaly")

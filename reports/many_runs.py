@@ -129,7 +129,7 @@ def _verdicts(outcomes: Mapping[str, RunOutcome]) -> list[str]:
 
 
 def missed_by_all(outcomes: Iterable[RunOutcome]) -> str:
-    """Name what none of the valid runs has reached; empty if there is nothing."""
+    """Name the server events that no valid run has seen or measured; empty if there are none."""
     tables = [each.reach for each in outcomes if each.reach and each.code == ExitCode.VALID]
     return missed_words(total_reach(tables), " in any valid run") if tables else ""
 
@@ -164,7 +164,7 @@ def runs_text(outcomes: Mapping[str, RunOutcome], code: ExitCode) -> str:
 
 
 def known_in(outcomes: Iterable[RunOutcome]) -> list[KnownEntry]:
-    """Return the entries of ``--known``, with what they had to do with all these runs."""
+    """Return the entries of ``--known``, each with its matches added up over these runs."""
     return entries_of([outcome.known for outcome in outcomes])
 
 
@@ -231,7 +231,7 @@ def annotate_github(outcomes: Mapping[str, RunOutcome]) -> None:
         ]
         for name, outcome in outcomes.items():
             known = known_labels(outcome.known)
-            limits = [f"known: {known}"] * bool(known) + outcome.assumed
+            limits = [f"known: {known}", *outcome.assumed] if known else outcome.assumed
             why = "; ".join(limits) if outcome.code == ExitCode.VALID else _why(outcome)
             lines.append(_row(name, outcome.verdict, why))
         if entries:

@@ -85,7 +85,7 @@ def read_levels(results: Results) -> dict[str, str]:
 
 
 def as_text(models: Mapping[str, Validity]) -> list[str]:
-    """Return the table as aligned lines; none if no model was decided."""
+    """Return the verdicts on consistency models as the aligned lines of a table; none if no model was decided."""
     rows = [[level, *(cell.state for cell in cells), SQL.get(level, "")] for level, cells in transaction_rows(models)]
     lines = [["model", *ORDERS, "in SQL"], *rows] if rows else [list(cell) for cell in register_cells(models)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
@@ -108,7 +108,7 @@ def boundary(models: Mapping[str, Validity]) -> dict[str, list[str]]:
 
 
 def boundary_words(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> dict[str, str]:
-    """Return the same in words: ``{"broken": "eventual, so also linearizable"}``.
+    """Say which models hold, are broken or are unknown: ``{"broken": "eventual, so also linearizable"}``.
 
     Models are no ladder: ``sequential`` can hold while ``eventual`` is broken. So the words say what follows from what.
     With ``promises``, the models that fail without breaking one of them are not ``broken``, but ``beyond``.

@@ -96,8 +96,12 @@ class _NoLogError(Exception):
 
 
 def _around(file: BinaryIO, begin: int, moment: int, end: int, limit: int) -> tuple[list[tuple[int, str]], bool]:
-    """Return lines with their times since 1970, and whether some were left out."""
-    start, middle = _first_at(file, begin), _first_at(file, moment)
+    """Return at most ``limit`` log lines from ``begin`` to ``end``, nearest to ``moment``, with their times.
+
+    The second result says whether lines were left out. All times are in ns since 1970.
+    """
+    start = _first_at(file, begin)
+    middle = _first_at(file, moment)
     cut = middle - start > _SIDE
     if cut:
         start, *_ = _next(file, middle - _SIDE) or (middle,)

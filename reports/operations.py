@@ -36,8 +36,9 @@ class Traces(NamedTuple):
 
     @staticmethod
     def of_run(spec: Mapping[str, Any]) -> Traces:
-        """Read them from the content of ``spec.json``, which may come from someone else."""
-        seed, url = spec.get(TRACE_SEED), spec.get("trace_url")
+        """Read the trace seed and the trace URL from the content of ``spec.json``, which may be hostile."""
+        seed = spec.get(TRACE_SEED)
+        url = spec.get("trace_url")
         return Traces(seed if isinstance(seed, str) else "", url if is_trace_url(url) else "")
 
     def find(self, invocation: Op, completion: Op | None) -> Trace | None:
@@ -81,7 +82,7 @@ class OpView(msgspec.Struct):
 
     @property
     def when(self) -> str:
-        """From its invocation to its completion; empty if the history has no times."""
+        """The period from the invocation to the completion, as text; empty if the history has no times."""
         if not self.begin_ns and not self.end_ns:
             return ""
         return f"from {instant(self.begin_ns)} on" if self.end_ns is None else period(self.begin_ns, self.end_ns)
@@ -138,7 +139,10 @@ def title_of(op: Op) -> str:
 
 
 def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
-    """Say what the completion ``op`` adds to the title."""
+    """Return short lines on what the completion ``op`` read, wrote, requested or returned.
+
+    Of a read of a bank, only the accounts in ``written`` get a line.
+    """
     if is_txn(op):
         facts = [micro_op_text(each) for each in op.value]
         return facts if len(facts) <= _FACTS else [*facts[: _FACTS - 1], f"and {len(facts) - _FACTS + 1} more"]
@@ -161,7 +165,7 @@ def _request(began: int, sent: int, answered: int, status: int, line: str) -> st
 
 
 def _of_read(seen: Sequence[Record], written: frozenset[int]) -> list[str]:
-    """The accounts that the other operations wrote, and the sum of all."""
+    """Describe a read of a bank: a line for each account that is in ``written``, and the sum of all balances."""
     facts = [_seen(record) for record in seen if record.account in written]
     if len(facts) > _FACTS - 1:
         facts = [*facts[: _FACTS - 2], f"{ELLIPSIS} and {len(facts) - _FACTS + 2} more"]

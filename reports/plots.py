@@ -103,7 +103,8 @@ def figure_of(name: str, title: str, heights: Sequence[float], draw: Callable[..
     style: Any = {key: value for key, value in mpl.rcParamsDefault.items() if key != "backend"} | _STYLE
     with mpl.rc_context(style):
         figure = Figure(figsize=(_WIDTH, total), dpi=100)
-        top, axes = total - _TOP, []
+        top = total - _TOP
+        axes = []
         for height in heights:
             axes.append(figure.add_axes((_LEFT, (top - height) / total, _RIGHT - _LEFT, height / total)))
             top -= height + gap
@@ -137,7 +138,9 @@ def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int, b
         _draw_throughput(axes[-1], done, end, begin)
         _share_time(axes, faults, end, begin, shade=axes[-2:])
 
-    heights = [_ROW * len(kinds)] * bool(kinds) + [2.3, 1.5]
+    heights = [2.3, 1.5]  # of latency and throughput, in inches
+    if kinds:
+        heights.insert(0, _ROW * len(kinds))
     return figure_of("performance", "Faults, latency and throughput over the time of the run", heights, draw)
 
 
@@ -164,7 +167,8 @@ def _draw_latency(axes: Any, done: Frame) -> None:
     axes.set_title("latency")
     axes.set_yscale("log")
     good = done[done["outcome"] == "ok"]
-    at, latency = (good["end"] / SECOND).to_numpy(), np.maximum(good["latency"].to_numpy(), 1)
+    at = (good["end"] / SECOND).to_numpy()
+    latency = np.maximum(good["latency"].to_numpy(), 1)
     _draw_quantiles(axes, at, latency)
     _draw_points(axes, at, latency)
     for outcome, colour, marker in (("fail", FAILED, "x"), ("info", UNSURE, "^")):
@@ -253,7 +257,8 @@ def balance_figure(
 
 def _draw_total(axes: Any, totals: Series, expected: int | None) -> None:
     axes.set_title("total in each read")
-    at, total = totals.index.to_numpy(), totals.to_numpy()
+    at = totals.index.to_numpy()
+    total = totals.to_numpy()
     wrong = np.zeros(len(total), dtype=bool) if expected is None else total != expected
     if expected is not None:
         axes.axhline(expected, color=MUTED, linewidth=1, linestyle=(0, (4, 3)), label=f"expected {expected:,}")
@@ -328,14 +333,14 @@ def _draw_named(axes: Any, row: int, times: tuple[int, int], node: str, end: int
 
 
 def _rows(axes: Any, names: Sequence[str]) -> None:
-    """Give each name a row, from the top."""
+    """Label the y axis with one row for each name, from the top."""
     axes.grid(visible=False)
     axes.set_yticks(range(len(names)), names)
     axes.set_ylim(len(names) - 0.4, -0.6)
 
 
 def add_legend(axes: Any) -> None:
-    """Name the lines above the axes."""
+    """Put a legend above the axes, if they have labelled lines."""
     handles, labels = axes.get_legend_handles_labels()
     if handles:
         place: dict[str, Any] = {"loc": "lower right", "bbox_to_anchor": (1.0, 1.01), "borderaxespad": 0}

@@ -111,7 +111,8 @@ class LiveLine(Watcher):
 
     def step(self, what: str) -> None:
         """Show a step until the next one begins, or an operation."""
-        self._step, self._step_since = what, self._now()
+        self._step = what
+        self._step_since = self._now()
         self.refresh()
 
     def say(self, sentence: str) -> None:
@@ -179,7 +180,7 @@ class LiveDisplay(ABC):
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Stop to change the table."""
+        """Stop updating the table."""
         self._live.stop()
 
     def _show(self, line: str) -> None:

@@ -26,23 +26,26 @@ _PHRASE: Final = 200  # characters
 
 
 def row_name(row: str) -> str:
-    """``long values``."""
+    """Return the name of a server event with blanks for its hyphens: ``long values``."""
     return row.replace("-", " ")
 
 
 def missed_words(reach: Reach, where: str = "") -> str:
-    """``Not seen: merges, flushes. Not measured: compactions.``; empty if every row was seen."""
+    """Name the server events that a run missed: ``Not seen: merges.
+
+    Not measured: flushes.``; else empty. ``where`` follows the words "Not seen".
+    """
     parts = ((f"Not seen{where}", reach.not_seen()), ("Not measured", reach.not_measured()))
     return " ".join(f"{title}: {', '.join(map(row_name, found))}." for title, found in parts if found)
 
 
 def missed_line(results: Results) -> str:
-    """Return what limits a valid verdict; empty for other verdicts."""
+    """Name the server events that a valid run did not see or measure; empty for other verdicts."""
     return missed_words(results.reach) if results.reach and results.valid is True else ""
 
 
 def reach_lines(results: Results) -> list[str]:
-    """Return the table for a terminal, and the notes on it; nothing if the run has none."""
+    """Return the counts of server events as a table for the terminal, with notes; empty without counts."""
     reach = results.reach
     if not reach:
         return []
@@ -74,7 +77,7 @@ def _notes(reach: Reach, unmeasured: str) -> list[str]:
 
 
 def reach_section(results: Results) -> dict[str, Any]:
-    """Return what the page shows; empty if the run has no table."""
+    """Return the gist, rows and notes of the report's table of server events; empty without counts."""
     reach = results.reach
     if not reach:
         return {}

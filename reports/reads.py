@@ -35,7 +35,10 @@ class ReadsSection(msgspec.Struct):
 
 
 def reads_section(reads: Mapping[str, Reads] | None, spec: Mapping[str, Any]) -> ReadsSection | None:
-    """Return the section; None if it would say nothing. ``spec`` is the content of ``spec.json``."""
+    """Build the report's section on read latencies and zones; None if it would be empty.
+
+    ``spec`` is the content of ``spec.json``.
+    """
     if reads is None:
         return None
     zones, described = _zones_in(spec)
@@ -60,7 +63,8 @@ def reads_section(reads: Mapping[str, Reads] | None, spec: Mapping[str, Any]) ->
 
 def _zones_in(spec: Mapping[str, Any]) -> tuple[Zones | None, _Described]:
     try:
-        names, trips = ZONES.read(spec.get("zones", ""), ""), ROUND_TRIPS.read(spec.get("round_trips", ""), "")
+        names = ZONES.read(spec.get("zones", ""), "")
+        trips = ROUND_TRIPS.read(spec.get("round_trips", ""), "")
         zones = Zones.of(names, trips, str(spec.get("client_zone", "")))
         return zones, msgspec.convert(spec.get("description") or {}, _Described) if zones else _Described()
     except (UsageError, msgspec.ValidationError):

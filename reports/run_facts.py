@@ -24,9 +24,10 @@ _MODES: Final = ("commit", "read-from", "staleness")
 
 
 def run_facts(folder: RunFolder) -> dict[str, str]:
-    """Return the facts by name. What the folder does not have is left out."""
+    """Return the facts for a report's header by name: date, cluster, versions, client and so on, if known."""
     spec = read_if_sound(folder.spec, dict[str, Any]) or {}
-    about, versions = _table(spec.get("description")), _table(spec.get("versions"))
+    about = _table(spec.get("description"))
+    versions = _table(spec.get("versions"))
     simulated = about.get("kind") == "simulated"
     stores = _store_versions(about.get("stores"))
     servers = {"TiKV": listed(sorted(set(filter(None, stores)))), "PD": about.get("pd_version")}
@@ -82,7 +83,8 @@ def _real_cluster(about: Mapping[str, Any], stores: int) -> str:
 
 def _library(about: Mapping[str, Any], spec: Mapping[str, Any]) -> str:
     """Return the client library, with the reason if the harness had to choose the weaker one."""
-    name, reason = about.get("client", ""), spec.get("client_reason")
+    name = about.get("client", "")
+    reason = spec.get("client_reason")
     return f"{name} ({reason})" if reason else str(name)
 
 
@@ -103,7 +105,8 @@ def applied_settings(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
 
     ``spec`` is the content of ``spec.json`` of any release. It also has idle ones, such as ``nodes`` in Docker.
     """
-    values, idle = {**spec, **_table(spec.get("docker"))}, _idle_options(spec)
+    values = {**spec, **_table(spec.get("docker"))}
+    idle = _idle_options(spec)
     options = {name: values.get(option.field) for name, option in _OPTIONS.items() if name not in idle}
     unused = {"client"} if spec.get("target") else set()
     if spec.get("nemesis"):
@@ -133,7 +136,8 @@ def _idle_options(spec: Mapping[str, Any]) -> list[str]:
     cluster = parse_cluster(str(spec.get("cluster", SIMULATED)))
     nemeses = spec.get("nemesis") if spec.get("faults") is None else None  # a scenario has its faults written out
     nemeses = nemeses if isinstance(nemeses, list) else []
-    has_library, is_drawn = not spec.get("target"), spec.get("operations") is None
+    has_library = not spec.get("target")
+    is_drawn = spec.get("operations") is None
     effects = {
         "nemesis-interval": bool(nemeses),
         "lease-step": "stale-lease" in nemeses,
@@ -149,7 +153,7 @@ def _idle_options(spec: Mapping[str, Any]) -> list[str]:
 
 
 def _as_text(table: Mapping[str, Any]) -> dict[str, str]:
-    """Return the values that are set."""
+    """Convert settings to printable text, and leave out the ones that are None, False or empty."""
     return {
         printable(name, _NAME): ", ".join(printable(item, _VALUE) for item in value) or "none"
         if isinstance(value, list | tuple)

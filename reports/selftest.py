@@ -54,7 +54,7 @@ class Row(msgspec.Struct):
         return f"{self.name}: {self.anomaly} in run {self.runs}, after {self.cpu_s:.0f} s of CPU; {self.shortest()}"
 
     def shortest(self) -> str:
-        """Return what the shortest run consists of."""
+        """Describe the shortest run that shows the bug: its faults by kind, and its number of operations."""
         faults = {kind: self.faults.count(kind) for kind in self.faults}
         words = listed([count(number, kind, kind) for kind, number in faults.items()]) or "no fault"
         return words if self.operations is None else f"{words}, {count(self.operations, 'operation')}"

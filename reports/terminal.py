@@ -257,12 +257,16 @@ def _add_anomalies(page: Page, results: Results, elsewhere: str) -> None:
     page.add(f"All anomalies, by the indices of their operations{more}:")
     for name, number in results.counts().items():
         places = [_place(anomaly) for anomaly in found if anomaly.name == name and anomaly.ops][:_PLACES]
-        where = f": {'; '.join(places)}{'; ...' * (number > len(places))}" if places else ""
+        if 0 < len(places) < number:
+            places.append("...")
+        where = f": {'; '.join(places)}" if places else ""
         page.add(f"{anomaly_counts({name: number})}{where}", indent=2)
 
 
 def _place(anomaly: Anomaly) -> str:
-    ops = " ".join(map(str, anomaly.ops[:_PARTIES])) + " ..." * (len(anomaly.ops) > _PARTIES)
+    ops = " ".join(map(str, anomaly.ops[:_PARTIES]))
+    if len(anomaly.ops) > _PARTIES:
+        ops += " ..."
     return f"{ops} in epoch {anomaly.epoch}" if isinstance(anomaly.epoch, int) else ops
 
 

@@ -55,9 +55,13 @@ def window_around(history: History, ops: Sequence[OpView], outage: Outage | None
         # An operation of unknown outcome may stay open for seconds after all others ended.
         ended = [int(history.pair[op.position]) for op in ops if op.outcome in ("ok", "fail")]
         around = times[[op.position for op in ops] + ended]
-        first, last, title = int(around.min()), int(around.max()), "Around the anomaly"
+        first = int(around.min())
+        last = int(around.max())
+        title = "Around the anomaly"
     elif outage is not None and timed:
-        first, last, title = outage.begin, outage.end, "Around the longest outage"
+        first = outage.begin
+        last = outage.end
+        title = "Around the longest outage"
     else:
         return None
     margin = max((last - first) // 6, 20 * MILLISECOND if timed else 2)

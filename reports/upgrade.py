@@ -88,7 +88,7 @@ def _median_latency(loads: Sequence[Load | None]) -> int | None:
 
 
 def steps_in(results: Results) -> list[Step]:
-    """Return the steps; none if the run had no upgrade, or the results are damaged."""
+    """Return the steps of the rolling upgrade; none if the run had no upgrade, or the results are damaged."""
     try:
         return msgspec.convert(results.details_of(UPGRADE).get("steps", []), list[Step])
     except msgspec.ValidationError:
@@ -96,7 +96,7 @@ def steps_in(results: Results) -> list[Step]:
 
 
 def _words(steps: Sequence[Step]) -> str:
-    """``4 nodes from v8.5.3 to v8.5.4 in 102 s``."""
+    """Summarise an upgrade: ``4 nodes from v8.5.3 to v8.5.4 in 102 s``."""
     old, new = (printable(each, _NAME) for each in (steps[0].old, steps[0].new))
     took = duration(steps[-1].end_ns - steps[0].start_ns)
     return f"{count(sum(step.verified for step in steps), 'node')} from {old} to {new} in {took}"
@@ -146,7 +146,7 @@ def _left(step: Step) -> list[str]:
 
 
 def upgrade_section(results: Results) -> dict[str, Any]:
-    """Return what the page shows; empty if the run had no upgrade."""
+    """Return the summary, table and errors of the report's section on the upgrade; empty without one."""
     steps = steps_in(results)
     if not steps:
         return {}
@@ -180,7 +180,8 @@ def anomaly_words(anomaly: Anomaly, results: Results) -> str:
     over, following = steps_around(steps, anomaly.start_ns, anomaly.end_ns)
     names = [f"{number} ({printable(step.node, _NAME)})" for number, step in enumerate(steps, 1)]
     if overlapped := names[over : following - 1]:
-        return f"Its operations stretch over step{'s' * (len(overlapped) > 1)} {listed(overlapped)} of the upgrade."
+        noun = "steps" if len(overlapped) > 1 else "step"
+        return f"Its operations stretch over {noun} {listed(overlapped)} of the upgrade."
     if not over:
         return "It appeared before the upgrade."
     if following > len(names):
@@ -203,7 +204,10 @@ def _begun(results: Results) -> list[Step]:
 
 
 def _compared(step: Step, words: Callable[[Load], str]) -> str:
-    """``12 ms (5 ms)``, the latter before the step; empty if too few operations succeeded."""
+    """Format the load during a step by ``words``, and in brackets the load before it: ``12 ms (5 ms)``.
+
+    The result is empty if too few operations succeeded.
+    """
     if step.during is None:
         return ""
     return words(step.during) + (f" ({words(step.before)})" if step.before else "")

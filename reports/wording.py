@@ -192,7 +192,7 @@ def left_out_words(names: Sequence[str]) -> str:
 
 
 def reading_words(results: Results) -> str:
-    """``register history, 4,018 operations, Jepsen's EDN, initial value 0 assumed``; empty for a run."""
+    """Say how a file was read: ``register history, 4,018 operations, Jepsen's EDN``; empty for a run."""
     reading = results.reading
     if reading is None:
         return ""
@@ -213,7 +213,7 @@ def _client_note(results: Results) -> str:
 
 
 def _reasons(results: Results) -> list[str]:
-    """Why other checkers reached no verdict."""
+    """Return the reason of each unknown verdict, except for the checkers of the client library."""
     return [
         (note_of(verdict) or f"the checker {verdict.checker} reached no verdict").rstrip(".")
         for verdict in results.verdicts
@@ -252,7 +252,7 @@ def request_counts(results: Results) -> str:
 
 
 def served_words(share: float) -> str:
-    """``62% of the time``, rounded down, so that an outage never counts as 100%."""
+    """Format a share as ``62% of the time``, rounded down, so that an outage never counts as 100%."""
     return f"{int(100 * share)}% of the time" if share < 1 else "all the time"
 
 
@@ -280,7 +280,7 @@ def split_explanation(anomaly: Anomaly) -> tuple[str, str]:
 
 
 def exits_in(results: Results) -> list[ServerExit]:
-    """Return the exits; none if the servers were not watched, or the results are damaged."""
+    """Return the unexpected exits of servers; none if they were not watched, or the results are damaged."""
     return _exits(results.details_of(SERVERS))
 
 
@@ -292,14 +292,14 @@ def _exits(details: Mapping[str, Any]) -> list[ServerExit]:
 
 
 def note_of(verdict: Verdict) -> str:
-    """Return the note of any checker. That of the servers has each exit, so here equal failures stand once."""
+    """Return a verdict's note. In the note on the servers, equal failures are merged."""
     exits = _exits(verdict.details) if verdict.checker == SERVERS else []
     groups = equal_failures(exits)
     return verdict.note if len(groups) == len(exits) else "; ".join(map(describe_equal, groups))
 
 
 def describe_equal(exits: Sequence[ServerExit]) -> str:
-    """Say what happened first, how often the same happened, and which servers stayed down; without a full stop."""
+    """Describe a group of equal server failures: the first, their number, and which servers stayed down."""
     first, last = exits[0], exits[-1]
     if len(exits) == 1:
         return first.describe() + first.describe_end()

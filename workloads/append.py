@@ -30,6 +30,7 @@ WRITES_PER_KEY: Final = 32  # then another key takes its place, so that lists st
 LENGTH: Final = 4
 FINAL_KEYS: Final = 64  # read by one final transaction
 PAUSES: Final = "pauses_ms"  # in an invocation: the pause before the transaction, and that after each micro-operation
+OLD_READ_CHANCE: Final = (1, 3)  # that a read takes older keys, which a lagging replica has too
 
 MicroOp = list[Any]  # what is done, the key, the value; of a read the value is None until it was read
 Step = tuple[MicroOp, int]  # with the pause after it, in milliseconds
@@ -59,7 +60,8 @@ class Append(InEpochs):
 
     def successor(self) -> Self:
         """Make the workload of the next epoch, with the next keys. This one must draw no more operations."""
-        following, keys = super().successor(), range(self._keys.stop, self._keys.stop + len(self._in_use))
+        following = super().successor()
+        keys = range(self._keys.stop, self._keys.stop + len(self._in_use))
         following._keys, following._in_use = keys, list(keys)  # noqa: SLF001
         return following
 
@@ -68,7 +70,7 @@ class Append(InEpochs):
         return self._keys[-1]
 
     def weight(self) -> int:
-        """Return by how much the transactions are longer than usual."""
+        """Return how many times as long the transactions are as by default; at least 1."""
         return max(self.options["length"] // LENGTH, 1)
 
     async def perform(self, client: TxnClient, f: str, value: list[MicroOp]) -> None:
@@ -79,7 +81,7 @@ class Append(InEpochs):
         await self.transact(client, f, list(zip_longest(value, later_ms, fillvalue=0)))
 
     async def txn(self, txn: Transaction, steps: list[Step]) -> None:
-        """Carry out all operations, and fill in what they read."""
+        """Carry out the micro-operations in ``steps``, each with its pause, and fill in what the reads return."""
         await txn.lock(key for (_, key, _), _ in steps)
         await txn.read_ahead(key for (f, key, _), _ in steps if f in self.reading_ops)
         for operation, pause_ms in steps:
@@ -92,7 +94,7 @@ class Append(InEpochs):
                 await asyncio.sleep(pause_ms / 1000)
 
     async def read(self, txn: Reads, steps: list[Step]) -> None:
-        """Read lists."""
+        """Read the key of each step into its micro-operation, and then make the step's pause."""
         await txn.read_ahead(key for (_, key, _), _ in steps)
         for operation, pause_ms in steps:
             operation[2] = await txn.get(operation[1])
@@ -104,9 +106,9 @@ class Append(InEpochs):
         await txn.append(key, value)
 
     def next_read(self, draw: Stream) -> tuple[str, list[MicroOp]]:
-        """Read some lists."""
+        """Draw a transaction that only reads some lists."""
         count = draw.between(1, self.options["length"])
-        keys = self._older_keys(draw) if self.modes.has_reader and draw.chance(1, 3) else self._in_use
+        keys = self._older_keys(draw) if self.modes.has_reader and draw.chance(*OLD_READ_CHANCE) else self._in_use
         return "read", [["r", draw.choice(keys), None] for _ in range(count)]
 
     def _older_keys(self, draw: Stream) -> list[int]:
@@ -116,7 +118,7 @@ class Append(InEpochs):
         return list(range(first, first + len(self._in_use)))
 
     def next_write(self, draw: Stream) -> tuple[str, list[MicroOp]]:
-        """Append to a list at least, and append to or read others."""
+        """Draw a transaction with at least one append, and a random mix of further appends and reads."""
         operations = [self._next_append(draw)]
         for _ in range(draw.below(self.options["length"])):
             reads = draw.chance(1, 2)
@@ -128,21 +130,25 @@ class Append(InEpochs):
         key = self._in_use[slot]
         value = self._writes[slot] = self._writes[slot] + 1
         if value >= self.writes_per_key:
-            self._in_use[slot], self._writes[slot] = self._new_key(), 0
+            self._in_use[slot] = self._new_key()
+            self._writes[slot] = 0
         return [self.write_op, key, value]
 
     def new_writes(self, count: int) -> list[MicroOp]:
-        """Return so many writes of a new key, which no other transaction will use."""
+        """Return ``count`` writes to one new key, which no other transaction will use."""
         key = self._new_key()
         return [[self.write_op, key, value] for value in range(1, count + 1)]
 
     def generator(self) -> Generator:
-        """Return the main phase."""
+        """Return the generator of the main phase, whose load varies over time if the modes ask for that."""
         steady = super().generator()
         return Varied(steady, self) if self.modes.varies else steady
 
     def final_generator(self) -> Generator:
-        """Return the final phase. A varied run has many keys, so it waits only between attempts at the same read."""
+        """Return the generator of the final reads.
+
+        A varied run has many keys, so it waits only between attempts at the same read.
+        """
         if not self.modes.varies:
             return super().final_generator()
 
@@ -153,17 +159,17 @@ class Append(InEpochs):
         return time_limit(deferred(reads), FINAL_NS)
 
     def final_operations(self) -> list[tuple[str, list[MicroOp]]]:
-        """Read every list after all faults."""
+        """Return the reads of every list, for the time after all faults."""
         return [("read", value) for value in self.closing_reads()]
 
     def closing_reads(self) -> list[Any]:
-        """Read every list."""
+        """Return the values of read transactions that together cover every key of this epoch."""
         chunks = (self._keys[start : start + FINAL_KEYS] for start in range(0, len(self._keys), FINAL_KEYS))
         return [[["r", key, None] for key in chunk] for chunk in chunks]
 
 
 class Stretch(NamedTuple):
-    """A part of a run.
+    """A period of a varied run, with the kind of load that it has.
 
     Attributes:
         length_ms: how long it lasts.
@@ -196,7 +202,8 @@ class Varied(Wrapper):
         self._workload = workload
         length = workload.options["length"]
         self._stretches = cycle([each for each in STRETCHES if length > 1 or not each.skews])
-        self._stretch, self._end = STRETCHES[0], 0
+        self._stretch = STRETCHES[0]
+        self._end = 0
         self._draw: Stream | None = None
         self._planned: list[_Planned] = []
 
@@ -226,7 +233,8 @@ class Varied(Wrapper):
 
         The first one pauses, so that both others can run meanwhile.
         """
-        (slow,), (quick, again) = self._workload.new_writes(1), self._workload.new_writes(2)
+        (slow,) = self._workload.new_writes(1)
+        (quick, again) = self._workload.new_writes(2)
         pause_ms = draw.between(1, self._stretch.longest_ms)
         return [
             ([slow, ["r", quick[1], None]], [0, pause_ms, 0]),

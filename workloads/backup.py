@@ -22,6 +22,7 @@ from quorumquake.workloads.parts.client import Keyspace, Reads, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_lost_keys
 
 PAGE: Final = 16  # keys that a backup reads, or a restore writes, at once
+BACKUP_CHANCE: Final = (1, 25)  # low, because a backup takes as long as many transfers
 
 Pairs = list[tuple[bytes, bytes]]
 
@@ -44,7 +45,7 @@ class Backup(Transfers):
     )
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation. A backup has many reads and writes."""
+        """Carry out a backup with its restore, or any other operation as one transaction."""
         return await (self._back_up(client, value) if f == "backup" else self.transact(client, f, value))
 
     async def _back_up(self, client: TxnClient, number: int) -> dict[str, Any]:
@@ -76,17 +77,17 @@ class Backup(Transfers):
         return sum((await txn.scan()).values())
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
-        """Transfer money, and now and then make a backup."""
-        if draw.chance(1, 25):
+        """Draw a transfer, or now and then a backup."""
+        if draw.chance(*BACKUP_CHANCE):
             return "backup", next(self.unique)
         return super().next_write(draw)
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Make a last backup after all faults."""
+        """Return a last backup and a last read, for the time after all faults."""
         return [("backup", 0), ("read", None)]
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("backups", partial(find_wrong_backups, self.total)), *super().checkers()]
 
 

@@ -40,6 +40,7 @@ VIAS: Final = ("batch_get", "scan", "snapshot", "old-snapshot")  # how all accou
 FINAL_VIAS: Final = ("batch_get", "scan", "snapshot")
 FINAL_ATTEMPTS: Final = 30
 RETRY_NS: Final = 500 * MILLISECOND
+OPEN_OR_CLOSE_CHANCE: Final = (1, 10)  # that a transfer creates or deletes a key; most must contend for existing ones
 
 
 class Bank(InEpochs):
@@ -60,7 +61,8 @@ class Bank(InEpochs):
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
         super().__init__(options, run_id)
-        most, total = self.options["max_transfer"], self.options["total"]
+        most = self.options["max_transfer"]
+        total = self.options["total"]
         if most > total:
             raise UsageError(f"max_transfer is {most}, but all accounts have only {total} together")
         permanent = self.options["accounts"]
@@ -74,11 +76,11 @@ class Bank(InEpochs):
         return self._layout.keys
 
     def split_keys(self) -> Sequence[bytes]:
-        """Return where regions begin."""
+        """Return the keys at which regions are split before the run."""
         return self._layout.split_keys()
 
     async def setup(self, store: Store) -> None:
-        """Share the money out; return once all accounts are surely there."""
+        """Write the initial balances, and return once a read shows all accounts."""
         await open_accounts(store, self._layout, self._codec, self.set_up())
 
     def set_up(self) -> list[int]:
@@ -87,15 +89,15 @@ class Bank(InEpochs):
         return [share + (account < rest) for account in range(self.options["accounts"])]
 
     def closing_reads(self) -> list[Any]:
-        """Read all accounts at once."""
+        """Return the value of the one read that closes an epoch: a batch get of all accounts."""
         return [{"via": "batch_get", "final": True}]
 
     def attempt(self, value: Any) -> Any:
-        """Give the read an id."""
+        """Return the value of a closing read with a new id, for one attempt."""
         return {"id": next(self.unique), **value}
 
     def weight(self) -> int:
-        """Return by how much the reads are longer than usual."""
+        """Return how many times as many accounts a read has as by default; at least 1."""
         return len(self._layout.keys) // (2 * TEMPORARY) or 1
 
     def client(self, store: Store) -> BankClient:
@@ -103,30 +105,36 @@ class Bank(InEpochs):
         return BankClient(store, self._layout, self._codec)
 
     def next_read(self, draw: Stream) -> tuple[str, dict[str, Any]]:
-        """Read all accounts in one of several ways."""
+        """Draw a read of all accounts, with a random method of reading."""
         return "read", {"id": next(self.unique), "via": draw.choice(VIAS)}
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, Any]]:
-        """Transfer money from one account to another, which may open or close one of them."""
-        number, amount = next(self.unique), draw.between(1, self.options["max_transfer"])
+        """Draw a transfer between two accounts. Some transfers open or close an account."""
+        number = next(self.unique)
+        amount = draw.between(1, self.options["max_transfer"])
         accounts = [*range(self.options["accounts"]), *self._temporary.open]
-        if draw.chance(1, 10) and (change := self._temporary.draw_change(draw, self.options["accounts"], amount)):
+        if draw.chance(*OPEN_OR_CLOSE_CHANCE) and (
+            change := self._temporary.draw_change(draw, self.options["accounts"], amount)
+        ):
             return "transfer", {"id": number, **change}
         source, target = draw.sample(accounts, 2)
         return "transfer", {"id": number, "from": source, "to": target, "amount": amount}
 
     def observe(self, op: Op) -> None:
-        """Follow the temporary accounts."""
+        """Update the temporary accounts when a transfer completes."""
         if op.f == "transfer" and op.type != INVOKE:
             self._temporary.observe(op)
 
     def independent(self, f: str, value: dict[str, Any]) -> dict[str, Any]:  # noqa: ARG002
-        """Close no account. So a transfer that opens one finds it open, or it is the first one to do so."""
+        """Return an operation's value in a form that works if others are left out, as when a run shrinks.
+
+        It closes no account, and it opens an account as if for the first time.
+        """
         value = {name: each for name, each in value.items() if name != "closes"}
         return {**value, "last": initial_record(value["to"], 0).row()} if "last" in value else value
 
     def in_mode(self, f: str, value: dict[str, Any], modes: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
-        """Note how a transfer locks, and that a read is stale: the checkers treat it as one of an old snapshot."""
+        """Return the operation with its drawn mode in its value: how a transfer locks, or that a read is stale."""
         if f == "transfer":
             return f, {**value, "mode": modes.get("locks", PLAIN["locks"])}
         return f, {**value, "via": "stale"} if modes.get("read_from") == "stale" else value
@@ -136,7 +144,7 @@ class Bank(InEpochs):
         return FinalReads(self.unique)
 
     def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
-        """Read transfers back, see ``ReadbackGenerator``."""
+        """Return the generator that reads a ``share`` of the committed transfers back; with anomalies, all."""
         committed = acknowledged_transfers(history).tolist()
         return ReadbackGenerator(history, committed, self._describe_readback, share, anomalies)
 
@@ -152,7 +160,7 @@ class Bank(InEpochs):
         return StreamingBank(block=256, keep=4096)
 
     def checkers(self) -> Sequence[Checker]:
-        """Return what judges the history. The first one is reported first: a cycle says more than a wrong sum."""
+        """Return the checkers. The first one is reported first: a cycle says more than a wrong sum."""
         balance = TotalBalance(self.options["accounts"], self.options["total"])
         return (StrictSerializability(), balance, HalfCommits(), Stats())
 
@@ -183,7 +191,7 @@ class TemporaryAccounts:
         return {"from": account, "to": other, "amount": self.open.pop(account), "closes": True}
 
     def observe(self, op: Op) -> None:
-        """Receive the completion of a transfer."""
+        """Update the open and closed accounts and their balances from the completion of a transfer."""
         value = op.value
         known = {record[0]: record for record in value.get("write" if op.type == OK else "read", ())}
         if op.type == INFO:

@@ -10,13 +10,14 @@ from quorumquake.checkers.invariants import Finding, Invariant
 from quorumquake.cluster.api import Store
 from quorumquake.harness.core.interfaces import Checker, WorkloadOption
 from quorumquake.harness.core.op import FAIL, INVOKE, OK, Op
-from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.rng import Stream, by_weight
 from quorumquake.harness.history.history import History
 from quorumquake.workloads.parts.base import TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Reads, Refused, Transaction, TxnClient
 from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, get_existing
 
 DELIVERED: Final = 20  # pieces in a delivery
+_OPERATIONS: Final = by_weight({"sell": 15, "look": 4, "deliver": 1})  # mostly sales, which race for a piece
 
 Stock = list[int]  # how many pieces were sold, and how many were delivered
 
@@ -37,7 +38,7 @@ class Cache(TxnWorkload):
     OPTIONS = (WorkloadOption("items", 4, "how many items there are", minimum=1), read_share(5))
 
     def initial(self) -> dict[int, Stock]:
-        """Every item begins with one delivery."""
+        """Return the initial stock of each item: one delivery."""
         return {item: [0, DELIVERED] for item in range(self.options["items"])}
 
     def client(self, store: Store) -> TxnClient:
@@ -76,12 +77,12 @@ class Cache(TxnWorkload):
         return [await txn.get(item) for item in range(self.options["items"])]
 
     def next_write(self, draw: Stream) -> tuple[str, int]:
-        """Sell, and sometimes look at the cached stock or deliver more."""
-        f = draw.choice(("sell",) * 15 + ("look",) * 4 + ("deliver",))
+        """Draw an operation on a random item: mostly a sale, sometimes a look at the cache or a delivery."""
+        f = draw.choice(_OPERATIONS)
         return f, draw.below(self.options["items"])
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("stock", find_oversold), *super().checkers()]
 
 

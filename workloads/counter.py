@@ -17,7 +17,7 @@ class Counter(TxnWorkload):
     OPTIONS = (KEYS, read_share())
 
     async def add(self, txn: Transaction, amount: int) -> None:
-        """Increment the counter of this amount."""
+        """Add ``amount`` to the counter whose key is that amount."""
         await txn.put(amount, (await txn.get(amount) or 0) + amount)
 
     async def read(self, txn: Reads, _: None) -> int:
@@ -25,5 +25,5 @@ class Counter(TxnWorkload):
         return sum((await txn.scan()).values())
 
     def next_write(self, draw: Stream) -> tuple[str, int]:
-        """Increment any of the counters."""
+        """Draw an increment of a random counter."""
         return "add", draw.between(1, self.options["keys"])

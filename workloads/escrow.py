@@ -23,6 +23,8 @@ BALANCE: Final = 1000  # of each account at the beginning
 MOST: Final = 50  # the largest amount of a payment
 EXPIRES_MS: Final = 2000  # after this time, any process may cancel a frozen payment
 PAUSE_S: Final = 4.0  # of a coordinator that is not dead but slow
+RECOVERY_CHANCE: Final = (1, 50)  # low, because one recovery cancels all expired payments
+CONFIRM_CHANCE: Final = (3, 4)  # most payments move money; the others test the cancellation
 SHORTEST_S, LONGEST_S = 0.01, 1.0  # pauses after conflicts
 FROZEN, CONFIRMED, CANCELLED = "frozen", "confirmed", "cancelled"
 
@@ -52,7 +54,7 @@ class Escrow(TxnWorkload):
     )
 
     def initial(self) -> dict[int, list[int]]:
-        """Every account has money, and none of it is frozen."""
+        """Return the initial accounts: each has money, and none of it is frozen."""
         return {account: [BALANCE, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
@@ -118,21 +120,21 @@ class Escrow(TxnWorkload):
         return {"accounts": accounts, "payments": list(found.values())}
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, Any] | None]:
-        """Pay, or look for payments that a coordinator left behind."""
-        if draw.chance(1, 50):
+        """Draw a payment, or now and then a recovery of the payments that coordinators left behind."""
+        if draw.chance(*RECOVERY_CHANCE):
             return "recover", None
         source, target = draw.sample(range(self.options["accounts"]), 2)
         payment = {"id": next(self.unique), "from": source, "to": target, "amount": draw.between(1, MOST)}
-        then = CONFIRMED if draw.chance(3, 4) else CANCELLED
+        then = CONFIRMED if draw.chance(*CONFIRM_CHANCE) else CANCELLED
         between = draw.choice(("crash", "pause")) if draw.chance(self.options["interrupted"], 100) else ""
         return "pay", {**payment, "then": then, "between": between}
 
     def final_operations(self) -> list[tuple[str, None]]:
-        """Recover until no payment is frozen, then read everything."""
+        """Return the last operations: a recovery of all frozen payments, and a read of everything."""
         return [("recover", None), ("read", None)]
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("escrow", find_wrong_outcomes), *super().checkers()]
 
 

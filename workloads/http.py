@@ -26,6 +26,9 @@ from quorumquake.workloads.parts.http_mapping import PaymentService, read_mappin
 NO_MAPPING: Final = "none"
 SETTLING_NS: Final = 30 * SECOND  # for transfers that are still pending after the faults
 LIMITS: Final = (10, 20, 100)  # changes of the limit of requests, soon after each other, in percent
+LIMIT_SERIES_CHANCE: Final = (1, 200)  # that a series of limit changes begins; low, because it throttles the load
+LIMIT_STEP_CHANCE: Final = (1, 8)  # that the series goes on, so that a few transfers meet each limit
+FORGED_CHANCE: Final = (1, 20)  # low, because a forged transfer should move no money
 
 
 class Http(TxnWorkload):
@@ -59,7 +62,7 @@ class Http(TxnWorkload):
         return sorted(key.encode() for key in self.service.keys) or super().keys()
 
     def split_keys(self) -> Sequence[bytes]:
-        """Return every second one of them, so that faults can split regions at the others."""
+        """Return every second key of the service as a region border, so that faults can split at the others."""
         return self.keys()[::2] if self.service.keys else []
 
     async def setup(self, store: Any) -> None:
@@ -89,14 +92,14 @@ class Http(TxnWorkload):
         """Draw a transfer; seldom one with forged credentials, or a change of the limit."""
         service = self.service
         if service.limit and service.limit.change:
-            if not self._limits and draw.chance(1, 200):
+            if not self._limits and draw.chance(*LIMIT_SERIES_CHANCE):
                 self._limits.extend(_percent(service, percent) for percent in LIMITS)
-            elif self._limits and draw.chance(1, 8):
+            elif self._limits and draw.chance(*LIMIT_STEP_CHANCE):
                 return "limit", {"limit": self._limits.popleft()}
         source, target = draw.sample(service.accounts, 2)
         key = f"{self._prefix}{next(self.unique)}"
         value = {"from": source, "to": target, "amount": draw.between(1, service.most), "key": key}
-        if service.forged and draw.chance(1, 20):
+        if service.forged and draw.chance(*FORGED_CHANCE):
             return "forged", {**value, "forged": draw.below(len(service.forged))}
         return "transfer", value
 
@@ -106,21 +109,22 @@ class Http(TxnWorkload):
             self._limits.append(op.value["limit"])
 
     def generator(self) -> Generator:
-        """Read the balances once, then do everything at a time."""
+        """Return the generator of the main phase: one successful read first, then concurrent operations."""
         return phases(clients(until_ok(repeat("read", None))), super().generator())
 
     def final_generator(self) -> Generator:
-        """Ask for the outcome of transfers that are still pending, then read the balances."""
+        """Return the generator that asks for the outcomes of pending transfers, and then reads the balances."""
         settling = time_limit(deferred(lambda: Settling(self._pending.values())), SETTLING_NS)
         return phases(settling, super().final_generator())
 
     def final_operations(self) -> Sequence[tuple[str, Any]]:
-        """Read several times: a handler whose client gave up may still move money."""
+        """Return three final reads, because a handler whose client gave up may still move money."""
         return [("read", None)] * 3
 
     def checkers(self) -> Sequence[Checker]:
-        """Return what judges the history."""
-        service, is_open = self.service, self.service.may_decline_later
+        """Return the checkers of this workload's history."""
+        service = self.service
+        is_open = self.service.may_decline_later
         money = partial(
             find_wrong_balances,
             snapshot=service.read.snapshot,
@@ -137,7 +141,7 @@ class Http(TxnWorkload):
 
 
 def _percent(service: PaymentService, percent: int) -> int:
-    """Return a share of the limit of requests."""
+    """Return this percentage of the service's rate limit; at least 1."""
     assert service.limit
     return max(1, service.limit.requests * percent // 100)
 
@@ -150,7 +154,7 @@ class Settling:
         self._open: dict[int | str, Any] = {}  # by process
 
     def next(self, ctx: Context) -> Op | Pending | None:
-        """Return the next question."""
+        """Return an operation that asks for the outcome of the next pending transfer; None once all are known."""
         if not self._left:
             return PENDING if self._open else None
         op = fill(ctx, OUTCOME, self._left[0])
@@ -159,7 +163,7 @@ class Settling:
         return op
 
     def update(self, op: Op) -> None:
-        """Repeat a question that has not been answered."""
+        """Queue a transfer again if the completed query has not revealed its outcome."""
         if op.type != INVOKE and op.process in self._open:
             transfer = self._open.pop(op.process)
             if outcome_of(op) is None:

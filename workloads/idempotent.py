@@ -19,6 +19,7 @@ from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, g
 
 RECENT: Final = 16  # orders that may be sent again
 LOCKED_MS: Final = 200  # how long the lock of an order lasts
+RESEND_CHANCE: Final = (2, 3)  # high, because only a repeated order can be paid twice
 
 
 class Idempotent(TxnWorkload):
@@ -46,7 +47,7 @@ class Idempotent(TxnWorkload):
         self._uncertain: deque[list[int]] = deque()  # orders without an answer
 
     def initial(self) -> dict[int, list[int]]:
-        """Every account begins with no money and no payments."""
+        """Return the initial accounts, each without money and payments."""
         return {account: [0, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
@@ -96,10 +97,10 @@ class Idempotent(TxnWorkload):
         return {"accounts": accounts, "orders": [found[key] for key in found if str(key).startswith("order")]}
 
     def next_write(self, draw: Stream) -> tuple[str, list[int]]:
-        """Send a new order, or send one again: one without an answer first."""
+        """Draw a payment: an order of unknown outcome if there is one, else a recent or a new order."""
         if self._uncertain:
             return "pay", self._uncertain.popleft()
-        if self._recent and draw.chance(2, 3):
+        if self._recent and draw.chance(*RESEND_CHANCE):
             return "pay", draw.choice(self._recent)
         order = [next(self.unique), draw.below(self.options["accounts"]), draw.between(1, 100)]
         self._recent.append(order)
@@ -111,7 +112,7 @@ class Idempotent(TxnWorkload):
             self._uncertain.append(op.value[:3])
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("payments", find_wrong_payments), *super().checkers()]
 
 

@@ -50,7 +50,8 @@ class Ingest(TxnWorkload):
         async def perform(client: TxnClient, f: str, value: Any) -> Any:
             if f not in WAYS:
                 return await self.transact(client, f, value)
-            rows, value["acknowledged"] = value["rows"], []
+            rows = value["rows"]
+            value["acknowledged"] = []
             if f == "concurrent":
                 batches = [rows[start::BATCHES] for start in range(BATCHES)]
                 ops = [Op(0, 0, f"rows {batch[0]}", INVOKE, "write", batch) for batch in batches]
@@ -85,12 +86,12 @@ class Ingest(TxnWorkload):
         return sorted((await txn.scan()).values())
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, list[int]]]:
-        """Write new rows in one of the three ways."""
+        """Draw a write of new rows: in single transactions, in batches, or in concurrent batches."""
         rows = [next(self.unique) for _ in range(self.options["rows"])]
         return draw.choice(tuple(WAYS)), {"rows": rows}
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("rows", find_wrong_rows, measure_speed), *super().checkers()]
 
 

@@ -36,7 +36,7 @@ class Ledger(TxnWorkload):
     )
 
     def initial(self) -> dict[int, list[int]]:
-        """Every account begins empty; balances may be negative."""
+        """Return the initial accounts, which are empty. Balances may become negative."""
         return {account: [0, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: Any, f: str, value: Any) -> Any:
@@ -70,12 +70,12 @@ class Ledger(TxnWorkload):
         return {"accounts": accounts, "log": sorted(log)}
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, int]]:
-        """Post an order between two accounts."""
+        """Draw an order that moves an amount between two accounts."""
         source, target = draw.sample(range(self.options["accounts"]), 2)
         return "post", {"id": next(self.unique), "from": source, "to": target, "amount": draw.between(1, MOST)}
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("audit-log", find_differences), *super().checkers()]
 
 

@@ -12,7 +12,7 @@ from quorumquake.checkers.register.checker import ReadLevel
 from quorumquake.checkers.register.columns import READ, REGISTER_F, RegisterEncoder
 from quorumquake.cluster.api import READ_REPLICAS, Store
 from quorumquake.harness.core.interfaces import Checker
-from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.rng import Stream, by_weight
 from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Transaction, TxnClient
 
@@ -22,6 +22,7 @@ OLD: Final = "old-snapshot-read"
 COPY: Final = "copy-read"
 REFRESH: Final = "refresh"  # of a register in the local copy
 CLAIMS: Final = {LEADER: LINEARIZABLE, FOLLOWER: LINEARIZABLE, OLD: None, COPY: CAUSAL}
+_READ_MIX: Final = by_weight({LEADER: 1, FOLLOWER: 1, OLD: 1, COPY: 3, REFRESH: 1})  # several reads for each refresh
 
 
 class Version(msgspec.Struct, frozen=True, array_like=True):
@@ -60,7 +61,7 @@ class LocalCopy:
         return [version.vector[register] for register, version in enumerate(self._versions)]
 
     async def refresh(self, register: int) -> None:
-        """Fetch a register, and all that it depends on if the copy is older. They appear together."""
+        """Fetch a register and the newer versions that it depends on, then update the copy in one step."""
         versions = list(self._versions)
         versions[register] = await self._fetch(register)
         while self._heeds_vectors and (old := _first_too_old(versions)) is not None:
@@ -73,7 +74,7 @@ class LocalCopy:
 
 
 def _first_too_old(versions: list[Version]) -> int | None:
-    """Return the first register of which another one needs a newer version."""
+    """Return the first register whose version is older than another register's vector demands; else None."""
     needed = map(max, zip(*(version.vector for version in versions), strict=True))
     return next((at for at, number in enumerate(needed) if versions[at].vector[at] < number), None)
 
@@ -133,16 +134,16 @@ class Levels(TxnWorkload):
         return Version(new, vector)
 
     def next_read(self, draw: Stream) -> tuple[str, list[Any]]:
-        """Read a register in one of the four ways, or refresh the copy of one."""
-        f = draw.choice((LEADER, FOLLOWER, OLD, COPY, COPY, COPY, REFRESH))
+        """Draw a read of a register from leader, follower, old snapshot or local copy, or a refresh of the copy."""
+        f = draw.choice(_READ_MIX)
         return f, [draw.below(self.options["keys"]), None]
 
     def next_write(self, draw: Stream) -> tuple[str, list[Any]]:
-        """Write a value that was never there."""
+        """Draw a write of a unique value to a random register."""
         return "write", [draw.below(self.options["keys"]), next(self.unique)]
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Read every register after all faults, from the leader and from a follower."""
+        """Return the final reads of every register, from the leader and from a follower."""
         return [(f, [register, None]) for f in (LEADER, FOLLOWER) for register in range(self.options["keys"])]
 
     def encoder(self) -> RegisterEncoder:
@@ -150,5 +151,5 @@ class Levels(TxnWorkload):
         return RegisterEncoder(REGISTER_F | dict.fromkeys((*CLAIMS, REFRESH), READ))
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history: each way to read by its own claim, and all timestamps."""
+        """Return the checkers: each way to read by its own claim, and all timestamps."""
         return [*(ReadLevel(f, claim) for f, claim in CLAIMS.items()), *super().checkers()]

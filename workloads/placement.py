@@ -33,6 +33,7 @@ from quorumquake.workloads.parts.client import TxnClient
 LOCATE: Final = "locate"
 ORDERS: Final = {"remove-rules": remove_rules, "move-by-hand": move_to_other_zone}  # to PD
 SPREAD_S: Final = 60.0  # for PD to satisfy the rules before the run
+MOVE_CHANCE: Final = (1, 100)  # that a write makes the planted mistake; one move is enough to show it
 
 
 class Placement(SingleKeys):
@@ -52,28 +53,28 @@ class Placement(SingleKeys):
         await super().setup(store)
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation."""
+        """Send an operation on replicas or rules to PD, or run any other as a transaction."""
         if f != LOCATE and f not in ORDERS:
             return await self.transact(client, f, value)
         async with _pd(client.store) as api:
             return msgspec.to_builtins(await find_replicas(api)) if f == LOCATE else await ORDERS[f](api)
 
     def next_read(self, draw: Stream) -> tuple[str, Any]:
-        """Read a key, or ask where the replicas are."""
+        """Draw a read of a key, or a query of where the replicas are."""
         return (LOCATE, None) if draw.chance(1, 2) else super().next_read(draw)
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
-        """Write a key."""
-        if self.mistake == "move-by-hand" and draw.chance(1, 100):
+        """Draw a write of a key; with the mistake ``move-by-hand``, now and then that operation instead."""
+        if self.mistake == "move-by-hand" and draw.chance(*MOVE_CHANCE):
             return self.mistake, None
         return super().next_write(draw)
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Look a last time, return to PD's default rule, and read every key."""
+        """Return the last operations: locate the replicas, restore PD's default rule, and read every key."""
         return [(LOCATE, None), ("remove-rules", None), *(("read", key) for key in range(self.options["keys"]))]
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("placement", find_misplaced), *super().checkers()]
 
 

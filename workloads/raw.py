@@ -12,15 +12,16 @@ from quorumquake.cluster.api.errors import StoreError, Undetermined
 from quorumquake.cluster.api.raw import RAW_KEYS, RawPair, is_raw
 from quorumquake.harness.core.interfaces import Checker
 from quorumquake.harness.core.op import ATTEMPTS, OK, Op
-from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.rng import Stream, by_weight
 from quorumquake.workloads.parts.base import KEYS, TxnWorkload, read_share
 from quorumquake.workloads.parts.client import Refused, TxnClient
 from quorumquake.workloads.parts.values import decode, encode
 
 BATCH: Final = 4  # keys of a batch or a scan, at most
 NOT_SWAPPED: Final = "unexpected-value"
-_READS: Final = ("get",) * 4 + ("batch-get", "scan")
-_WRITES: Final = ("cas",) * 5 + ("put",) * 3 + ("batch-put",) * 2 + ("delete", "batch-delete")
+_READS: Final = by_weight({"get": 4, "batch-get": 1, "scan": 1})
+# Deletes are rare, because a read of an absent key does not show which of them it saw.
+_WRITES: Final = by_weight({"cas": 5, "put": 3, "batch-put": 2, "delete": 1, "batch-delete": 1})
 
 
 class Raw(TxnWorkload):
@@ -46,14 +47,14 @@ class Raw(TxnWorkload):
         """Do nothing: all keys begin absent."""
 
     def next_read(self, draw: Stream) -> tuple[str, Any]:
-        """Read one key, any keys, or neighbours."""
+        """Draw a get of one key, a batch get of random keys, or a scan of neighbouring keys."""
         f = draw.choice(_READS)
         if f == "scan":
             return f, [[key, None] for key in self._keys[draw.below(len(self._keys)) :][:BATCH]]
         return f, [[key, None] for key in _some(draw, f, self._keys)]
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
-        """Write values that were never there, delete keys, or expect the latest known value."""
+        """Draw a put of unique values, a delete, or a compare-and-swap that expects the latest known value."""
         f = draw.choice(_WRITES)
         if f.endswith("delete"):
             return f, [[key, None] for key in _some(draw, f, self._deleted)]
@@ -61,21 +62,21 @@ class Raw(TxnWorkload):
         return f, [[key, [self._latest.get(key), new] if f == "cas" else new] for key, new in pairs]
 
     def observe(self, op: Op) -> None:
-        """Remember the values of the keys."""
+        """Remember the values that a successful operation read or wrote, for later compare-and-swaps."""
         if op.type == OK:
             self._latest |= {key: value[1] if op.f == "cas" else value for key, value in op.value}
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Read every key after all faults, in each way."""
+        """Return the final reads of every key: by get, by batch get and by scan."""
         everything = [[key, None] for key in self._keys]
         return [*(("get", [pair]) for pair in everything), ("batch-get", everything), ("scan", everything)]
 
     def checkers(self) -> Sequence[Checker]:
-        """Return what judges TiKV. The feature ``ClientLibrary`` adds what judges the library."""
+        """Return the checkers of TiKV. The feature ``ClientLibrary`` adds the checkers of the library."""
         return (RawRegisters(), Stats())
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Make one call of the library."""
+        """Carry out an operation as one RawKV call. A read returns its keys with their values."""
         assert is_raw(client.store)
         if f in READS:
             found = self._decoded((await client.store.raw(f, self._arguments(f, value))).pairs)
@@ -104,12 +105,13 @@ class Raw(TxnWorkload):
 
 
 def _some(draw: Stream, f: str, keys: Sequence[int]) -> list[int]:
-    """Draw the keys of a call."""
+    """Draw several of the keys for a batch operation ``f``, and one key for any other."""
     return draw.sample(keys, min(draw.between(2, BATCH), len(keys)) if f.startswith("batch") else 1)
 
 
 def _failure(word: str, message: str, attempts: Sequence[int] | None) -> StoreError:
     """Return the error of a write. It is definite only if the attempts were counted, and none can have written."""
     error = Refused(word) if attempts and not any(attempts) else Undetermined()
-    error.word, error.args = word, (message,)
+    error.word = word
+    error.args = (message,)
     return error

@@ -56,7 +56,7 @@ class Recovery(SingleKeys):
         self._throughput = Throughput()
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation."""
+        """Run an operation as a transaction. With the mistake ``endless-backoff``, each error doubles a pause."""
         await asyncio.sleep(self._pause_s)
         try:
             return await self.transact(client, f, value)
@@ -71,18 +71,18 @@ class Recovery(SingleKeys):
             self._throughput.count(op.time)
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Nothing: the work goes on in ``inspection``."""
+        """Return no operations, because the load goes on in ``inspection``."""
         return []
 
     def inspection(self, work: Generator) -> Generator:
-        """Go on with the work, and wait for all replicas."""
+        """Return the generator that continues ``work`` until all replicas and the full throughput are back."""
         most_s = self.options["max_recovery"]
         replicas = limit(repeat(AWAIT_REPLICAS, {"limit_s": most_s}), 1)
         work = time_limit(UntilFull(work, self._throughput), (most_s + 2 * WINDOW_S) * SECOND)
         return any_of(marked_final(work), on_nemesis(replicas))
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [RecoveryInTime(self.options["max_recovery"]), *super().checkers()]
 
 
@@ -95,7 +95,7 @@ class RecoveryInTime:
         self._most_s = most_s
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Judge a history."""
+        """Return the verdict on whether the cluster recovered in time."""
         find = partial(find_slow_recovery, self._most_s, with_unverified=context.unverified_faults_excuse)
         describe = partial(describe_recovery, with_unverified=context.unverified_faults_excuse)
         return Invariant(self.name, find, describe).check(history, context)
@@ -115,7 +115,7 @@ class Throughput:
         self._best = max(self._best, len(self._recent))
 
     def is_full(self, time: int) -> bool:
-        """Return whether it is at ``time`` nearly as high as it ever was."""
+        """Whether the throughput at ``time`` is nearly as high as it ever was."""
         self._forget(time)
         return len(self._recent) >= ENOUGH * self._best > 0
 
@@ -133,12 +133,12 @@ class UntilFull(Wrapper):
         self._least: int | None = None  # the first time at which it may stop; None as long as replicas are missing
 
     def next(self, ctx: Context) -> NextOp:
-        """Return the next operation."""
+        """Return the inner generator's next operation; None once the throughput has recovered."""
         measured = self._least is not None and ctx.time >= self._least
         return None if measured and self._throughput.is_full(ctx.time) else self.inner.next(ctx)
 
     def update(self, op: Op) -> None:
-        """Wait for the answer of the nemesis."""
+        """Start the measuring window when the nemesis has waited for the replicas; pass each operation on."""
         if op.f == AWAIT_REPLICAS and "evidence" in op.value:
             self._least = op.time + WINDOW_S * SECOND
         super().update(op)

@@ -51,18 +51,19 @@ class Register(InEpochs):
         await txn.put(key, value)
 
     def next_read(self, draw: Stream) -> tuple[str, Any]:
-        """Read any register."""
+        """Draw a read of a random register."""
         return "read", [draw.choice(self._keys), None]
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
-        """Write a value that was never there, or expect the latest known one."""
-        key, value = draw.choice(self._keys), next(self.unique)
+        """Draw a write of a unique value, or a compare-and-set that expects the latest known value."""
+        key = draw.choice(self._keys)
+        value = next(self.unique)
         if draw.chance(1, 2):
             return "write", [key, value]
         return "cas", [key, [self._latest.get(key), value]]
 
     def observe(self, op: Op) -> None:
-        """Remember the value of a register."""
+        """Remember the value that a successful operation read or wrote, for later compare-and-sets."""
         if op.type == OK:
             key, value = op.value
             self._latest[key] = value[1] if op.f == "cas" else value
@@ -72,9 +73,9 @@ class Register(InEpochs):
         return StreamingRegisters(block=256)
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Read every register after all faults."""
+        """Return a read of each register, for the time after all faults."""
         return [("read", value) for value in self.closing_reads()]
 
     def closing_reads(self) -> list[Any]:
-        """Read every register."""
+        """Return the value of a read for each register of this epoch."""
         return [[key, None] for key in self._keys]

@@ -38,6 +38,7 @@ MOST: Final = 4  # keys that a transaction changes
 COMPLETE_S: Final = 30  # for replicas that are behind after the faults
 CHOICE_NS: Final = 15 * SECOND  # for reads from a replica that does not lead
 CHOICE_RETRY_NS: Final = 500 * MILLISECOND  # each attempt connects anew
+DELETE_CHANCE: Final = (1, 4)  # that a change deletes a key; low, so that most keys have a value to compare
 
 
 class Replicas(SingleKeys):
@@ -55,7 +56,7 @@ class Replicas(SingleKeys):
     _last: int | None = None  # the replica that was read last
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation."""
+        """Read all keys from one replica for ``compare``; run any other operation as a transaction."""
         if f != "compare":
             return await self.transact(client, f, value)
         value["ts"] = value["ts"] or await client.store.current_timestamp()
@@ -85,22 +86,23 @@ class Replicas(SingleKeys):
             await txn.delete(key)
 
     def next_write(self, draw: Stream) -> tuple[str, list[Any]]:
-        """Change some keys."""
+        """Draw a transaction that writes a few keys, and sometimes deletes one."""
         keys = draw.sample(range(self.options["keys"]), draw.between(1, MOST))
-        deletes = draw.chance(1, 4)
+        deletes = 1 if draw.chance(*DELETE_CHANCE) else 0
         return "change", [keys[deletes:], keys[:deletes], next(self.unique)]
 
     def observe(self, op: Op) -> None:
         """Remember the timestamp of the first comparison, and which replica was read last."""
         if op.f == "compare" and op.type == OK:
-            self._ts, self._last = op.value["ts"], op.value["replica"]
+            self._ts = op.value["ts"]
+            self._last = op.value["replica"]
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Nothing: ``inspection`` reads everything."""
+        """Return no operations, because ``inspection`` reads everything."""
         return []
 
     def inspection(self, _: Generator) -> Generator:
-        """Read all keys from each replica."""
+        """Return the generator that waits for all replicas, and then reads all keys from each."""
         complete = on_nemesis(limit(repeat(AWAIT_REPLICAS, {"limit_s": COMPLETE_S}), 1))
         comparisons = [part for each in range(REPLICAS) for part in self._compare(each)]
         return observed(phases(complete, *comparisons), self.observe)
@@ -118,7 +120,7 @@ class Replicas(SingleKeys):
         return clients(marked_final(time_limit(stagger(until_ok(read), retry_ns, name=name), limit_ns)))
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [
             Invariant("replicas", find_differing_replicas, finds_all=False),
             Invariant("changes", find_wrong_data, finds_all=False),
@@ -136,7 +138,8 @@ def find_wrong_data(history: History) -> Iterator[Finding]:
         elif op.f == "compare" and op.type == OK:
             comparisons[op.value["replica"]] = op
     for op in comparisons.values():
-        ts, data = op.value["ts"], dict(op.value["data"])
+        ts = op.value["ts"]
+        data = dict(op.value["data"])
         last, unknown = _left_by(changes.values(), ts)
         wrong = [key for key in sorted(data | last) if data.get(key) not in (last.get(key), *unknown.get(key, ()))]
         if wrong:

@@ -19,6 +19,8 @@ from quorumquake.workloads.parts.values import decode
 PACES: Final = 5  # key k changes four times as often as key k + 1, and as often as key k + 5
 MOST_KEYS: Final = 3  # of a transaction
 SMALL_LIMIT: Final = 8
+SLOWER_PACE_CHANCE: Final = (1, 4)  # of each step to slower keys, so that some stay deleted for long
+ANY_BOUND_CHANCE: Final = (1, 3)  # that a scan's bound is any key; the others are at the borders of regions
 
 
 class OrderedKeyspace(Keyspace):
@@ -30,11 +32,11 @@ class OrderedKeyspace(Keyspace):
         self.borders = [count * part // TARGETS for part in range(TARGETS)]  # where faults may split regions
 
     def bytes_of(self, key: Key) -> bytes:
-        """The key as the store has it."""
+        """Convert the number of a key to the bytes under which the store has it."""
         return self.start + b"%0*d" % (self._digits, int(key))
 
     def key_of(self, data: bytes) -> Key:
-        """The reverse of ``bytes_of``; a text for any other key, which the checker reports."""
+        """Convert a key of the store back to its number. Any other key becomes a text, which the checker reports."""
         number = data[len(self.start) :]
         is_ours = number.isdigit() and data == self.bytes_of(int(number))
         return int(number) if is_ours else data.decode(errors="backslashreplace")
@@ -61,7 +63,7 @@ class Scans(TxnWorkload):
         self._keyspace = self._ordered = OrderedKeyspace(self.name, run_id, self._count)
 
     def initial(self) -> dict[int, int]:
-        """All keys exist, so that the first deletion of each already hides a version."""
+        """Return an initial value for every key, so that the first deletion of each already hides a version."""
         return dict.fromkeys(range(self._count), INITIAL)
 
     def keys(self) -> list[bytes]:
@@ -104,18 +106,18 @@ class Scans(TxnWorkload):
         return [[key, _plain(value)] for key, value, _ in rows], [(key, writer) for key, _, writer in rows]
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, Any]]:
-        """Toggle a few keys."""
+        """Draw a toggle of a few keys, which deletes the present keys and inserts the absent ones."""
         keys = {self._draw_key(draw) for _ in range(draw.between(1, MOST_KEYS))}
         return TOGGLE, {"id": next(self.unique), "keys": sorted(keys)}
 
     def _draw_key(self, draw: Stream) -> int:
         pace = 0
-        while pace < PACES - 1 and draw.chance(1, 4):
+        while pace < PACES - 1 and draw.chance(*SLOWER_PACE_CHANCE):
             pace += 1
         return draw.choice(range(pace, self._count, PACES))
 
     def next_read(self, draw: Stream) -> tuple[str, dict[str, Any]]:
-        """Scan a range, half of the time with a limit that may end the scan early."""
+        """Draw a scan of a range in either direction, half of the time with a limit that may end it early."""
         start, end = sorted((self._draw_bound(draw), self._draw_bound(draw)))
         if start == end:
             start, end = 0, self._count
@@ -124,18 +126,18 @@ class Scans(TxnWorkload):
 
     def _draw_bound(self, draw: Stream) -> int:
         """Draw any key, or one at or beside a place where a region may begin."""
-        if draw.chance(1, 3):
+        if draw.chance(*ANY_BOUND_CHANCE):
             return draw.below(self._count + 1)
         border = draw.choice([*self._ordered.borders, self._count])
         return min(max(border + draw.choice((-1, 0, 0, 1)), 0), self._count)
 
     def final_operations(self) -> list[tuple[str, dict[str, Any]]]:
-        """Scan all keys in both directions."""
+        """Return the final scans of all keys, one in each direction."""
         whole = {"start": 0, "end": self._count, "limit": self._count + 1}
-        return [(READ, whole | {"reverse": reverse}) for reverse in (True, False)]
+        return [(READ, whole | {"reverse": True}), (READ, whole | {"reverse": False})]
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("scans", find_wrong_scans, measure_scans), *super().checkers()]
 
 

@@ -25,5 +25,5 @@ class Set(TxnWorkload):
         return list(await txn.scan())
 
     def next_write(self, _: Stream) -> tuple[str, int]:
-        """Add a new element."""
+        """Return an operation that adds a new, unique element."""
         return "add", next(self.unique)

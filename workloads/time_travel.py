@@ -30,6 +30,8 @@ COLLECTION_S: Final = 17.0  # for a collection with its proof: TiKV asks PD ever
 COMPACT_EVERY_S: Final = 2.5
 ATTEMPTS: Final = 3  # at the last collection
 READ_AGAIN: Final = 4  # old timestamps that are read after the last collection
+REREAD_CHANCE: Final = (2, 3)  # high, because only a second read shows that a snapshot has changed
+COLLECT_CHANCE: Final = (1, 100)  # low, because a garbage collection makes the remembered timestamps unreadable
 
 
 class TimeTravel(Transfers):
@@ -59,7 +61,7 @@ class TimeTravel(Transfers):
         self._collected = False  # whether the last collection has succeeded
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation."""
+        """Collect garbage, read all balances at a timestamp into ``value``, or run a transfer."""
         if f == "collect":
             await self._collect(client, value)
         elif f == "read":
@@ -73,7 +75,8 @@ class TimeTravel(Transfers):
 
     async def _collect(self, client: TxnClient, value: dict[str, Any]) -> None:
         """Raise the safe point, and prove that old versions are gone if the servers keep them until they compact."""
-        store, ends_at = client.store, asyncio.get_running_loop().time() + COLLECTION_S
+        store = client.store
+        ends_at = asyncio.get_running_loop().time() + COLLECTION_S
         if "safe_point" not in value:
             value["safe_point"] = await store.current_timestamp() - (KEPT_MS << LOGICAL_BITS)
         safe_point = value["safe_point"]
@@ -93,13 +96,13 @@ class TimeTravel(Transfers):
         return [await reads.get(account) for account in range(self.options["accounts"])]
 
     def in_mode(self, f: str, value: Any, modes: Mapping[str, Any]) -> tuple[str, Any]:  # noqa: ARG002
-        """Keep the name: the checker judges a stale read like every other read at an old timestamp."""
+        """Return the operation unchanged: the checker judges a stale read like any read at an old timestamp."""
         return f, value
 
     def next_read(self, draw: Stream) -> tuple[str, dict[str, int | None]]:
-        """Read at a new timestamp, or again at an old one."""
+        """Draw a read at a new timestamp, or at the timestamp of an earlier read."""
         known = self._readable()
-        return "read", {"ts": draw.choice(known) if known and draw.chance(2, 3) else None}
+        return "read", {"ts": draw.choice(known) if known and draw.chance(*REREAD_CHANCE) else None}
 
     def _readable(self) -> Sequence[int]:
         """Return the remembered timestamps that an operation may read at."""
@@ -107,8 +110,8 @@ class TimeTravel(Transfers):
         return [ts for ts in self._known if ts >= oldest] if oldest else self._known
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
-        """Transfer money, and now and then collect garbage."""
-        if draw.chance(1, 100):
+        """Draw a transfer, or now and then a garbage collection."""
+        if draw.chance(*COLLECT_CHANCE):
             return "collect", self._collection()
         return super().next_write(draw)
 
@@ -126,11 +129,11 @@ class TimeTravel(Transfers):
         return {"safe_point": self._newest - (KEPT_MS << LOGICAL_BITS)} if self._newest else {}
 
     def independent(self, f: str, value: Any) -> Any:
-        """Use a new timestamp: that of another operation may not exist yet."""
+        """Return an operation's value without timestamps from other operations, which a shrunk run may lack."""
         return {"read": {"ts": None}, "collect": {}}.get(f, value)
 
     def final_operations(self) -> list[tuple[str, Any]]:
-        """Read a last time after all faults, also at old timestamps."""
+        """Return the final reads: at a sample of the remembered timestamps, and at a new one."""
         known = list(self._readable())
         again = known[:: max(1, len(known) // READ_AGAIN)][:READ_AGAIN]
         return [("read", {"ts": ts}) for ts in (*again, None)]
@@ -155,7 +158,7 @@ class TimeTravel(Transfers):
         return any((ts or 0) < safe_point for begin, safe_point in _safe_points(history).items() if begin < op.index)
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("old-snapshots", partial(find_changed_snapshots, self.total)), *super().checkers()]
 
 
@@ -208,14 +211,16 @@ def _safe_points(history: History) -> dict[int, int]:
 def find_changed_snapshots(total: int, history: History) -> Iterator[Finding]:
     """Find snapshots that changed or do not fit the transfers, among those that garbage collection had not reached."""
     yield from find_lost_keys(history)
-    safe_points, possible = _safe_points(history), PossibleBalances(history)
+    safe_points = _safe_points(history)
+    possible = PossibleBalances(history)
     collected = 0  # the highest safe point that may be in force
     seen: dict[int, tuple[int, list[int]]] = {}  # the first answer at each timestamp, and its index
     for op in history.ops():
         collected = max(collected, safe_points.get(op.index, 0))
         if op.f != "read" or op.type != OK or op.value["ts"] < collected:
             continue
-        ts, balances = op.value["ts"], op.value["balances"]
+        ts = op.value["ts"]
+        balances = op.value["balances"]
         first, known = seen.setdefault(ts, (op.index, balances))
         if balances != known:
             yield "changed-snapshot", [first, op.index], f"at timestamp {ts} the accounts had {known}, later {balances}"

@@ -20,14 +20,14 @@ class Tso(TxnWorkload):
     OPTIONS = ()
 
     async def perform(self, client: TxnClient, f: str, value: None) -> int:
-        """Take a timestamp."""
+        """Get a timestamp from PD, and return it."""
         del f, value
         return await client.store.current_timestamp()
 
     def next_write(self, _: Stream) -> tuple[str, None]:
-        """Take a timestamp."""
+        """Return the operation that takes a timestamp."""
         return "timestamp", None
 
     def final_operations(self) -> list[tuple[str, None]]:
-        """Take a last timestamp after all faults."""
+        """Return one operation that takes a timestamp after all faults."""
         return [("timestamp", None)]

@@ -18,6 +18,7 @@ from quorumquake.workloads.parts.lost_keys import find_absent, find_lost_keys, g
 
 BALANCE: Final = 100  # of each account at the beginning
 MOST: Final = 60  # the largest amount of a withdrawal or deposit
+WITHDRAW_CHANCE: Final = (2, 3)  # above a half, so that the accounts are nearly always empty
 
 
 class Withdraw(TxnWorkload):
@@ -34,7 +35,7 @@ class Withdraw(TxnWorkload):
     )
 
     def initial(self) -> dict[int, int]:
-        """Every account begins with the same balance."""
+        """Return the initial balances, which are equal for all accounts."""
         return dict.fromkeys(range(self.options["accounts"]), BALANCE)
 
     async def perform(self, client: Any, f: str, value: Any) -> Any:
@@ -68,12 +69,12 @@ class Withdraw(TxnWorkload):
         return [await txn.get(account) for account in range(self.options["accounts"])]
 
     def next_write(self, draw: Stream) -> tuple[str, list[int]]:
-        """Withdraw more often than deposit, so that the accounts are nearly always empty."""
-        f = "withdraw" if draw.chance(2, 3) else "deposit"
+        """Draw a withdrawal, or less often a deposit, so that the accounts are nearly always empty."""
+        f = "withdraw" if draw.chance(*WITHDRAW_CHANCE) else "deposit"
         return f, [draw.below(self.options["accounts"]), draw.between(1, MOST)]
 
     def checkers(self) -> list[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         return [Invariant("balances", find_wrong_balances), *super().checkers()]
 
 

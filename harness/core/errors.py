@@ -9,9 +9,9 @@ from enum import IntEnum
 
 CI_COMMAND = r"#(?=#(?:vso)?\[)"  # begins ``##[error]``: GitHub Actions and Azure Pipelines obey it anywhere in a line
 _LINE_END = 1_000  # characters that stay at each end of a long line in a message
-ENDED_EARLY = "the run ended before its time limit"  # begins its failure, if the disk or the memory ran low
-NOT_UNDONE = "these faults could not be undone"  # the same, on a cluster that is removed afterwards
-GAVE_UP = "the run gave up its final reads"  # the same; see ``harness.features.give_up``
+ENDED_EARLY = "the run ended before its time limit"  # begins a run's failure if the disk or the memory ran low
+NOT_UNDONE = "these faults could not be undone"  # begins a run's failure on a cluster that is removed afterwards
+GAVE_UP = "the run gave up its final reads"  # begins a run's failure; see ``harness.features.give_up``
 
 
 class ExitCode(IntEnum):
@@ -75,14 +75,17 @@ def _shortened(line: str) -> str:
 
 
 def harmless(text: str) -> str:
-    """Escape characters that control a terminal. Indent all lines but the first, so that none looks like a message."""
+    """Make a message safe to print: hide passwords, shorten huge lines, and escape control characters.
+
+    All lines but the first are indented, so that none looks like a message of its own.
+    """
     lines = (_without_passwords(_shortened(line)) for line in text.split("\n"))
     safe = ("".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line) for line in lines)
     return "\n    ".join(safe)
 
 
 def describe(error: BaseException) -> tuple[str, ExitCode]:
-    """A sentence for the user and the exit code. An internal error also needs a traceback, other errors never do."""
+    """Return the sentence that the user sees for an exception, and its exit code."""
     if isinstance(error, QuorumquakeError):
         return harmless(str(error)), error.code
     if isinstance(error, KeyboardInterrupt):
@@ -120,7 +123,7 @@ def similar_name(name: str, known: Iterable[str], likeness: float = 0.5) -> str:
 
 
 def json_escape(match: re.Match[str]) -> str:
-    """Write the character that was found in the way of JSON."""
+    """Return the JSON escape of the matched character: a backslash, ``u`` and four hexadecimal digits."""
     return f"\\u{ord(match[0]):04x}"
 
 

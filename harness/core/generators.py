@@ -40,7 +40,7 @@ def later(ctx: Context, when: int) -> Op:
 
 
 def is_taken(answer: NextOp, ctx: Context) -> TypeGuard[Op]:
-    """Whether the caller must carry out the answer now."""
+    """Whether a generator's answer is an operation that is due now, so that the caller must carry it out."""
     return isinstance(answer, Op) and answer.time <= ctx.time
 
 
@@ -75,7 +75,7 @@ class _Each:
 
 
 def each(make: Callable[[Context], NextOp]) -> Generator:
-    """Call ``make`` for each operation."""
+    """Return a generator that calls ``make`` for each operation."""
     return _Each(make)
 
 
@@ -100,7 +100,7 @@ class _Deferred:
 
 
 def deferred(make: Callable[[], Generator]) -> Generator:
-    """Call ``make`` for the first operation, when the phases before are over, and go on with what it returns."""
+    """Return a generator that calls ``make`` when it is first asked, and then delegates to the result."""
     return _Deferred(make)
 
 
@@ -133,7 +133,10 @@ def at_times(schedule: Sequence[tuple[int, Op]]) -> Generator:
 
 
 def written(operations: Iterable[PlannedOp]) -> Generator:
-    """Give each client its own operations at their times, or as soon as the client is free."""
+    """Return a generator of planned operations.
+
+    Each goes to its client at its time, or as soon as that client is free.
+    """
     left: dict[int | str, deque[PlannedOp]] = {}
     for op in sorted(operations, key=lambda op: op.start):
         left.setdefault(op.client, deque()).append(op)
@@ -203,14 +206,15 @@ def unless(generator: Generator, is_over: Callable[[], bool]) -> Generator:
 
 
 def until(generator: Generator, holds: Callable[[], bool], every_ns: int) -> Generator:
-    """Do the same for a condition that takes long, so that it is checked only now and then."""
+    """Stop ``generator`` once ``holds()`` is true. This costly condition is checked only every ``every_ns``."""
     due: int | None = None
     is_over = False
 
     def next_op(ctx: Context) -> NextOp:
         nonlocal due, is_over
         if not is_over and (due is None or ctx.time >= due):
-            is_over, due = due is not None and holds(), ctx.time + every_ns
+            is_over = due is not None and holds()
+            due = ctx.time + every_ns
         return None if is_over else generator.next(ctx)
 
     return Modified(generator, next_op)
@@ -242,7 +246,8 @@ def stagger(generator: Generator, interval: int, name: str = "stagger") -> Gener
     def next_op(ctx: Context) -> NextOp:
         nonlocal stream, due
         if stream is None:
-            stream, due = ctx.streams("generator", name), ctx.time
+            stream = ctx.streams("generator", name)
+            due = ctx.time
         if ctx.time < due:
             return later(ctx, due)
         answer = generator.next(ctx)
@@ -281,7 +286,7 @@ def until_ok(generator: Generator) -> Generator:
 
 
 def marked_final(generator: Generator) -> Generator:
-    """Mark the operations as those of the final phase, unless they are marked already."""
+    """Mark the generator's operations as belonging to the final phase."""
 
     def next_op(ctx: Context) -> NextOp:
         answer = generator.next(ctx)
@@ -365,7 +370,7 @@ class _EachProcess:
 
 
 def each_process(make: Callable[[], Generator]) -> Generator:
-    """Give each process a generator of its own. Stop when those of all current processes have stopped.
+    """Give each process its own generator from ``make``. Stop when each current process's generator has stopped.
 
     The successor of a retired process gets a new generator.
     """

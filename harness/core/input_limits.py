@@ -86,7 +86,8 @@ def read_limited(file: BinaryIO, path: Path, limit: Limit) -> bytes:
         UsageError: it is larger than the limit.
         OSError: it cannot be read.
     """
-    most, size = limit.most, os.fstat(file.fileno()).st_size
+    most = limit.most
+    size = os.fstat(file.fileno()).st_size
     blocks = [file.read(size)] if 0 < size <= most else []
     while size <= most and (block := file.read(_BLOCK)):  # a pipe has no size
         blocks.append(block)

@@ -216,7 +216,7 @@ class Checker(Protocol):
     name: str
 
     def check(self, history: Any, context: CheckContext) -> Verdict:
-        """Check a ``History``. An exception other than ``UsageError`` makes the verdict unknown.
+        """Return the verdict on a ``History``. An exception other than ``UsageError`` makes the verdict unknown.
 
         Raises:
             UsageError: the history is malformed, see ``History.malformed``.
@@ -262,7 +262,9 @@ class Workload(Protocol):
     claim: Claim
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
-        """``options`` has a value for each of ``OPTIONS``; ``run_id`` belongs in every key.
+        """Create the workload of a run.
+
+        ``options`` has a value for each of ``OPTIONS``; ``run_id`` belongs in every key.
 
         Raises:
             UsageError: the options do not go together.
@@ -322,7 +324,7 @@ class ReadsBack(Protocol):
     """A workload that can read commits back, because tikv-client may apply them only partially."""
 
     def readback_generator(self, history: Any, share: float, anomalies: Sequence[Anomaly]) -> Generator:
-        """Return the operations of the last phase.
+        """Return the generator of the last phase, which reads acknowledged commits back.
 
         Args:
             history: the history so far, a ``harness.history.history.History``.
@@ -337,9 +339,10 @@ class Inspects(Protocol):
     """A workload that examines the cluster after all faults have ended, with the help of the nemesis."""
 
     def inspection(self, work: Generator) -> Generator:
-        """Return the operations of clients and those of the nemesis, which are ``harness.core.op.REQUESTS``.
+        """Return the generator that examines the healed cluster.
 
-        Those of clients must be marked as final. ``work`` are the operations of the main phase, at the rate of the run.
+        Its client operations must be marked as final, and its nemesis operations must be among
+        ``harness.core.op.REQUESTS``. ``work`` generates the operations of the main phase, at the rate of the run.
         """
         ...
 
@@ -357,7 +360,7 @@ class Streaming(Protocol):
 
     @property
     def figures(self) -> dict[str, int]:
-        """Return the sizes of its data structures."""
+        """The sizes of the checker's data structures, by name."""
         ...
 
     def observe(self, op: Op) -> None:
@@ -389,7 +392,7 @@ class Watcher:
     """Receives the progress of a run. This one ignores it."""
 
     def say(self, sentence: str) -> None:
-        """Report what happens now."""
+        """Show the user a sentence about the progress of the run."""
 
     def step(self, what: str) -> None:
         """Receive the next step before or after the operations, such as ``creating the containers``."""
@@ -412,7 +415,7 @@ class Section(msgspec.Struct, frozen=True):
         title: its heading.
         gist: the words beside the heading.
         template: its content in Jinja, which escapes every value. ``parts`` has the macros of ``parts.html.j2``.
-        values: those of the template.
+        values: the variables of the template.
         place: where it stands among the other folded parts.
         is_open: whether it is unfolded at first.
     """

@@ -80,7 +80,8 @@ class GuardedClient:
 
     async def close(self) -> None:
         """Close the client if it is open. Errors are ignored: nothing depends on the client any more."""
-        client, self.client = self.client, None
+        client = self.client
+        self.client = None
         if client is None:
             return
         try:
@@ -100,7 +101,7 @@ def words(error: BaseException) -> list[str]:
 
 
 def unrecordable(op: Op, error: BaseException) -> Op:
-    """Return the completion of an operation whose result cannot be encoded."""
+    """Return the ``info`` completion that replaces a result which cannot be encoded."""
     return op.replace(type=INFO, error=["unrecordable", *words(error)])
 
 
@@ -343,7 +344,8 @@ class _Run:
 
     def _complete(self, worker: _Worker, completion: Op) -> Op | None:
         """Record the completion of the open operation. Return None if the interpreter has completed it already."""
-        op, worker.open = worker.open, None
+        op = worker.open
+        worker.open = None
         if op is None or self._record_failed:
             return None
         if not isinstance(completion, TimedOp):
@@ -420,7 +422,7 @@ class _Run:
             self._give_up(worker)
 
     def _give_up(self, worker: _Worker) -> None:
-        """Complete the operation that the worker has open."""
+        """Record the worker's open operation as ``info`` with the error ``cancelled``, and free the worker."""
         try:
             if worker.open is not None:
                 self._complete(worker, worker.open.replace(type=INFO, error="cancelled"))

@@ -38,7 +38,7 @@ class KnownAnomaly(msgspec.Struct, frozen=True):
         return f"{found[1]}#{found[2]}" if found else self.link
 
     def describes(self, anomaly: str, explanation: str) -> bool:
-        """Whether the entry is about the anomaly of this name, also if the entry has expired."""
+        """Whether the entry matches an anomaly's name and explanation, also if the entry has expired."""
         return anomaly == self.anomaly and contains(explanation, self.text)
 
 
@@ -47,7 +47,8 @@ def contains(text: str, pattern: str) -> bool:
 
     Reports wrap an explanation and begin it with a capital letter, so white space and case make no difference.
     """
-    text, place = " ".join(text.lower().split()), 0
+    text = " ".join(text.lower().split())
+    place = 0
     for part in " ".join(pattern.lower().split()).split("*"):
         place = text.find(part, place)
         if place < 0:

@@ -21,7 +21,7 @@ INFO: Final = "info"  # unknown; the process number is not used again
 
 NEMESIS: Final = "nemesis"
 READ: Final = "read"  # the operation that must not write
-STALE_READ: Final = "stale-read"  # the same at an old timestamp, which real time does not bind
+STALE_READ: Final = "stale-read"  # a read at an old timestamp, which real time does not bind
 READBACK: Final = "readback"  # the operation that reads a commit back after the run
 FINAL: Final = "final"  # the key that marks an operation of the final phase
 WORKLOAD_ERROR: Final = "workload-error"  # the word of an error in the code of a user's workload
@@ -79,28 +79,28 @@ class Op(msgspec.Struct, omit_defaults=True):
 
     @property
     def is_regular(self) -> bool:
-        """Whether a client carried it out under the claim of the workload: no readback, stale read or set-up."""
+        """Whether this is an ordinary operation of a client: no readback, stale read or set-up."""
         return self.process != NEMESIS and self.f not in _IRREGULAR
 
     @property
     def epoch(self) -> int:
-        """The epoch of a long run on whose keys it works, from 0."""
+        """The epoch of a long run whose keys the operation uses, from 0."""
         return self.ext.get(EPOCH, 0) if self.ext else 0
 
     @property
     def is_between_epochs(self) -> bool:
-        """Whether it sets an epoch up or reads an old one again. The common history of a long run has these."""
+        """Whether the operation sets an epoch up or rereads an old one, and so belongs in the common history."""
         return self.f == SET_UP or bool(self.ext and AGAIN in self.ext)
 
     @property
     def is_final(self) -> bool:
-        """Whether it belongs to the final phase: ``ext`` says so, or the value does, if it is a dict."""
+        """Whether the operation belongs to the final phase: ``ext`` says so, or a value that is a dict."""
         value = self.value if isinstance(self.value, dict) else {}
         return {**value, **(self.ext or {})}.get(FINAL) is True
 
     @property
     def error_word(self) -> Any:
-        """The word in ``error``; None if there is no error."""
+        """The short name of the error, without its details; None if there is no error."""
         return self.error[0] if isinstance(self.error, list) and self.error else self.error
 
     def replace(self, **changes: Any) -> Op:
@@ -128,13 +128,13 @@ def lock_held(start_ts: int, key: bytes) -> str:
 
 
 def find_lock(error: str) -> tuple[int, str] | None:
-    """Return the start_ts and the key in such an error; None if it names no lock."""
+    """Parse the start_ts and the key from an error text made by ``lock_held``; None for any other text."""
     match = _HELD.fullmatch(error)
     return (int(match[1]), match[2]) if match else None
 
 
 def is_txn(op: Op) -> bool:
-    """Whether its value is a list of micro-operations, as in ``[["append", 7, 3], ["r", 7, null]]``."""
+    """Whether the operation's value is a list of micro-operations, as ``[["append", 7, 3], ["r", 7, null]]``."""
     return isinstance(op.value, list) and all(isinstance(each, list) and len(each) == 3 for each in op.value)
 
 

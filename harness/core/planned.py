@@ -33,7 +33,7 @@ class PlannedFault(msgspec.Struct, frozen=True):
 
     @property
     def stop(self) -> int:
-        """When it is undone."""
+        """When the fault is undone, in nanoseconds since the start of the main phase."""
         return self.start + self.duration
 
     def start_op(self) -> Op:

@@ -34,10 +34,10 @@ ROWS: Final = (
 
 
 class Reach(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The table of a run.
+    """How often the servers did each thing in ``ROWS`` during a run: elections, splits, compactions and so on.
 
     Attributes:
-        counts: the number of each row, from the start of the main phase on. None: it was not measured.
+        counts: the count for each row, from the start of the main phase on. None: it was not measured.
         why: why rows were not measured, as a phrase.
         gaps: the stores that were not read at the start or before an end, so that the counts may be too low.
         shared: whether others use the cluster, too, so that the counts include their work.
@@ -49,22 +49,22 @@ class Reach(msgspec.Struct, frozen=True, omit_defaults=True):
     shared: bool = False
 
     def not_seen(self) -> list[str]:
-        """Return the rows that were measured and never happened."""
+        """Return the kinds of server events that were measured and never happened."""
         return [row for row in ROWS if self.counts.get(row) == 0]
 
     def not_measured(self) -> list[str]:
-        """Return the rows of which nothing is known."""
+        """Return the kinds of server events that have no count."""
         return [row for row in ROWS if self.counts.get(row) is None]
 
 
 def sum_known(numbers: Iterable[int | None]) -> int | None:
-    """Add what was measured; None if nothing was."""
+    """Sum the numbers that are not None; return None if there are none."""
     known = [number for number in numbers if number is not None]
     return sum(known) if known else None
 
 
 def total_reach(runs: Iterable[Reach]) -> Reach:
-    """Return what several runs reached together."""
+    """Add up the counts of server events over several runs."""
     found = list(runs)
     counts = {row: sum_known(each.counts.get(row) for each in found) for row in ROWS}
     return Reach(counts, next((each.why for each in found if each.why), ""), shared=any(each.shared for each in found))

@@ -16,12 +16,15 @@ T = TypeVar("T")
 
 
 def warn_replaced(old: str, today: str, depth: int = 1) -> None:
-    """Warn the caller of the function that calls this; ``depth`` counts the functions in between."""
+    """Issue a ``FutureWarning`` that ``today`` has replaced the name ``old``.
+
+    ``depth`` counts our functions between this one and the user's code, to which the warning points.
+    """
     warnings.warn(f"{old} has been replaced: use {today}", FutureWarning, stacklevel=depth + 2)
 
 
 class Replaced:
-    """An attribute or a method under its old name.
+    """A descriptor that keeps an old name of an attribute or a method working, and warns at each use.
 
         world = Replaced("topology")
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import random
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -52,6 +52,11 @@ class Stream:
     def shuffle(self, items: Sequence[T]) -> list[T]:
         """Return a shuffled copy."""
         return self.sample(items, len(items))
+
+
+def by_weight(weights: Mapping[T, int]) -> tuple[T, ...]:
+    """Repeat each key as often as its weight says, so that ``Stream.choice`` draws the keys in these proportions."""
+    return tuple(item for item, weight in weights.items() for _ in range(weight))
 
 
 class Streams:

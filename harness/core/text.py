@@ -44,7 +44,7 @@ def _json(value: Any) -> str:
 
 
 def duration(ns: int) -> str:
-    """``12.3 ms``: nanoseconds with a unit and three significant digits."""
+    """Format nanoseconds with a unit and three significant digits: ``12.3 ms``."""
     for unit, name in ((SECOND, "s"), (MILLISECOND, "ms"), (MICROSECOND, "\N{MICRO SIGN}s")):
         if abs(ns) >= unit:
             value = ns / unit
@@ -53,7 +53,7 @@ def duration(ns: int) -> str:
 
 
 def length(ns: int) -> str:
-    """``3 h 20 min``, ``12 min``: the length of a run or a part of it. Below ten minutes it is its ``duration``."""
+    """Format a long time in hours and minutes: ``3 h 20 min``. Below ten minutes, format it as ``duration`` does."""
     hours, minutes = divmod(round(ns / (60 * SECOND)), 60)
     if not hours and minutes < 10:
         return duration(ns)
@@ -61,41 +61,41 @@ def length(ns: int) -> str:
 
 
 def size(number: float) -> str:
-    """``640 MB``, ``12.5 GB``: bytes with a unit."""
+    """Format a number of bytes: ``640 MB``, ``12.5 GB``."""
     return f"{number / 1e6:.0f} MB" if number < 999.5e6 else f"{number / 1e9:,.1f} GB"
 
 
 def instant(ns: int) -> str:
-    """``12.304 s``: a time in nanoseconds since the start of the run."""
+    """Format nanoseconds since the start of the run as seconds: ``12.304 s``."""
     return f"{ns / SECOND:.3f} s"
 
 
 def period(begin: int, end: int) -> str:
-    """``12.304 to 15.100 s``: two times in nanoseconds since the start of the run."""
+    """Format two times in nanoseconds since the start of the run: ``12.304 to 15.100 s``."""
     return f"{begin / SECOND:.3f} to {instant(end)}"
 
 
 def count(number: int, noun: str, plural: str = "") -> str:
-    """``1 fault``, ``3 faults``, ``10,000 operations``."""
+    """Format a number with its noun in the singular or plural: ``1 fault``, ``10,000 operations``."""
     return f"{number:,} {noun if number == 1 else plural or noun + 's'}"
 
 
 def listed(words: Sequence[str], conjunction: str = "and") -> str:
-    """``a``, ``a and b``, ``a, b and c``; empty without words."""
+    """Join words as in a sentence: ``a, b and c``. The result is empty without words."""
     *first, last = words or [""]
     return f"{', '.join(first)} {conjunction} {last}" if first else last
 
 
 def either(words: Sequence[str]) -> str:
-    """``a``, ``a or b``, ``a, b or c``."""
+    """Join words as alternatives: ``a, b or c``."""
     return listed(words, "or")
 
 
 def upper_first(text: str) -> str:
-    """Start a sentence with this text."""
+    """Return the text with its first letter in upper case."""
     return text[:1].upper() + text[1:]
 
 
 def lower_first(text: str) -> str:
-    """Continue a sentence with this heading; ``G0`` and ``TSO`` keep their capitals."""
+    """Return the text with its first letter in lower case; names such as ``G0`` and ``TSO`` stay as they are."""
     return text if text[:2].isupper() or text[1:2] in "0123456789-" else text[:1].lower() + text[1:]

@@ -41,15 +41,15 @@ class RealClock:
         self._origin = time.monotonic_ns()
 
     def now(self) -> int:
-        """See ``Clock``."""
+        """Return the nanoseconds since this clock was created."""
         return time.monotonic_ns() - self._origin
 
     def of_monotonic(self, reading: int) -> int:
-        """Convert nanoseconds of CLOCK_MONOTONIC, read in any process of this machine."""
+        """Convert a reading of CLOCK_MONOTONIC, from any process of this machine, to nanoseconds on this clock."""
         return reading - self._origin
 
     async def sleep_until(self, when: int) -> None:
-        """See ``Clock``."""
+        """Sleep until ``when``, in nanoseconds since this clock was created."""
         import asyncio  # noqa: PLC0415 (slow, and only runs need it)
 
         left = when - self.now()
@@ -69,5 +69,5 @@ class Since:
         return self._clock.now() - self._origin
 
     async def sleep_until(self, when: int) -> None:
-        """Return at ``when``."""
+        """Sleep until ``when``, in nanoseconds since this clock was made."""
         await self._clock.sleep_until(when + self._origin)

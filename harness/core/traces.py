@@ -15,7 +15,10 @@ PLACEHOLDER: Final = "{trace_id}"  # in --trace-url
 
 
 def trace_id(seed: str, operation: int | str) -> str:
-    """Return 32 hexadecimal digits. ``operation`` is the index of an invocation, or a name for other requests."""
+    """Derive an operation's trace id, 32 hexadecimal digits, from the trace seed of the run.
+
+    ``operation`` is the index of an invocation, or a name for other requests.
+    """
     return hashlib.sha256(f"{seed}\x1f{operation}".encode(errors="replace")).hexdigest()[:32]
 
 

@@ -27,7 +27,7 @@ class OperationError(Exception):
 
 
 async def carry_out(workload: Any, f: str, txn: Any, value: Any) -> Any:
-    """Call the method of an operation, and return its result.
+    """Await the workload's method ``f`` with ``txn`` and ``value``, and return its result.
 
     Raises:
         OperationError: it is no coroutine, or it has called a method of ``txn`` without ``await``.
@@ -52,7 +52,7 @@ def _take_forgotten_calls(txn: Any) -> list[str]:
 
 
 def in_operation(error: Exception, workload: Any) -> Exception:
-    """Return the exception that ends an operation: an ``OperationError`` for a mistake in a user's code."""
+    """Turn a programming mistake in a user's workload into an ``OperationError``; return other errors unchanged."""
     if type(error).__module__ != "builtins" or not isinstance(error, MISTAKES):  # the code may raise it on purpose
         return error
     modules = [frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)]
@@ -76,7 +76,7 @@ def explain(error: Exception, workload: Any) -> Exception:
 
 
 def _describe(error: Exception, workload: type) -> str:
-    """Return the last place in the folders of a user's class that an exception passed; empty if there is none."""
+    """Describe an exception with its innermost file and line in the user's code; empty if it passed no such code."""
     own = [sys.modules.get(each.__module__) for each in workload.__mro__ if not is_ours(each.__module__)]
     folders = {Path(file).parent for module in own if (file := getattr(module, "__file__", None))}
     for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
@@ -93,7 +93,7 @@ def is_ours(module: str) -> bool:
 
 
 def _known_methods(error: Exception) -> str:
-    """Return the methods of one of our objects, if the code of a user looked for one that it does not have."""
+    """Return the hint ``; it has get, put, ...`` for an AttributeError on one of our objects; else an empty text."""
     if not isinstance(error, AttributeError) or not type(error.obj).__module__.startswith(f"{_PACKAGE}."):
         return ""
     members = [name for name, _ in inspect.getmembers(type(error.obj), callable) if not name.startswith("_")]
@@ -110,5 +110,6 @@ def method_of(workload: Any, name: str) -> str:
 
 def _shown(file: str) -> str:
     """Return the path of a file, from the current folder if it is in there."""
-    path, here = Path(file), Path.cwd()
+    path = Path(file)
+    here = Path.cwd()
     return str(path.relative_to(here)) if path.is_relative_to(here) else file

@@ -152,7 +152,7 @@ class Reading(msgspec.Struct, frozen=True):
 
 
 class AcceptedAnomaly(KnownAnomaly, frozen=True):
-    """An entry, and what it has to do with a run.
+    """An entry of ``--known``, with the anomalies of one run that it matches.
 
     Attributes:
         count: the number of anomalies that it describes. They do not fail the run, unless the entry has expired.
@@ -164,7 +164,7 @@ class AcceptedAnomaly(KnownAnomaly, frozen=True):
 
     @staticmethod
     def of(entry: KnownAnomaly, count: int, anomalies: Sequence[Anomaly]) -> AcceptedAnomaly:
-        """Add to an entry what it describes."""
+        """Combine an entry of ``--known`` with the number of anomalies that it matches, and the first of them."""
         fields = {name: getattr(entry, name) for name in KnownAnomaly.__struct_fields__}
         return AcceptedAnomaly(**fields, count=count, anomalies=list(anomalies))
 
@@ -236,7 +236,7 @@ class Results(msgspec.Struct):
     left_out: list[str] | msgspec.UnsetType = msgspec.UNSET
 
     def anomalies(self) -> list[Anomaly]:
-        """Return the anomalies of all verdicts. Those that another cause may explain follow the others."""
+        """Return the anomalies of all verdicts, beginning with the invalid verdicts."""
         verdicts = sorted(self.verdicts, key=lambda verdict: verdict.valid is not False)
         return [anomaly for verdict in verdicts for anomaly in verdict.anomalies]
 

@@ -141,7 +141,8 @@ class VirtualLoop(asyncio.AbstractEventLoop):
             asyncio._set_running_loop(previous)
 
     def _run_until(self, main: asyncio.Future[Any]) -> None:
-        ready, heap = self._ready, self._heap
+        ready = self._ready
+        heap = self._heap
         pop = heapq.heappop
         while not main.done():
             while ready:
@@ -149,7 +150,8 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                 if not handle._cancelled:
                     handle._run()
             if self._failure is not None:
-                failure, self._failure = self._failure, None
+                failure = self._failure
+                self._failure = None
                 raise failure
             if main.done():
                 return
@@ -175,7 +177,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         return self.instant / SECOND
 
     def call_soon(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> asyncio.Handle:
-        """See asyncio."""
+        """Schedule a callback for the current virtual instant."""
         handle = _Handle(callback, args, self, context)
         self._ready.append(handle)
         return handle
@@ -183,13 +185,13 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.TimerHandle:
-        """See asyncio."""
+        """Schedule a callback in ``delay`` virtual seconds."""
         return self._call_at_ns(self.instant + round(delay * SECOND), callback, args, context)
 
     def call_at(
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.TimerHandle:
-        """See asyncio."""
+        """Schedule a callback at the virtual time ``when``, in seconds."""
         return self._call_at_ns(round(when * SECOND), callback, args, context)
 
     def _call_at_ns(
@@ -204,11 +206,11 @@ class VirtualLoop(asyncio.AbstractEventLoop):
             handle._run()
 
     def create_future(self) -> asyncio.Future[Any]:
-        """See asyncio."""
+        """Create a future that belongs to this loop."""
         return asyncio.Future(loop=self)
 
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
-        """See asyncio, whose options depend on the version of Python."""
+        """Start a task for a coroutine. ``options`` go to ``asyncio.Task``, and depend on the version of Python."""
         task = self._make_task(coro, loop=self, **options)
         self._tasks_begun += 1
         self._tasks[self._tasks_begun] = task
@@ -229,11 +231,11 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         return future
 
     def is_running(self) -> bool:
-        """See asyncio."""
+        """Whether ``run_until_complete`` is running."""
         return self._running
 
     def is_closed(self) -> bool:
-        """See asyncio."""
+        """Whether ``close`` was called."""
         return self._closed
 
     def close(self) -> None:

@@ -208,7 +208,7 @@ def encode(encoder: RowEncoder, op: Op) -> tuple[array[int], array[int]]:
 
 
 def split_columns(encoder: RowEncoder, fields: array[int], rows: array[int]) -> tuple[list[Integers], list[Integers]]:
-    """Return the columns of concatenated results of ``encode``."""
+    """Split the concatenated integers of ``encode`` into one array for each field and each row field."""
     return _split(fields, len(encoder.fields)), _split(rows, len(encoder.row_fields))
 
 

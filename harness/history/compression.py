@@ -59,7 +59,8 @@ def expand(stream: io.BufferedReader, name: str) -> Iterator[bytes]:
         EOFError: it is incomplete.
         OSError: it cannot be read or is damaged. ``zlib.error`` means the same.
     """
-    counted, excess = _Counted(stream), _Excess(GZIP_RATIO.most)
+    counted = _Counted(stream)
+    excess = _Excess(GZIP_RATIO.most)
     with gzip.GzipFile(fileobj=counted, mode="rb") as reader:
         while block := reader.read1(_BLOCK):
             if excess.add(len(block), counted.count) > GZIP_FLOOR.most:

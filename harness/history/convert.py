@@ -62,7 +62,7 @@ def convert(source: Source, target: str, columns: Mapping[str, str] | None = Non
 
 
 def convert_run(run: RunFolder, target: str) -> None:
-    """Do the same with all epochs of a long run together."""
+    """Write the entries of all epochs of a long run to one new file. The suffix of ``target`` decides the format."""
     _write(all_entries(run), str(run.path), target, _writer(target))
 
 
@@ -97,9 +97,11 @@ def _ops(source: Source) -> Iterator[Op]:
             if source.implied is not None and source.implied[op.index]:
                 continue
             time = time if given < 0 else given
-            index, ext = count, op.ext
+            index = count
+            ext = op.ext
             if form.foreign and ext and type(ext.get("index")) is int:
-                index, ext = ext.pop("index"), ext or None
+                index = ext.pop("index")
+                ext = ext or None
             yield Op(index, time, op.process, op.type, op.f, op.value, op.error, op.node, ext)
             count += 1
 

@@ -12,7 +12,10 @@ from quorumquake.harness.history.history import History
 
 
 class Derived(History):
-    """Has at each position the values of the entry that ``at`` names. A subclass changes the rest, and ``op``."""
+    """A view of another history: position ``i`` has the fields and rows of the original's entry ``at[i]``.
+
+    A subclass adapts the other columns, and ``op``.
+    """
 
     def __init__(self, original: History, at: Longs) -> None:
         vars(self).update(vars(original))
@@ -24,5 +27,5 @@ class Derived(History):
         self.rows = {name: column[rows] for name, column in original.rows.items()}
 
     def ops(self, kind: int | None = None) -> Iterator[Op]:
-        """See ``History``."""
+        """Yield all operations of this view, or only the ones whose type has the code ``kind``."""
         return (self.op(index) for index in range(self.n) if kind is None or self.type[index] == kind)

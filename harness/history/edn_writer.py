@@ -54,7 +54,8 @@ def _text(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, (int, float)):
-        return repr(value) + "N" * (isinstance(value, int) and not -(2**63) <= value < 2**63)
+        is_big_integer = isinstance(value, int) and not -(2**63) <= value < 2**63
+        return f"{value!r}N" if is_big_integer else repr(value)
     if isinstance(value, str):
         return _string(value)
     if isinstance(value, list):

@@ -56,7 +56,7 @@ class EpochFolder:
 
     @staticmethod
     def at(path: Path) -> EpochFolder | None:
-        """Return the epoch whose folder or history this is; None if it is none."""
+        """Return the epoch whose folder or history file is at ``path``; None for any other path."""
         path = Path(os.path.normpath(path.absolute()))
         folder = path.parent if path.name in (HISTORY, f"{HISTORY}.gz") else path
         if folder.parent.name != EPOCHS or not folder.name.isdecimal() or not (folder.parents[1] / SPEC).exists():
@@ -64,7 +64,7 @@ class EpochFolder:
         return EpochFolder(RunFolder(folder.parents[1].resolve()), int(folder.name))
 
     def open(self) -> Source:
-        """Open its history, wherever it is just now.
+        """Open the epoch's history, whether it is plain, compressed, or still at the top of the run folder.
 
         Raises:
             UsageError: it cannot be read.
@@ -97,7 +97,7 @@ class EpochFolder:
 
 
 def common_history(run: RunFolder) -> Path:
-    """Return the path of the common history."""
+    """Return the path of the history that all epochs share: the nemesis, set-ups, and reads of old epochs."""
     return run.epochs / COMMON
 
 
@@ -114,7 +114,7 @@ def long_run_at(path: Path) -> RunFolder | None:
 
 
 def is_of_long_run(file: Path) -> bool:
-    """Whether it is the history of an epoch, the common one, or the folder of the whole."""
+    """Whether a path is a run folder with epochs, its common history, or an epoch's folder or history."""
     is_common = file.name == COMMON and long_run_at(file.parent.parent) is not None
     return is_common or EpochFolder.at(file) is not None or long_run_at(file) is not None
 
@@ -133,7 +133,7 @@ def open_history(path: str | Path) -> Source:
 
 
 def joint_sha256(of_common: str, of_epochs: Iterable[str]) -> str:
-    """Return the digest of a long run's history, given those of its files."""
+    """Combine the digests of a long run's common history and of its epochs into one SHA-256."""
     return hashlib.sha256("\n".join([of_common, *of_epochs]).encode()).hexdigest()
 
 
@@ -163,7 +163,8 @@ def all_entries(run: RunFolder) -> Iterator[Op]:
             _, number, op, entries = heapq.heappop(heap)
             yield op
             push(number, entries)
-            index, searched = index + 1, 0
+            index = index + 1
+            searched = 0
         elif searched < _AHEAD and (epoch := next(unopened, None)):
             push(epoch.number, (op for op in _entries(epoch.open()) if op.process != NEMESIS))
             searched += 1

@@ -23,12 +23,12 @@ _DECODE: Final = msgspec.json.Decoder(Op).decode
 
 
 class EpochRecorder:
-    """Has the methods of ``Recorder``, and writes each entry to the history to which it belongs.
+    """A recorder that writes each entry to the history of its epoch, or to the common history.
 
     A kill at any moment leaves all entries up to one, and none of the later ones.
 
     Args:
-        folder: that of the run.
+        folder: the run folder.
         make_encoder: each epoch gets a new encoder, because some remember all values.
         observe: receives each entry once.
         observer_of: returns what receives the entries of one epoch's history, the copies of the nemesis included.
@@ -49,7 +49,9 @@ class EpochRecorder:
     ) -> None:
         self._folder = folder
         self._make_encoder = make_encoder
-        self._observe, self._observer_of, self._on_long = observe, observer_of, on_long
+        self._observe = observe
+        self._observer_of = observer_of
+        self._on_long = on_long
         self._open = {0: Recorder(folder.history, folder.columns, make_encoder(), observer_of(0))}
         self._common: Recorder | None = None
         self._of_nemesis: list[bytes] = []  # before the first border, for the common history
@@ -60,26 +62,28 @@ class EpochRecorder:
 
     @property
     def warning(self) -> str:
-        """A sentence, if columns could not be written."""
+        """The warning that cached columns could not be written; empty if they could."""
         return self._warning or next((each.warning for each in self._open.values() if each.warning), "")
 
     def record(self, op: Op) -> Op:
-        """See ``Recorder``."""
+        """Write an operation to the history to which it belongs, and return it with its index."""
         return self.append(self.prepare(op), op.time)
 
     def prepare(self, op: Op) -> Prepared:
-        """See ``Recorder``."""
+        """Encode an operation for ``append``. The first one that names an epoch switches the folder to epochs."""
         if self._common is None and op.ext and EPOCH in op.ext:
             self._become_long()
         return self._recorder_of(op).prepare(op)
 
     def append(self, prepared: Prepared, time: int) -> Op:
-        """See ``Recorder``."""
-        op, at = prepared.op, self.ops
+        """Write a prepared operation with this time, and return it. Open epochs get copies of the nemesis's entries."""
+        op = prepared.op
+        at = self.ops
         recorder = self._recorder_of(op)
         if recorder is not self._common and op.process != NEMESIS:
-            for entry in () if recorder.ops else self._in_force.entries():
-                recorder.record(entry.replace())
+            if not recorder.ops:
+                for entry in self._in_force.entries():
+                    recorder.record(entry.replace())
             self.written[op.epoch] += 1
         if self._common is None:
             recorder.append(prepared, time)
@@ -116,8 +120,9 @@ class EpochRecorder:
         return self._open[op.epoch]
 
     def _become_long(self) -> None:
-        """Begin the common history, and make the history so far that of the first epoch."""
-        run, first = self._folder, EpochFolder(self._folder, 0)
+        """Switch the folder to epochs: begin the common history, and move the history so far into epoch 0."""
+        run = self._folder
+        first = EpochFolder(self._folder, 0)
         draft = run.path / f".{run.epochs.name}"  # a kill must not leave half of the nemesis
         with self._writing():
             (draft / first.path.name).mkdir(parents=True)
@@ -126,7 +131,8 @@ class EpochRecorder:
                 at = op.index
                 common.append(_with_place(common.prepare(op), at), op.time)
             draft.rename(run.epochs)
-            self._common, self._of_nemesis = common, []
+            self._common = common
+            self._of_nemesis = []
             self._on_long()
             run.history.rename(first.history)
             with contextlib.suppress(FileNotFoundError):
@@ -154,14 +160,23 @@ class EpochRecorder:
 
 
 def _with_place(prepared: Prepared, at: int) -> Prepared:
-    """Add ``AT`` to the line. ``ext`` is its last field, and encoding it again would take as long as the first time."""
-    ext, rest = prepared.op.ext, prepared.rest
-    begin = rest[:-1] + b',"ext":{' if ext is None else rest[:-2] + b"," if ext else rest[:-2]
+    """Add ``at``, the entry's index in the whole run, to the ``ext`` of a prepared line.
+
+    ``ext`` is the last field, so the bytes are patched, which is faster than encoding the line again.
+    """
+    ext = prepared.op.ext
+    rest = prepared.rest
+    if ext is None:
+        begin = rest[:-1] + b',"ext":{'
+    elif ext:
+        begin = rest[:-2] + b","
+    else:
+        begin = rest[:-2]
     return Prepared(prepared.op, begin + _AT % at, prepared.encoded)
 
 
 class _FaultsInForce:
-    """The entries of the nemesis without which a history that begins now would not know its faults."""
+    """Keeps the nemesis entries of the active faults, with which the history of a new epoch begins."""
 
     def __init__(self) -> None:
         self._of_fault: dict[tuple[str, Any], list[Op]] = {}

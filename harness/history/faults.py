@@ -152,7 +152,8 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
     """Add to each anomaly when it happened and the faults that were in force at that time, as far as they are known."""
     if not anomalies:
         return []
-    ops, clock = history.nemesis_ops(), history.time
+    ops = history.nemesis_ops()
+    clock = history.time
     has_times = bool(clock.any())
     if not has_times:  # the order in the file counts
         clock = np.arange(history.n)
@@ -174,7 +175,9 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
             active = in_force(faults, min(moments), max(moments))
             if active or unclear is None or unclear > max(moments):
                 spans = [
-                    FaultSpan(fault.kind, fault.targets, fault.start_ns * has_times, fault.end_ns * has_times)
+                    FaultSpan(fault.kind, fault.targets, fault.start_ns, fault.end_ns)
+                    if has_times
+                    else FaultSpan(fault.kind, fault.targets, 0, 0)
                     for fault in active
                 ]
         requests = (_request_sentences(history, pairs, afterwards) if faults else []) or msgspec.UNSET
@@ -185,7 +188,13 @@ def with_faults(anomalies: Sequence[Anomaly], history: History) -> list[Anomaly]
 def _request_sentences(
     history: History, pairs: Sequence[tuple[int, int]], afterwards: Mapping[int, Sequence[Note]]
 ) -> list[str]:
-    """Say what was done to the requests of the first of these operations, each an invocation and its completion."""
+    """Return a sentence for each of the first operations whose requests had faults.
+
+    Args:
+        history: the history.
+        pairs: the positions of each operation's invocation and completion.
+        afterwards: the faults that came after a completion, by the start_ts of the transaction.
+    """
     found = []
     for begin, end in pairs[:_EXPLAINED]:
         if end >= 0 and (words := request_words(history.op(end), afterwards)):
@@ -194,16 +203,19 @@ def _request_sentences(
 
 
 def _remove(fault: InjectedFault, invocation: Op, op: Op, measured: Any, verified: bool | None) -> None:
-    fault.removal_ns, fault.end_ns, fault.healed = invocation.time, op.time, True
+    fault.removal_ns = invocation.time
+    fault.end_ns = op.time
+    fault.healed = True
     fault.removal = measured if isinstance(measured, dict) else {}
     fault.removal_verified = verified
     fault.verified = fault.verified and ERROR_IN_FORCE not in fault.removal
     if NO_EFFECT in fault.removal:
-        fault.verified, fault.error = False, fault.removal[NO_EFFECT]
+        fault.verified = False
+        fault.error = fault.removal[NO_EFFECT]
 
 
 def _has_id(op: Op) -> bool:
-    """Whether our nemesis recorded it; those of other tools have no ids."""
+    """Whether a nemesis entry has a fault id, which only our own nemesis records."""
     return isinstance(op.value, dict) and "id" in op.value
 
 
@@ -227,16 +239,17 @@ def _foreign_fault(span: Span, end: int) -> InjectedFault:
 
 
 def _slot(op: Op) -> tuple[str, str]:
-    """What all attempts at one fault share. Without an id, each attempt is a fault of its own."""
+    """Return the key that all attempts at one fault share. Without an id, each attempt has its own key."""
     return (op.f, _identity(op)) if _has_id(op) else (op.f, f"at {op.index}")
 
 
 def _evidence(op: Op) -> tuple[dict[str, Any], bool | None]:
-    """The measurements of a completion, and whether they prove it; None if it does not say."""
+    """Return the measurements in a nemesis completion, and its flag ``verified``, or None without that flag."""
     evidence = op.value.get("evidence") if isinstance(op.value, dict) else None
     if not isinstance(evidence, dict):
         return {}, None
-    measured, verified = evidence.get("measured"), evidence.get("verified")
+    measured = evidence.get("measured")
+    verified = evidence.get("verified")
     return (
         measured if isinstance(measured, dict) else {},
         verified if isinstance(verified, bool) else None,

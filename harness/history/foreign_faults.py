@@ -71,7 +71,7 @@ class _Name(NamedTuple):
         return (self.verb, *self.rest) if self.verb else self.rest
 
     def ends(self, other: _Name) -> bool:
-        """Whether it ends what the other one has begun, if they do begin and end something."""
+        """Whether this operation's name undoes the ``other`` name, as ``resume`` undoes ``pause``."""
         if self.verb in _UNDO and self.rest == other.words:
             return True
         same = self.rest == other.rest or (self.verb not in _OF_ONE_THING and not (self.rest and other.rest))
@@ -79,7 +79,7 @@ class _Name(NamedTuple):
 
 
 def is_of_fault(f: str) -> bool:
-    """Whether an operation has the name of one that begins or ends a fault."""
+    """Whether an operation's name suggests that it begins or ends a fault."""
     name = _Name.of(f)
     return f not in _OF_DATA and (name.verb in _ENDS or any(word in _FAULTS for word in name.words))
 
@@ -92,13 +92,13 @@ class Event(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """The kind of fault that its values name, or nothing."""
+        """The kind of fault that words in the operation's values suggest, such as ``partition``; else empty."""
         text = f"{self.invocation.value} {self.completion and self.completion.value}".lower()
         return next((kind for word, kind in _KINDS_IN_VALUES.items() if word in text), "")
 
 
 class Span(NamedTuple):
-    """A fault of a nemesis without ids.
+    """A fault in another tool's history, from the operation that began it to the one that ended it.
 
     Attributes:
         kind: what it is called.
@@ -129,7 +129,10 @@ Meaning = Literal["begin", "end", "nothing", "unclear"]
 
 
 def meanings(names: Sequence[str]) -> dict[str, Meaning]:
-    """Return what each operation of a nemesis does, by all names in the order of their first appearance."""
+    """Classify each name of a nemesis operation: it begins a fault, ends one, does nothing, or is unclear.
+
+    ``names`` must be in the order of their first appearance.
+    """
     if len(names) > _MOST:
         return dict.fromkeys(names, "unclear")
     known = [_Name.of(f) for f in names]
@@ -211,7 +214,10 @@ def _ends(event: Event, span: Span, names: Mapping[str, _Name]) -> bool:
 
 
 def _kind(name: _Name, f: str, in_values: str) -> str:
-    """Return the kind of a fault: the name of its operation, unless that says only that something starts."""
+    """Return the kind of fault that the operation ``f`` begins: ``partition`` for ``start-partition``.
+
+    If a ``start`` names no known fault, return ``in_values``, the kind that the values suggest.
+    """
     if name.verb not in ("start", "begin"):
         return f
     return "-".join(name.rest) if _FAULTS.intersection(name.rest) else in_values

@@ -93,7 +93,7 @@ def validated(source: Source, blocks: Iterator[Block]) -> Iterator[Block]:
 
 
 def make_block(ops: Sequence[Op], start: int, lengths: Integers) -> Block:
-    """Create a block.
+    """Build a block from operations, the byte at which they begin in the file, and their lengths in bytes.
 
     Raises:
         OverflowError: a time or a process exceeds 64 bits.
@@ -102,7 +102,8 @@ def make_block(ops: Sequence[Op], start: int, lengths: Integers) -> Block:
     process = [op.process for op in ops]
     if NEMESIS in process:
         process = [NEMESIS_CODE if one == NEMESIS else one for one in process]
-    times, types = ints([op.time for op in ops]), ints([_TYPE_OF(op.type) for op in ops])
+    times = ints([op.time for op in ops])
+    types = ints([_TYPE_OF(op.type) for op in ops])
     return Block(ops, times, ints(process), types, start, lengths)
 
 
@@ -178,7 +179,7 @@ class JsonLines:
     foreign = False
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
-        """See ``Format``. An incomplete last line becomes a warning."""
+        """Yield the operations in blocks, as ``Format.blocks``. An incomplete last line becomes a warning."""
         for text in source.line_blocks(start):
             block = _decode_all(text, start, first, time)
             blocks = _parse_lines(source, text, start, first, time) if block is None else [block]
@@ -189,17 +190,20 @@ class JsonLines:
             start += len(text)
 
     def op(self, text: bytes, index: int) -> Op:
-        """See ``Format``."""
+        """Decode one JSON line into an operation."""
         del index
         return _DECODER.decode(text)
 
     def lead(self, text: bytes) -> int:
-        """See ``Format``."""
+        """Return the number of blank bytes at the start of ``text``."""
         return len(text) - len(text.lstrip())
 
 
 def decode_lines(text: bytes, *decoders: msgspec.json.Decoder[Any]) -> tuple[list[Any], Integers] | None:
-    """Return the objects of the first decoder that can read exactly one from each line, and the ends of the lines."""
+    """Decode one JSON object from each line, with the first decoder that accepts all lines.
+
+    Return the objects and the ends of the lines; None if the text has another form.
+    """
     if not (text.startswith(b"{") and text.endswith(b"}\n")):
         return None
     ends = np.flatnonzero(np.frombuffer(text, np.uint8) == ord("\n")) + 1
@@ -214,7 +218,10 @@ def decode_lines(text: bytes, *decoders: msgspec.json.Decoder[Any]) -> tuple[lis
 
 
 def _decode_all(text: bytes, start: int, first: int, time: int) -> Block | None:
-    """Return the block of these lines, or None if there is a problem."""
+    """Decode and validate JSON lines all at once; return None if any line has a problem.
+
+    The lines begin at the byte ``start`` with the index ``first``, and must not be earlier than ``time``.
+    """
     if (decoded := decode_lines(text, _DECODER)) is None:
         return None
     try:
@@ -230,15 +237,23 @@ def _decode_all(text: bytes, start: int, first: int, time: int) -> Block | None:
 
 
 def _parse_lines(source: Source, text: bytes, start: int, first: int, time: int) -> Iterator[Block]:
-    """Parse lines one by one. Raise ``Malformed`` after those before a problem. Blank ones belong to the next span."""
-    ops, ends, end, problem = list[Op](), list[int](), 0, ""
+    """Parse JSON lines one by one, and yield a block of the good lines before the first problem.
+
+    Then raise ``Malformed``, or only warn if the last line is cut off. The lines begin at the byte ``start`` with the
+    index ``first``, and must not be earlier than ``time``.
+    """
+    ops = list[Op]()
+    ends = list[int]()
+    end = 0
+    problem = ""
     for line in io.BytesIO(text):
         if line.strip():
             try:
                 op = None if is_too_deep(line) else _DECODER.decode(line)
                 problem = TOO_DEEP if op is None else _why_not_next(op, first + len(ops), ops[-1].time if ops else time)
             except UNREADABLE as error:
-                op, problem = None, in_words(error)
+                op = None
+                problem = in_words(error)
                 if not line.endswith(b"\n") and line.startswith(b"{"):  # as a killed harness leaves it
                     source.warn_of_incomplete_line()
                     problem = ""

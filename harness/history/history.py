@@ -58,7 +58,7 @@ class History:
     """
 
     def __init__(self, source: Source, form: Format, chunks: list[Chunk], encoder: RowEncoder) -> None:
-        """Join the chunks. They cannot be used afterwards.
+        """Build the history by joining the columns of ``chunks``, which cannot be used afterwards.
 
         Raises:
             UsageError: an invocation or completion does not match those before it.
@@ -134,7 +134,7 @@ class History:
 
     @staticmethod
     def recorded(recorder: MemoryRecorder) -> History:
-        """Return what a closed recorder has kept in memory; it must have an operation."""
+        """Build a history from a closed ``MemoryRecorder``, which must have at least one operation."""
         source = Source.of(b"".join(recorder.lines), "the history")
         return History(source, JsonLines(), recorder.chunks, recorder.encoder)
 
@@ -214,7 +214,7 @@ class History:
 
 
 def load_as_it_is(source: Source, encoder: RowEncoder) -> History:
-    """Read a run's history, a translation or a plain file. Raise ``Unusual`` for any other, see ``with_meaning``."""
+    """Load a history without translating it. Raise ``Unusual`` if it needs a translation, see ``with_meaning``."""
     form = JsonLines() if _is_of_run(source) else format_of(source)
     file = Path(source.name)
     columns = file.parent / COLUMNS
@@ -236,11 +236,12 @@ def _join_narrow(chunks: list[Chunk], name: str) -> Integers:
 
 
 def _join_f(chunks: list[Chunk]) -> tuple[list[str], Ints]:
-    """Replace the name lists of the chunks by a common one."""
+    """Merge the chunks' operation names into one list; return it, and each entry's position in that list."""
     codes: dict[str, int] = {}
     parts: list[Integers] = []
     for chunk in chunks:
-        own, f = [codes.setdefault(name, len(codes)) for name in chunk.header.f_names], chunk.columns.pop("f")
+        own = [codes.setdefault(name, len(codes)) for name in chunk.header.f_names]
+        f = chunk.columns.pop("f")
         parts.append(f if own == list(range(len(own))) else np.array(own, np.int32)[f])
     return list(codes), np.concatenate(parts, dtype=np.int32)
 
@@ -256,7 +257,7 @@ def _ends(lengths: Integers) -> Longs:
 
 
 class Unpaired(ValueError):
-    """The operation at ``index`` does not match those before it."""
+    """The entry at ``index`` breaks the alternation of invocations and completions in its process."""
 
     def __init__(self, index: int, reason: str) -> None:
         super().__init__(reason)
@@ -264,7 +265,7 @@ class Unpaired(ValueError):
 
 
 def pair_up(process: Integers, types: Integers, f: Integers, *, goes_on: bool = False) -> Longs:
-    """Return ``History.pair`` from the columns ``process``, ``type`` and ``f``.
+    """Return for each entry the position of its completion or invocation; -1 if the operation is open.
 
     The nemesis can have several open operations, each with another ``f``, which therefore decides their pairs. If
     ``goes_on``, a process may go on after an ``info``, which none of this harness does.
@@ -280,12 +281,15 @@ def pair_up(process: Integers, types: Integers, f: Integers, *, goes_on: bool = 
         if first is None:
             begun[what] = index
         else:
-            pair[first], pair[index] = index, first
+            pair[first] = index
+            pair[index] = first
     return pair
 
 
 def pair_up_clients(process: Integers, types: Integers, f: Integers, *, goes_on: bool = False) -> Longs:
-    """Do the same for the entries of clients alone.
+    """Return for each client entry the position of its completion or invocation; -1 if it has none.
+
+    Entries of the nemesis get -1. With ``goes_on``, a process may continue after an ``info``.
 
     Sorted by process and time, the entries of a process alternate between invocation and completion.
 

@@ -18,7 +18,7 @@ FIRST_INTEGER: Final = _LOWEST + _NAMED  # the codes below it are those of other
 
 
 def whole(value: Any) -> Any:
-    """Return the integer that a fraction stands for; other values as they are.
+    """Convert a float such as 5.0 to an integer; return other values unchanged.
 
     Raises:
         ValueError: it may be an integer of 64 bits that has lost its last digits.

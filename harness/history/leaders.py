@@ -27,6 +27,6 @@ class LeaderChange(msgspec.Struct, frozen=True):
 
 
 def changes(before: Mapping[str, str], now: Mapping[str, str], time: int) -> list[LeaderChange]:
-    """Return the differences between two observations, in a fixed order."""
+    """Return a change at ``time`` for each region, or PD, whose leader differs between ``before`` and ``now``."""
     names = dict.fromkeys([*now, *before])
     return [LeaderChange(time, name, now.get(name)) for name in names if before.get(name) != now.get(name)]

@@ -43,7 +43,10 @@ def has_deep_line(text: bytes, lengths: Integers) -> bool:
 
 
 def find_values(text: bytes) -> tuple[list[int], list[int]]:
-    """Return where the first values with brackets begin and end that are complete and in no other value."""
+    """Return the starts and the ends of complete outermost JSON objects and arrays.
+
+    The search stops after the first block of the text in which one ends.
+    """
     starts: list[int] = []
     ends: list[int] = []
     for at, steps, depth in _brackets(_unescaped(text)):

@@ -65,7 +65,8 @@ def each_op(source: Source) -> Iterator[Op]:
         UsageError: they are not a history, or there are none.
         Unusual: the file must be translated.
     """
-    warnings, is_empty = len(source.warnings), True
+    warnings = len(source.warnings)
+    is_empty = True
     for block in validated(source, format_of(source).blocks(source)):
         del source.warnings[warnings:]  # ``read`` adds them again
         is_empty = False
@@ -171,7 +172,9 @@ def _checked(
 
 def _encode_one_by_one(ops: Sequence[Op], encoder: RowEncoder) -> tuple[list[Integers], Integers, list[Integers]]:
     width = len(encoder.row_fields)
-    fields, counts, rows = array("q"), array("q"), array("q")
+    fields = array("q")
+    counts = array("q")
+    rows = array("q")
     for position, op in enumerate(ops):
         try:
             of_op, of_rows = encode(encoder, op)

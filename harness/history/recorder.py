@@ -50,10 +50,10 @@ class Prepared(msgspec.Struct):
 
 
 class Records(Protocol):
-    """The two steps of ``MemoryRecorder.record``."""
+    """A recorder that works in two steps: it encodes an operation first, and writes it once its time is known."""
 
     def prepare(self, op: Op) -> Prepared:
-        """Prepare an operation for ``append``."""
+        """Validate and encode an operation for ``append``."""
         ...
 
     def append(self, prepared: Prepared, time: int) -> Op:
@@ -73,7 +73,7 @@ class MemoryRecorder:
     """
 
     def __init__(self, encoder: RowEncoder | None = None, observe: Callable[[Op], None] | None = None) -> None:
-        """``observe`` receives each entry after it was written."""
+        """Begin an empty history. ``observe`` receives each entry after it was written."""
         self.lines: list[bytes] = []
         self.chunks: list[Chunk] = []
         self._to_json = msgspec.json.Encoder().encode
@@ -98,7 +98,7 @@ class MemoryRecorder:
         return self.append(self.prepare(op), op.time)
 
     def prepare(self, op: Op) -> Prepared:
-        """Prepare an operation for ``append``.
+        """Validate and encode an operation for ``append``.
 
         Raises:
             ValueError: it cannot be recorded, see ``record``.
@@ -106,7 +106,9 @@ class MemoryRecorder:
         """
         if self._failure is not None:
             raise self._failure
-        time, op.index, op.time = op.time, 0, 0
+        time = op.time
+        op.index = 0
+        op.time = 0
         try:
             line = self._to_json(op)
         finally:
@@ -127,7 +129,8 @@ class MemoryRecorder:
         if self._failure is not None:
             raise self._failure
         op = prepared.op
-        op.index, op.time = self.ops, time
+        op.index = self.ops
+        op.time = time
         line = b'{"index":%d,"time":%d%b\n' % (self.ops, time, prepared.rest)
         encoded = prepared.encoded if self._in_order is None else encode(self._in_order, op)
         self._builder.add(op, line, encoded)
@@ -146,7 +149,7 @@ class MemoryRecorder:
         self.chunks.append(chunk)
 
     def close(self) -> None:
-        """Complete the columns."""
+        """Store the last, partly filled chunk of columns."""
         if self._failure is None and self._builder.ops:
             self._keep(self._builder.take())
 

@@ -65,11 +65,13 @@ class Operation:
 
     def fail(self, reason: str = "failed") -> None:
         """Record that the operation certainly did not happen."""
-        self.outcome, self.error = FAIL, reason
+        self.outcome = FAIL
+        self.error = reason
 
     def info(self, reason: str = "unknown") -> None:
         """Record that the operation may have happened or not, for example after a timeout."""
-        self.outcome, self.error = INFO, reason
+        self.outcome = INFO
+        self.error = reason
 
 
 class Recording:
@@ -92,7 +94,8 @@ class Recording:
             UsageError: the value cannot be converted to JSON, or the recording is closed.
             EnvironmentFailure: writing failed, or the file was replaced or deleted.
         """
-        idle, owner = self._workers.idle(), os.getpid()
+        idle = self._workers.idle()
+        owner = os.getpid()
         process = self._file.append(Op(0, 0, idle.pop() if idle else NEW_PROCESS, INVOKE, f, value)).process
         op = Operation(value)
 
@@ -136,7 +139,7 @@ class Recording:
 
 @functools.cache  # a process pool passes the recording with each task
 def _open_again(path: Path, identity: tuple[int, int], failures: _Failures) -> Recording:
-    """Return the recording that another process passed to this one."""
+    """Reopen a recording that another process has pickled; each process opens it only once."""
     return Recording(SharedHistory(path, identity), failures)
 
 
@@ -148,7 +151,7 @@ class _Workers(threading.local):
         self._of_tasks: WeakKeyDictionary[asyncio.Task[Any], list[int | str]] = WeakKeyDictionary()
 
     def idle(self) -> list[int | str]:
-        """Return the list of the current thread or task."""
+        """Return the mutable list of the current thread's or task's process numbers that have no open operation."""
         try:
             task = asyncio.current_task()
         except RuntimeError:  # no event loop runs in this thread

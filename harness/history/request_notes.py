@@ -58,7 +58,10 @@ def afterwards_in(faults: Iterable[_Fault]) -> dict[int, list[Note]]:
 
 
 def request_words(completion: Op, afterwards: Mapping[int, Sequence[Note]]) -> list[str]:
-    """Say what was done to the requests of an operation."""
+    """Return a phrase for each fault of an operation's requests, such as ``the answer to its commit was lost``.
+
+    ``afterwards`` has the faults that came after a completion, by the start_ts of the transaction.
+    """
     notes: list[Note] = _read((completion.ext or {}).get(REQUEST_FAULTS), list[Note]) or []
     if afterwards:  # a read may use the start_ts of another transaction, but sends nothing after its completion
         writers = [each for each in transactions_in(completion) if completion.f not in (READ, STALE_READ, READBACK)]

@@ -194,7 +194,7 @@ def read_regular(path: Path) -> bytes:
 
 
 def read_json(path: Path, type_: type[T], what: str) -> T | None:
-    """Return the content of a file that quorumquake has written; None if there is no such file.
+    """Decode a JSON file of a run folder as ``type_``; return None if there is no such file.
 
     Raises:
         UsageError: it is not ``what``, such as ``a list of server exits``.
@@ -208,14 +208,17 @@ def read_json(path: Path, type_: type[T], what: str) -> T | None:
 
 
 def read_if_sound(path: Path, type_: type[T]) -> T | None:
-    """Do the same for a file that the caller can do without: None also if it is damaged. See ``read_regular``."""
+    """Decode an optional JSON file as ``type_``; return None if it is missing or damaged.
+
+    A file beyond the limits on input still raises a UsageError.
+    """
     with contextlib.suppress(*_DAMAGED):
         return msgspec.json.decode(read_regular(path), type=type_)
     return None
 
 
 def is_in_run(file: Path) -> bool:
-    """Whether it is the history in a run folder."""
+    """Whether ``file`` is the ``history.jsonl`` of a run folder."""
     return file.name == HISTORY and file.with_name(SPEC).exists()
 
 
@@ -289,10 +292,10 @@ class JournalEntry(msgspec.Struct, omit_defaults=True):
 
 
 class Journal:
-    """Appends to a journal: a new one, or that of a run that crashed."""
+    """Records each fault before its injection and after its removal, so that a crashed run can be healed."""
 
     def __init__(self, path: Path) -> None:
-        """Open the file.
+        """Open or create the journal, and remove an incomplete last line.
 
         Raises:
             EnvironmentFailure: it cannot be written.

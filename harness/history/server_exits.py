@@ -105,7 +105,7 @@ class ServerExit(msgspec.Struct):
 
     @property
     def reason(self) -> str:
-        """The line of the log that says why it ended: the panic, or the last fatal error, or the last line."""
+        """The log line that says why the server ended: the panic, the last fatal error, or the last line."""
         fatal = self.lines[:1] if self.cause == "crash" else [line for line in self.lines if _FATAL.search(line)]
         return _TRACE.split((fatal or self.lines or [""])[-1])[0]
 
@@ -120,7 +120,7 @@ class ServerExit(msgspec.Struct):
 
     @property
     def failpoint(self) -> str:
-        """The point at which the harness has made this server panic, by its first panic; empty if there is none."""
+        """The name of the harness's failpoint that made this server panic; empty if none did."""
         match = FAILPOINT_PANIC_LINE.search(self.reason) if self.cause == "crash" else None
         return match[1] if match and match[2] == self.node else ""
 
@@ -140,7 +140,7 @@ class ServerExit(msgspec.Struct):
 
     @property
     def has_outside_cause(self) -> bool:
-        """Whether its exit code or its log points to other servers, the network, the machine or the configuration."""
+        """Whether the exit code or the log blames other servers, the network, the machine or the configuration."""
         if self.cause == "crash" or _FATAL.search(self.reason):
             errors = [self.panic if self.reason.startswith("thread '") else self.reason]
         else:
@@ -149,12 +149,12 @@ class ServerExit(msgspec.Struct):
 
     @property
     def is_hopeless(self) -> bool:
-        """Whether it keeps giving up while it starts, and nothing outside its own files explains that."""
+        """Whether the server fails to start again and again, and nothing outside its own files explains that."""
         return self.failing and self.failed_starts > 1 and (self.names_damage or not self.has_outside_cause)
 
     @property
     def likeness(self) -> tuple[object, ...]:
-        """What equal failures share, also those of different servers. Times and other numbers do not count."""
+        """A key for grouping equal failures. It ignores the node, and times and other numbers in the message."""
         message, _, place = without_numbers(self.cause_line).partition(" [location=")
         return self.cause, self.exit_code, self.failed_starts > 0, self.recovered, message[:_ALIKE], place
 
@@ -191,7 +191,7 @@ class ServerExit(msgspec.Struct):
         return f"{self.node} {verb} {when} ({code})"
 
     def describe_end(self) -> str:
-        """Say how it went on, as the end of that sentence: `` and was down until the end``."""
+        """Return the clause after ``describe`` that says whether the server started again or stayed down."""
         if self.cause in ("unwatched", "full"):
             return ""
         if self.restarted is None:

@@ -36,7 +36,7 @@ _FROM_JSON: Final = msgspec.json.Decoder(Op).decode
 
 
 class SharedHistory:
-    """The file as one process uses it. All methods are thread-safe."""
+    """One process's handle on a history file that several processes append to. All methods are thread-safe."""
 
     def __init__(self, path: Path, identity: tuple[int, int] | None = None) -> None:
         """Open the recording at ``path``.
@@ -77,7 +77,7 @@ class SharedHistory:
                 self._open()
 
     def append(self, op: Op) -> Op:
-        """Set the index and the time of ``op``, and the number of a new process. Return it once it is written.
+        """Write ``op`` with the next index and the current time, and return it. A new process gets its number.
 
         Raises:
             UsageError: it has no JSON or is too long, or the recording is closed. Nothing was written.
@@ -94,7 +94,9 @@ class SharedHistory:
                 op.process = op.index
             line = _encode(op)
             self._write(line)
-            self._size, self._ops, self._time = self._size + len(line), op.index + 1, op.time
+            self._size = self._size + len(line)
+            self._ops = op.index + 1
+            self._time = op.time
         return op
 
     def close(self) -> None:
@@ -112,7 +114,7 @@ class SharedHistory:
 
     @contextlib.contextmanager
     def _locked(self) -> Iterator[None]:
-        """Hold the lock, and know the entries of all other processes."""
+        """Lock the file against other threads and processes, and catch up with the entries that they appended."""
         with self._lock:
             if not self._close.alive:
                 raise UsageError(f"the recording of {self.path} is closed")
@@ -137,7 +139,7 @@ class SharedHistory:
         return status.st_size
 
     def _read_last_entry(self, size: int) -> None:
-        """Find out where to continue. Remove the incomplete line that a killed process has left."""
+        """Take the next index and the time from the file's last entry. Cut off an incomplete last line."""
         block = _BLOCK
         while True:
             start = max(size - block, 0)
@@ -155,7 +157,8 @@ class SharedHistory:
             return
         self._began = self._began or _clock_at_start(self.path)
         op = _decode(text[last:end], self.path)
-        self._ops, self._time = op.index + 1, op.time
+        self._ops = op.index + 1
+        self._time = op.time
 
     def _write(self, line: bytes) -> None:
         try:

@@ -121,7 +121,8 @@ class Source:
         """
         rest = b""  # the beginning of an incomplete line
         while block := self.read(start, start + min(first, _BLOCK)):
-            start, first = start + len(block), _BLOCK
+            start = start + len(block)
+            first = _BLOCK
             end = block.rfind(b"\n") + 1
             if len(rest) + (block.find(b"\n") + 1 or len(block)) > LINE.most:
                 raise too_long(self.name, self.line_of(start - len(block)))
@@ -134,7 +135,7 @@ class Source:
             yield rest
 
     def assume(self, phrase: str, *, needed: bool = False) -> None:
-        """Add what the file does not say and its reader assumes: ``times in seconds``.
+        """Record an assumption that the reader makes about the file, such as ``times in seconds``.
 
         If a valid verdict depends on it, it is ``needed`` and stands in the headline.
         """

@@ -30,7 +30,7 @@ class TimeOrder(NamedTuple):
 
 
 def sort_by_time(history: History, clock: Longs, process: Longs | None = None) -> TimeOrder:
-    """Sort the entries. Operations of different processes that meet at one instant are concurrent.
+    """Sort a history's entries by ``clock``. Operations of different processes that meet at one instant are concurrent.
 
     Args:
         history: the history.
@@ -38,8 +38,10 @@ def sort_by_time(history: History, clock: Longs, process: Longs | None = None) -
         process: other processes for the entries.
     """
     process = history.process if process is None else process
-    n, every = history.n, np.arange(history.n)
-    is_client, begins = process != NEMESIS_CODE, history.type == INVOKE_CODE
+    n = history.n
+    every = np.arange(history.n)
+    is_client = process != NEMESIS_CODE
+    begins = history.type == INVOKE_CODE
     filled = clock[np.maximum.accumulate(np.where(clock >= 0, every, 0))]  # with the time of the line before
     invocation = np.where(begins | ~is_client, every, history.pair)
     completion = np.where(begins & (history.pair >= 0), history.pair, every)
@@ -60,8 +62,9 @@ def sort_by_time(history: History, clock: Longs, process: Longs | None = None) -
 
 
 def without_ties(history: History, clock: Longs, order: TimeOrder) -> TimeOrder:
-    """Sort again, with a process of its own for each tied operation."""
-    process, tied = order.process.copy(), np.flatnonzero(order.tied)
+    """Sort a history by ``clock`` again, after giving each operation in ``order.tied`` a process of its own."""
+    process = order.process.copy()
+    tied = np.flatnonzero(order.tied)
     process[tied] = process.max() + 1 + np.arange(len(tied))
     ended = tied[history.pair[tied] >= 0]
     process[history.pair[ended]] = process[ended]
@@ -69,7 +72,10 @@ def without_ties(history: History, clock: Longs, order: TimeOrder) -> TimeOrder:
 
 
 def differences(history: History, order: TimeOrder) -> tuple[bool, bool]:
-    """Return whether an operation precedes another one only by the times, and whether one does only by the lines."""
+    """Compare the order by time with the order of the lines, and return two flags.
+
+    The first says that some operation precedes another only by the times, the second that one does only by the lines.
+    """
     place = np.argsort(order.positions)
     begins = history.type == INVOKE_CODE
     ends = ~begins & (history.process != NEMESIS_CODE)
@@ -81,11 +87,14 @@ class Reordered(Derived):
     """The entries of a history in another order. Messages still name them by their indices in the file."""
 
     def __init__(self, original: History, order: TimeOrder, *, invoked: bool = False) -> None:
-        """If ``invoked``, the file says when the invocations were that it implies."""
+        """Show ``original`` in this order. With ``invoked``, implied invocations have known times and count as real."""
         at = order.positions
         super().__init__(original, at)
-        self._at, self._place = at, np.argsort(at)
-        self.type, self.f, self.process = original.type[at], original.f[at], order.process[at]
+        self._at = at
+        self._place = np.argsort(at)
+        self.type = original.type[at]
+        self.f = original.f[at]
+        self.process = order.process[at]
         self.time = np.maximum.accumulate(
             np.maximum((original.time if original.times is None else original.times)[at], 0)
         )
@@ -93,18 +102,18 @@ class Reordered(Derived):
         self.implied = original.implied[at] & (not invoked)
 
     def op(self, index: int) -> Op:
-        """See ``History``."""
+        """Return the operation at this position of the new order."""
         return self._original.op(int(self._at[index])).replace(index=index)
 
     def number(self, position: int) -> int:
-        """See ``History``."""
+        """Return the index in the file of the entry at this position of the new order."""
         return self._original.number(int(self._at[position])) if 0 <= position < self.n else position
 
     def position(self, number: int) -> int | None:
-        """See ``History``."""
+        """Return the new position of the entry that has this index in the file; None if there is none."""
         at = self._original.position(number)
         return None if at is None else int(self._place[at])
 
     def malformed(self, index: int, reason: str) -> UsageError:
-        """See ``History``."""
+        """Return the error that blames the entry at this position, with its line in the file."""
         return self._original.malformed(int(self._at[index]), reason)

@@ -58,18 +58,22 @@ def run_in_real_time(main: Coroutine[Any, Any, T]) -> T:
 
 
 class Framed(asyncio.Protocol):
-    """One end of a socket. The messages of one moment share a frame: each wake-up takes CPU time from the cluster."""
+    """Sends and receives messages over a socket in batches, because each wake-up takes CPU time from the cluster."""
 
     def __init__(
         self, encode: Callable[[list[Any]], bytes], decode: Callable[[Any], list[T]], handle: Callable[[T], object]
     ) -> None:
-        self._loop, self._encode, self._decode, self._handle = asyncio.get_running_loop(), encode, decode, handle
-        self._frames, self._flush_is_planned = Frames(), False
+        self._loop = asyncio.get_running_loop()
+        self._encode = encode
+        self._decode = decode
+        self._handle = handle
+        self._frames = Frames()
+        self._flush_is_planned = False
         self._transport: asyncio.Transport | None = None
         self.outbox: list[Any] = []  # goes out with the next message
 
     def send(self, message: Any) -> None:
-        """Send a message together with all others of this moment."""
+        """Queue a message; the next turn of the event loop sends all queued messages in one frame."""
         self.outbox.append(message)
         if not self._flush_is_planned:
             self._flush_is_planned = True
@@ -82,12 +86,12 @@ class Framed(asyncio.Protocol):
             self.outbox = []
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Send what has waited for the connection."""
+        """Keep the transport, and send the messages that were queued before."""
         self._transport = cast("asyncio.Transport", transport)
         self._flush()
 
     def data_received(self, data: bytes) -> None:
-        """Handle the messages that are complete."""
+        """Decode the frames that ``data`` completes, and pass each message to the handler."""
         for batch in self._frames.feed(data):
             for message in self._decode(batch):
                 self._handle(message)

@@ -85,7 +85,8 @@ class Child:
             try:
                 pid, status = os.waitpid(self.pid, flags)
             except ChildProcessError:  # this program ignores SIGCHLD, or an earlier call was interrupted
-                pid, status = self.pid, 0
+                pid = self.pid
+                status = 0
             self._exit_code = os.waitstatus_to_exitcode(status) if pid else None
         return self._exit_code
 
@@ -142,7 +143,7 @@ class Frames:
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> Iterator[bytearray]:
-        """Yield the messages that are complete now."""
+        """Add received bytes to the buffer, and yield the messages that are complete now."""
         buffer = self._buffer
         buffer += data
         while len(buffer) >= _LENGTH.size:

@@ -32,7 +32,7 @@ class GoProgram(NamedTuple):
 
     @property
     def oldest_go(self) -> str:
-        """The oldest version of Go that can build it."""
+        """The oldest version of Go that can build the program."""
         return self.requires(r"^go (\S+)$")
 
     def requires(self, pattern: str) -> str:
@@ -49,7 +49,7 @@ PROGRAMS: Final = (CLIENT, READER)
 
 @functools.cache
 def built_program(program: GoProgram) -> Path:
-    """The path at which the program is or will be."""
+    """Return the path of a program's binary: in the wheel, or else in the cache, where it may not exist yet."""
     name = program_name(program, sys.platform, platform.machine())
     if (packaged := PACKAGED / name).exists():
         return packaged
@@ -58,7 +58,7 @@ def built_program(program: GoProgram) -> Path:
 
 
 def program_name(program: GoProgram, system: str, machine: str) -> str:
-    """The file name of the program for a platform. Other sources have another name, so no outdated program is found.
+    """Return the file name of a program's binary: a hash of its sources and the platform, so none is outdated.
 
     Args:
         program: the program.
@@ -78,7 +78,7 @@ class Go(NamedTuple):
     version: str
 
     def can_build(self, program: GoProgram) -> bool:
-        """Whether it is new enough."""
+        """Whether this Go is new enough to build the program."""
         return _as_numbers(self.version) >= _as_numbers(program.oldest_go)
 
 

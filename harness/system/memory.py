@@ -47,15 +47,15 @@ class Room(NamedTuple):
 
 
 class Memory:
-    """The limits of this process. It looks for the cgroups once, and reads their use at each call."""
+    """Measures the memory left for this process. It finds the cgroups once, and reads their use at each call."""
 
     def __init__(self, root: Path = Path("/")) -> None:
-        """``root`` is the folder that has ``proc`` and ``sys``."""
+        """Find the cgroups that limit this process. ``root`` is the folder that has ``proc`` and ``sys``."""
         self._proc = root / "proc"
         self._cgroups = _limited_cgroups(root)
 
     def shared(self) -> Room | None:
-        """Return the tightest limit at which Linux kills a process; None on other systems."""
+        """Return the memory left on the machine or in a cgroup, whichever is tighter; None except on Linux."""
         machine = _table(self._proc / "meminfo")
         if "MemAvailable" not in machine:
             return None
@@ -65,7 +65,7 @@ class Memory:
         return min(rooms, key=lambda room: room.free - room.reserve)
 
     def room(self) -> Room | None:
-        """Return the tightest of all limits; None if the system reports none."""
+        """Return the memory left under the tightest limit, ``ulimit -v`` included; None if the system reports none."""
         rooms = filter(None, (self.shared() or _physical(), self._address_space()))
         return min(rooms, key=lambda room: room.usable, default=None)
 
@@ -87,7 +87,7 @@ def resident(process: int) -> int:
 
 
 def amount(size: float) -> str:
-    """``1.4 GB``: bytes with two significant digits."""
+    """Format a number of bytes with two significant digits: ``1.4 GB``."""
     size = float(f"{size:.2g}")
     unit, name = next((each for each in ((1000 * GB, "TB"), (GB, "GB")) if size >= each[0]), (MB, "MB"))
     return f"{size / unit:,.{1 if unit > MB and size < 10 * unit else 0}f} {name}"
@@ -118,14 +118,16 @@ def _limited_cgroups(root: Path) -> list[Path]:
 
 
 def _cgroup_room(folder: Path, swap: int) -> Room | None:
-    """Return the room in a cgroup, on a machine with so much free swap; None if it has no limit."""
+    """Return the memory left in a cgroup; None if it has no limit. ``swap`` is the machine's free swap in bytes."""
     stat = _table(folder / "memory.stat")
     if "hierarchical_memory_limit" in stat:  # v1; it includes the limits of cgroups that a container does not see
-        limit, used = stat["hierarchical_memory_limit"], _number(folder / "memory.usage_in_bytes")
+        limit = stat["hierarchical_memory_limit"]
+        used = _number(folder / "memory.usage_in_bytes")
         caches = stat.get("total_active_file", 0) + stat.get("total_inactive_file", 0)
         swap_left = stat.get("hierarchical_memsw_limit", 2 * _UNLIMITED) - limit - stat.get("total_swap", 0)
     else:
-        limit, used = _number(folder / "memory.max"), _number(folder / "memory.current")
+        limit = _number(folder / "memory.max")
+        used = _number(folder / "memory.current")
         caches = sum(stat.get(name, 0) for name in ("active_file", "inactive_file", "slab_reclaimable"))
         swap_limit = _number(folder / "memory.swap.max")
         swap_left = swap if swap_limit is None else swap_limit - (_number(folder / "memory.swap.current") or 0)

@@ -12,13 +12,13 @@ STOPPING: Final = (signal.SIGINT, signal.SIGTERM)
 
 
 def handle_signals(handler: Callable[[int, FrameType | None], Any] | signal.Handlers) -> None:
-    """Let ``handler`` handle the signals from now on."""
+    """Install ``handler`` for SIGINT and SIGTERM."""
     for number in STOPPING:
         signal.signal(number, handler)
 
 
 class StopRequest:
-    """The first signal asks a run to end; a second one ends it at once.
+    """Sets ``requested`` at the first SIGINT or SIGTERM, and raises KeyboardInterrupt at the second.
 
     Args:
         patient: further signals change nothing, because faults and servers must be removed.
@@ -31,7 +31,7 @@ class StopRequest:
 
     @contextlib.contextmanager
     def on_signals(self) -> Iterator[None]:
-        """Handle the signals."""
+        """Handle SIGINT and SIGTERM while the block runs, then restore the previous handlers."""
         previous = {number: signal.signal(number, self._request) for number in STOPPING}
         try:
             yield

@@ -92,11 +92,14 @@ def interrupt_on(number: signal.Signals) -> Iterator[None]:
 
 def _watch(child: Child, limits: Limits, reports: list[bytearray]) -> Ended:
     end = math.inf if limits.seconds is None else time.monotonic() + limits.seconds * PATIENCE
-    memory, inherited, tick_s = Memory(), resident(os.getpid()), _TICK_S
+    memory = Memory()
+    inherited = resident(os.getpid())
+    tick_s = _TICK_S
     try:
         while True:
             reports += child.receive(tick_s)
-            used, room = resident(child.pid), memory.shared()
+            used = resident(child.pid)
+            room = memory.shared()
             if limits.memory is not None and used > limits.memory:
                 return "memory"
             if room is not None:

@@ -30,14 +30,17 @@ class Accesses:
         given = [op for op, _ in regular if op.value is not None]
         self._keyed = bool(given) and all(_has_key(op) for op in given)
         self._add = self._detect(regular)
-        self._op, self._outcome = 0, INFO
+        self._op = 0
+        self._outcome = INFO
         self._used: dict[int, None] = {}
         self._deleted: set[int] = set()
         self._records: dict[tuple[int, ...], tuple[int, list[int]]] = {}  # of the bank: the key, and the readers
 
     def add(self, op: int, invocation: Op, completion: Op | None) -> list[int]:
         """Add the operation with the number ``op``; return the numbers of its keys."""
-        self._op, self._outcome, self._used = op, completion.type if completion else INFO, {}
+        self._op = op
+        self._outcome = completion.type if completion else INFO
+        self._used = {}
         if invocation.f == READBACK and isinstance(invocation.value, dict) and "keys" in invocation.value:
             self._name(_items(invocation.value["keys"]))
         else:
@@ -45,7 +48,8 @@ class Accesses:
         return list(self._used)
 
     def _detect(self, calls: Sequence[Call]) -> Callable[[Op, Op], None]:
-        begun, ended = [op for op, _ in calls], [op for _, op in calls if op]
+        begun = [op for op, _ in calls]
+        ended = [op for _, op in calls if op]
         names = {op.f for op in begun}
         if any(records_of(op, "read") for op in ended):
             return self._bank
@@ -86,7 +90,8 @@ class Accesses:
         history.writes.append(Write(self._op, version, outcome or self._outcome, rank if type(rank) is int else None))
 
     def _bank(self, invocation: Op, last: Op) -> None:
-        op, used = self._op, self._used
+        op = self._op
+        used = self._used
         for record in _items(last.value.get("read")) if isinstance(last.value, dict) else ():
             try:  # most records of a wide read were seen before
                 key, readers = self._records[tuple(record)]
@@ -105,7 +110,8 @@ class Accesses:
 
     def _account(self, record: Sequence[int]) -> tuple[VersionHistory, tuple[int, int, int]]:
         account, balance, number, writer, _ = record
-        history, version = self._use(account), (number, writer, balance)
+        history = self._use(account)
+        version = (number, writer, balance)
         history.order = Order.NUMBERS
         history.texts[version] = f"version {number}, balance {balance:,}"
         return history, version
@@ -114,7 +120,9 @@ class Accesses:
         succeeded = last.type == OK and is_transaction(last.value)
         steps = last.value if succeeded else invocation.value
         for step in steps if succeeded or is_transaction(steps) else ():
-            name, history, value = micro_op_name(step), self._use(identity(step[1])), step[2]
+            name = micro_op_name(step)
+            history = self._use(identity(step[1]))
+            value = step[2]
             if history.order is Order.COMMITS and (name == "append" or (name == "r" and isinstance(value, list))):
                 history.order = Order.LISTS
             if name == "append":
@@ -134,7 +142,8 @@ class Accesses:
         if self._keyed and not _is_pair(op.value):
             return
         key, value = op.value if self._keyed else (_ONLY_REGISTER, op.value)
-        history, rank = self._use(identity(key)), (last.ext or {}).get("commit_ts")
+        history = self._use(identity(key))
+        rank = (last.ext or {}).get("commit_ts")
         if op.f == "write":
             self._write(history, identity(value), rank)
         elif op.f == "cas" and _is_pair(value):
@@ -147,7 +156,7 @@ class Accesses:
             history.others.append(self._op)
 
     def _noted(self, _: Op, last: Op) -> None:
-        """Use what the client noted: each version has the unique name of its writer."""
+        """Record an operation's reads and writes from the client's notes, which name the writer of each version."""
         for notes in transactions_of(last):
             txn = SeenTxn.of(last.index, _well_formed(notes), identity)
             for key, writer in txn.reads:
@@ -165,11 +174,14 @@ class Accesses:
                 if key in deleted:  # now a read of nothing may have come before or after
                     self._deleted.add(history.number)
                     history.ranks.pop(_ABSENT, None)
-                text = f"version {describe(txn.writer)}{', deleted' * (key in deleted)}"
+                text = f"version {describe(txn.writer)}" + (", deleted" if key in deleted else "")
                 self._write(history, txn.writer, txn.commit_ts, text, outcome)
 
     def _balances(self, invocation: Op, last: Op) -> None:
-        """A bank without versions. JSON has only texts as keys, so 1 and "1" are one account."""
+        """Record a transfer or a read of a bank without versions as events of its accounts.
+
+        JSON has only texts as keys, so 1 and "1" are one account.
+        """
         if invocation.f == "transfer" and isinstance(invocation.value, dict):
             amount = printable(invocation.value.get("amount"), 30)
             for account, verb in zip(_accounts(invocation), ("pays", "gets"), strict=False):
@@ -179,15 +191,17 @@ class Accesses:
                 self._read(self._events(str(account)), f"balance {printable(balance, 30)}")
 
     def _collection(self, invocation: Op, last: Op) -> None:
-        """Sets, counters, queues, locks and strings by key: a value does not name one write."""
+        """Record an operation on a set, counter, queue, lock or string as an event of its key."""
         returns = invocation.f in _RETURNING
         op = last if returns and last.type == OK else invocation
         if not self._keyed or not _is_pair(op.value):
             return
-        history, value = self._events(op.value[0]), op.value[1]
+        history = self._events(op.value[0])
+        value = op.value[1]
         text = count(len(value), "element") if isinstance(value, list) and len(value) > 8 else printable(value, 60)
         if not returns:
-            self._write(history, printable(op.f, 30) + f" {text}" * (value is not None))
+            name = printable(op.f, 30)
+            self._write(history, name if value is None else f"{name} {text}")
         elif op.type == OK:
             shown = text if op.f in ("read", "get") else f"{op.f} {text}"
             self._read(history, (op.f, hash(repr(value))), shown or '""')  # the hash differs in each process

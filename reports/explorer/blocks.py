@@ -58,7 +58,10 @@ class OperationBlocks:
     """Packs the details of operations, ``BLOCK_OPS`` in a block, and shortens their values as the room demands."""
 
     def __init__(self, operations: int, room: int, whole: Container[int]) -> None:
-        """Share ``room`` bytes among the operations. Those that begin at a position in ``whole`` are spared."""
+        """Share ``room`` bytes among the operations.
+
+        An operation invoked at a position in ``whole`` keeps its long values.
+        """
         self.blocks: list[str] = []
         self._share = room * 0.95 / max(operations, 1)
         self._left = room * 0.05
@@ -71,7 +74,7 @@ class OperationBlocks:
         return _LENGTHS[self._level] if self._level else None
 
     def add(self, entries: Sequence[Entry]) -> None:
-        """Add a block."""
+        """Pack the entries into a new block, and shorten their values until it fits into the room."""
         self._left += self._share * len(entries)
         while True:
             block = pack(self._describe(entries))
@@ -82,7 +85,10 @@ class OperationBlocks:
         self.blocks.append(block)
 
     def _describe(self, entries: Sequence[Entry]) -> dict[str, Any]:
-        """Return an ``OperationBlock`` of types.d.ts. Columns compress to half the size of rows."""
+        """Return the details of the entries in columns, as an ``OperationBlock`` of types.d.ts.
+
+        Columns compress to half the size of rows.
+        """
         shapes: dict[tuple[str, ...], int] = {}
         shape_of: list[int] = []
         columns: defaultdict[str, list[int | str]] = defaultdict(list)
@@ -119,7 +125,8 @@ def _title(op: Op) -> str:
 
 def _fields(entry: Entry, limit: int) -> dict[str, int | str]:
     """Return what the history records of an operation: the parts of its value and of ``ext``."""
-    invocation, last = entry.invocation, entry.last
+    invocation = entry.invocation
+    last = entry.last
     value = invocation.value if last.value is None else last.value
     if isinstance(value, dict):
         parts = invocation.value | value if isinstance(invocation.value, dict) else value
@@ -128,7 +135,8 @@ def _fields(entry: Entry, limit: int) -> dict[str, int | str]:
     fields: dict[str, int | str] = {**entry.exact}
     for source, more in (("value", parts), ("ext", (invocation.ext or {}) | (last.ext or {}))):
         for key, part in more.items() if len(more) <= _FIELDS else [(source, more)]:
-            name, shown = _name(key), part if type(part) is int and part.bit_length() <= 64 else _text(part, limit)
+            name = _name(key)
+            shown = part if type(part) is int and part.bit_length() <= 64 else _text(part, limit)
             if fields.setdefault(name, shown) != shown:
                 fields[f"{name} ({source})"] = shown
     return fields
@@ -140,7 +148,7 @@ def _name(key: Any) -> str:
 
 
 def _text(value: Any, limit: int) -> str:
-    """Do what ``printable`` does, but faster for the usual values."""
+    """Return a value as printable text of at most ``limit`` characters; a fast path for ``printable``."""
     try:
         text = value if type(value) is str else msgspec.json.encode(value).decode()
     except (msgspec.MsgspecError, TypeError, UnicodeEncodeError, RecursionError):

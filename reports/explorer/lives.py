@@ -19,7 +19,7 @@ _NAME: Final = 80  # characters of a key
 
 
 class Order(enum.StrEnum):
-    """Where the order of the rows comes from. The values are shown to the reader."""
+    """What the order of a key's versions rests on. The values are sentences for the reader."""
 
     NUMBERS = "In the order of the version numbers: each transfer wrote the number that it had read, plus one."
     LISTS = (
@@ -42,7 +42,7 @@ class Order(enum.StrEnum):
 
 
 class Place(enum.IntEnum):
-    """How a row stands in the order."""
+    """How certain the position of a row in a key's version history is."""
 
     ORDERED = 0
     TIED = 1  # another row has the same version number or timestamp
@@ -60,7 +60,7 @@ class Write(NamedTuple):
 
 
 class Row(NamedTuple):
-    """A version, or a single event."""
+    """A row in a key's version history: a version or a single event, with its writer and its readers."""
 
     text: str
     writer: int
@@ -91,7 +91,7 @@ class VersionHistory:
         self._longest: list[Any] = []
 
     def read_list(self, elements: list[Any]) -> None:
-        """Compare a list that was read with the longest one so far."""
+        """Keep the longest list that was read, and note a disagreement if the shorter is no prefix of it."""
         short, self._longest = sorted((elements, self._longest), key=len)
         if self._longest[: len(short)] != short:
             self.order = Order.DISAGREE
@@ -101,7 +101,8 @@ class VersionHistory:
         possible = Counter(write.version for write in self.writes if write.outcome != FAIL)
         repeats = any(times > 1 for times in possible.values()) or None in possible  # None is also the initial version
         if self.order is Order.EVENTS or repeats:
-            order, writes = Order.EVENTS, [write for write in self.writes if write.outcome != FAIL]
+            order = Order.EVENTS
+            writes = [write for write in self.writes if write.outcome != FAIL]
             rows = self._events(writes)
         else:
             seen = self.readers.keys() - possible.keys() - {None}  # a failed write counts if only it explains a read
@@ -132,7 +133,8 @@ class VersionHistory:
         every = sorted(
             [*writes, *unwritten], key=lambda each: each.op if each.op != NO_WRITER else self.readers[each.version][0]
         )
-        order, ranks = self.order, dict(self.ranks)
+        order = self.order
+        ranks = dict(self.ranks)
         if order is Order.LISTS:
             places = {identity(element): place for place, element in enumerate(self._longest)}
             order = order if len(places) == len(self._longest) else Order.DISAGREE
@@ -173,7 +175,7 @@ class VersionHistories(dict[Hashable, VersionHistory]):
 
 
 def identity(value: Any) -> Hashable:
-    """Return what is equal for equal JSON values. Unlike in Python, ``true`` differs from 1."""
+    """Return a hashable key that is equal for equal JSON values. Unlike in Python, ``true`` differs from 1."""
     return value if value is None or type(value) in (int, str) else (repr(value), printable(value, _NAME))
 
 

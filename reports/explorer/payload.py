@@ -47,7 +47,7 @@ class Extras(msgspec.Struct, frozen=True):
 
 
 def build_payload(history: History, results: Results, extras: Extras) -> str:
-    """Return the data of a timeline."""
+    """Return the packed data of the interactive timeline. It leaves operations out until it fits into the page."""
     scene = Scene(history, results)
     every = find_invocations(history)
     sample = list(_read(history, every[:: max(len(every) // _SAMPLE, 1)]))
@@ -101,7 +101,7 @@ def _read(history: History, begins: Longs) -> Iterable[Call]:
 def _describe(
     history: History, scene: Scene, kept: Selection, accesses: Accesses, details: OperationBlocks, *, extras: Extras
 ) -> tuple[dict[str, Any], list[str]]:
-    """Return the part of the index that depends on the operations that are kept, and their blocks."""
+    """Return the timeline's index of the ``kept`` operations, and the packed blocks of details and versions."""
     begins, ends = kept.begins, history.pair[kept.begins]
     named = set(scene.named_positions())
     indices: list[int] = []
@@ -110,7 +110,8 @@ def _describe(
     for first in range(0, len(begins), BLOCK_OPS):
         entries = []
         for invocation, completion in _read(history, begins[first : first + BLOCK_OPS]):
-            last, trace = completion or invocation, extras.traces.find(invocation, completion)
+            last = completion or invocation
+            trace = extras.traces.find(invocation, completion)
             keys = accesses.add(len(indices), invocation, completion)
             indices.append(history.number(invocation.index))
             nodes = tuple(sorted({extras.names.get(store, store) for store in stores_of(invocation, last)}))

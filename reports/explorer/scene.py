@@ -77,7 +77,10 @@ class Scene:
         return list(dict.fromkeys(at for _, ops in [*self._proofs, *self._incidents] for at in ops.values()))
 
     def moments(self) -> tuple[list[int], str]:
-        """Return the positions that matter most, and what they are."""
+        """Return the positions around which the timeline keeps operations, and a phrase that describes them.
+
+        They are the incidents and anomalies, or else the start, the end and the first faults.
+        """
         times = [time for each, _ in self._incidents for time in (each.start_ns, each.end_ns) if time is not None]
         if found := self._positions_at(times) + self.named_positions():
             return found, "around the incidents" if self._incidents else "around the anomalies"
@@ -104,7 +107,7 @@ class Scene:
         ]
 
     def describe_faults(self) -> list[dict[str, Any]]:
-        """Return the ``Fault`` objects of types.d.ts."""
+        """Return the faults for the timeline's script, as ``Fault`` objects of types.d.ts."""
         if len(self.faults) > _FAULTS:
             self.notes.append(f"The timeline has the first {_FAULTS:,} of {len(self.faults):,} faults.")
         return [
@@ -165,7 +168,10 @@ class Scene:
         ]
 
     def describe_proofs(self, numbers: dict[int, int]) -> list[dict[str, Any]]:
-        """Return the ``Proof`` objects."""
+        """Return the title, operations and edges of each anomaly, as ``Proof`` objects of types.d.ts.
+
+        ``numbers`` has the number in the timeline of each kept position.
+        """
         proofs = []
         for anomaly, positions in self._proofs:
             ops = {index: numbers[at] for index, at in positions.items() if at in numbers}

@@ -32,11 +32,11 @@ class SingleKeys(TxnWorkload):
         return await txn.get(key)
 
     def next_read(self, draw: Stream) -> tuple[str, Any]:
-        """Read any key."""
+        """Draw a read of a random key."""
         return "read", draw.below(self.options["keys"])
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
-        """Write any key."""
+        """Draw a write of a unique value to a random key."""
         return "write", [draw.below(self.options["keys"]), next(self.unique)]
 
 
@@ -49,7 +49,7 @@ class Transfers(TxnWorkload):
         return BALANCE * self.options["accounts"]
 
     def initial(self) -> dict[int, int]:
-        """Every account begins with the same balance."""
+        """Return the initial balances, which are equal for all accounts."""
         return dict.fromkeys(range(self.options["accounts"]), BALANCE)
 
     async def transfer(self, txn: Transaction, order: list[int]) -> None:
@@ -59,7 +59,7 @@ class Transfers(TxnWorkload):
         await txn.put(target, await get_existing(txn, target) + amount)
 
     def next_write(self, draw: Stream) -> tuple[str, Any]:
-        """Transfer money."""
+        """Draw a transfer of a random amount between two accounts."""
         return "transfer", [*draw.sample(range(self.options["accounts"]), 2), draw.between(1, MOST)]
 
 

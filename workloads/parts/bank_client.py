@@ -30,7 +30,7 @@ async def open_accounts(store: Store, layout: AccountKeys, codec: RecordCodec, b
 
 
 class BankClient(TxnClient):
-    """A client of one process."""
+    """Carries out the bank's operations for one process."""
 
     def __init__(self, store: Store, layout: AccountKeys, codec: RecordCodec) -> None:
         super().__init__(store, self._perform)
@@ -136,7 +136,8 @@ class BankClient(TxnClient):
         """Scan the keys of the first epoch. Towards its end, those of the next one appear between them."""
         layout = self._layout
         pairs: list[tuple[bytes, bytes]] = []
-        start, limit = layout.start, len(layout.keys) + 1
+        start = layout.start
+        limit = len(layout.keys) + 1
         while True:
             page = await txn.scan(start, layout.end, limit)
             pairs += [pair for pair in page if not layout.is_of_later_epoch(pair[0])]

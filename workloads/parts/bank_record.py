@@ -129,7 +129,7 @@ class AccountKeys(Keyspace):
         return AccountKeys(self._run_id, len(self.keys), epoch)
 
     def is_of_later_epoch(self, key: bytes) -> bool:
-        """Whether it is one of these keys with the suffix of an epoch."""
+        """Whether ``key`` is the key of an account with the suffix of a later epoch."""
         return key.endswith(b"/") and key.rsplit(b"/", 2)[0] in self._account_of
 
     def account_of(self, key: bytes) -> int:

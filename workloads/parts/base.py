@@ -70,12 +70,14 @@ def read_share(default: int = 30) -> WorkloadOption:
 
 
 def _name_of(workload: type) -> str:
-    """Return ``ticket-sales`` for ``TicketSales``."""
+    """Derive a workload's name from its class name: ``ticket-sales`` for ``TicketSales``."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|_+", "-", workload.__name__).strip("-").lower()
 
 
 class TxnWorkload:
-    """A workload, for one run; ``harness.core.interfaces.Workload`` says what the harness asks of it.
+    """The base class of workloads whose operations are transactions.
+
+    Each run has its own object. ``harness.core.interfaces.Workload`` says what the harness asks of a workload.
 
     Args:
         options: a value for each of ``OPTIONS``.
@@ -167,7 +169,10 @@ class TxnWorkload:
         """Receive every invocation and completion of the main phase; the next operations may depend on them."""
 
     def independent(self, f: str, value: Any) -> Any:  # noqa: ARG002
-        """Return the value of an operation that means the same if others are left out, as when a run shrinks."""
+        """Return an operation's value in a form that works if others are left out, as when a run shrinks.
+
+        By default the value stays as it is.
+        """
         return value
 
     # The harness calls these.
@@ -177,7 +182,7 @@ class TxnWorkload:
         return self.kind.encoder() if self.kind else PlainEncoder()
 
     def checkers(self) -> Sequence[Checker]:
-        """Return what judges the history."""
+        """Return the checkers of this workload's history."""
         snapshots = (Snapshots(),) if self.has_transactions else ()
         return (*(self.kind.checkers() if self.kind else ()), *snapshots, Stats())
 
@@ -186,7 +191,7 @@ class TxnWorkload:
         return sorted(self._keyspace.bytes_of(number) for number in range(TARGETS))
 
     def split_keys(self) -> Sequence[bytes]:
-        """Return where regions begin."""
+        """Return the keys at which regions are split before the run."""
         return self._keyspace.split_keys()
 
     async def setup(self, store: Store) -> None:
@@ -245,11 +250,11 @@ class TxnWorkload:
         return result
 
     def generator(self) -> Generator:
-        """Return the main phase."""
+        """Return the generator of the main phase, which draws from ``next_read`` and ``next_write`` without end."""
         return MainOperations(self)
 
     def final_generator(self) -> Generator:
-        """Return the final phase."""
+        """Return the generator that repeats each of ``final_operations`` until it succeeds, within a time limit."""
         return time_limit(stagger(deferred(self._final_phase), RETRY_NS, name="final"), FINAL_NS)
 
     def _final_phase(self) -> Generator:
@@ -259,7 +264,7 @@ class TxnWorkload:
         return sequence(*[until_ok(repeat(f, value)) for f, value in drawn])
 
     def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
-        """Return readbacks of commits, see ``ReadbackGenerator``."""
+        """Return the generator that reads a ``share`` of the commits back; with anomalies, all of them."""
         first_ts = self.first_readable_ts(history)
 
         def describe(op: Op) -> dict[str, Any] | None:
@@ -277,7 +282,10 @@ class TxnWorkload:
         return self.oldest_ts()
 
     async def _read_back(self, store: Store, value: dict[str, Any]) -> None:
-        """Find keys that a commit did not change, although it wrote them; it may delete a key that was absent."""
+        """Read before and after each commit in ``value``, and list the unchanged keys in ``value["missing"]``.
+
+        A deleted key that was absent before does not count.
+        """
         value["missing"] = []
         for commit in value["commits"]:
             keys = {self._keyspace.bytes_of(key): key for key in commit["keys"]}
@@ -319,7 +327,7 @@ class MainOperations:
         return Op(-1, ctx.time, ctx.processes[thread], INVOKE, f, value, ext=modes or None)
 
     def _draw(self, method: str, stream: Stream) -> tuple[str, Any]:
-        """Return the next operation. The first of each kind is checked."""
+        """Draw an operation by the workload's ``method``, and validate the first operation of each name."""
         drawn = getattr(self._workload, method)(stream)
         if isinstance(drawn, tuple) and len(drawn) == 2 and drawn[0] in self._checked:
             return drawn
@@ -338,7 +346,7 @@ class MainOperations:
         return modes.draw_read(stream, may_be_stale=self._may_be_stale())
 
     def _may_be_stale(self) -> bool:
-        """Return whether a stale read does not reach back before the set-up."""
+        """Whether the run is old enough that the snapshot of a stale read lies after the set-up."""
         return (self._last_ts - self._first_ts) >> LOGICAL_BITS > self._workload.modes.staleness_ms
 
     def _missing_sources(self) -> list[ReadFrom]:
@@ -368,7 +376,8 @@ class MainOperations:
         Every fifth thread only reads. So it stays connected to a deposed leader, and can observe stale reads; a write
         would fail there and look for the new leader. The other threads read less often in return.
         """
-        share, every = self._workload.read_share, READER_EVERY
+        share = self._workload.read_share
+        every = READER_EVERY
         threads = sum(thread != NEMESIS for thread in ctx.processes)
         readers = threads // every
         left = threads * share - 100 * readers

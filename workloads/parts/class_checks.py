@@ -135,7 +135,7 @@ _CARRY_OUT: Final = ("client", "client_of", "perform", "transact")  # who replac
 
 
 def check_operation(workload: Any, source: str, drawn: Any) -> tuple[str, Any]:
-    """Return an operation that the method ``source`` has drawn.
+    """Validate what the workload's method ``source`` has drawn, and return its name and value.
 
     Raises:
         UsageError: it is no operation, or the workload has no method that carries it out.
@@ -162,7 +162,9 @@ def check_operation(workload: Any, source: str, drawn: Any) -> tuple[str, Any]:
 
 
 def check_returned(workload: Any, method: str, expected: str, kind: type) -> Any:
-    """Call a method, and return what it returns.
+    """Call a workload's method, and return its result if that has the type ``kind``.
+
+    ``expected`` describes the right result in the error message.
 
     Raises:
         UsageError: it is not of this kind.

@@ -42,12 +42,12 @@ class Keyspace:
         self.end = self.start[:-1] + b"0"  # "0" follows "/"
 
     def bytes_of(self, key: Key) -> bytes:
-        """The key as the store has it."""
+        """Convert a workload's key to the bytes under which the store has it."""
         number = key if isinstance(key, int) else _number_of(key)
         return self.start + b"%d/" % (number % REGIONS) + msgspec.json.encode(key)
 
     def key_of(self, data: bytes) -> Key:
-        """The reverse of ``bytes_of``."""
+        """Convert the bytes of a key in the store back to the workload's key."""
         return msgspec.json.decode(data[len(self.start) :].partition(b"/")[2])
 
     def split_keys(self) -> Sequence[bytes]:
@@ -56,7 +56,7 @@ class Keyspace:
 
 
 def _number_of(name: str) -> int:
-    """Return the number at the beginning of a name, or else one that is drawn from it."""
+    """Return the number at the beginning of a key's name, or else a hash of the name."""
     if not isinstance(name, str):
         raise TypeError(f"a key must be a whole number or a text, not {name!r}")
     first = name.partition(" ")[0]
@@ -134,7 +134,7 @@ class Reads:
             start = pairs[-1][0] + b"\0"
 
     def notes(self) -> dict[str, Any]:
-        """What the history says of the reads."""
+        """Return the entries for the completion's ``ext``: the versions that were read, and whether by a scan."""
         return {"reads": self.seen} | ({"scanned": True} if self.has_scanned else {})
 
     def _take(self, key: Key, data: bytes | None) -> Any:
@@ -182,7 +182,10 @@ class Transaction(Reads):
 
     @_awaited
     async def read_ahead(self, keys: Iterable[Key]) -> None:
-        """See ``Reads``. Does nothing in a pessimistic transaction, which reads each key when it locks it."""
+        """Announce the keys that ``get`` will read, so that one request can fetch them.
+
+        Does nothing in a pessimistic transaction, which reads each key when it locks it.
+        """
         if not self._is_pessimistic:
             await super().read_ahead(keys)
 
@@ -204,7 +207,7 @@ class Transaction(Reads):
         return await super().scan()
 
     def notes(self) -> dict[str, Any]:
-        """What the history says of the reads and writes."""
+        """Return the entries for the completion's ``ext``: the reads, the writer, and the written and deleted keys."""
         written = {"writer": self._writer, "written": list(dict.fromkeys(self.written))}
         return super().notes() | written | ({"deleted": self.deleted} if self.deleted else {})
 
@@ -292,9 +295,10 @@ class TxnClient:
         self.notes: dict[str, Any] = {}
 
     async def invoke(self, op: Op) -> Op:
-        """Carry out the operation. It fails if certainly nothing was committed; else an error leaves it open."""
+        """Carry out an operation, and return its completion. It is ``fail`` only if certainly nothing was committed."""
         self._may_have_committed = False
-        self._op, self._value = op, copy_json(op.value)
+        self._value = copy_json(op.value)
+        self._op = op
         self.modes = dict(op.ext or {})
         self.notes = dict(self.modes)
         try:
@@ -305,7 +309,7 @@ class TxnClient:
         return op.replace(type=OK, value=self._value if result is None else result, ext=self.notes or None)
 
     def partial(self, op: Op) -> Any:
-        """What is known of ``op``, which was cancelled or raised another error."""
+        """Return the value of an interrupted operation, with the results that it had filled in so far."""
         return self._value if op is self._op else op.value
 
     async def close(self) -> None:
@@ -380,12 +384,14 @@ class TxnClient:
         is_open = True
         try:
             result = await self._work(body, txn)
-            self._may_have_committed, is_open = True, False
+            self._may_have_committed = True
+            is_open = False
             commit_ts = await txn.commit()
         except StoreError as error:
             self.notes |= error.notes
             if error.definite:
-                self._may_have_committed, is_open = before, True
+                self._may_have_committed = before
+                is_open = True
             raise
         else:
             self._note(commit_ts=commit_ts, committed_by=txn.committed_by)
@@ -396,7 +402,7 @@ class TxnClient:
                 await _roll_back(txn)
 
     def _work(self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> Awaitable[T]:
-        """Run ``body`` in a transaction that has begun. If the invocation does not tell when it was open, note that."""
+        """Run ``body`` in ``txn``. If the store may wait for a connection, also note when the transaction was open."""
         return self._timed(body, txn) if waits_for_connections(self.store) else body(txn)
 
     async def _timed(self, body: Callable[[api.Txn], Awaitable[T]], txn: api.Txn) -> T:

@@ -9,14 +9,16 @@ from quorumquake.workloads.parts.base import TxnWorkload
 
 
 class InEpochs(TxnWorkload):
-    """The base of such a workload. Each epoch has an object of its own; the clients of the first one serve all.
+    """The base of workloads whose long runs go on in epochs, each with new keys.
+
+    Each epoch has an object of its own; the clients of the first one serve all.
 
     ``checkers.store.old_data`` must know the kind of its histories.
     """
 
     @property
     def kind_name(self) -> str:
-        """The name of the kind of its histories."""
+        """The name of the kind of this workload's histories."""
         assert self.kind is not None
         return self.kind.name
 
@@ -39,5 +41,6 @@ class InEpochs(TxnWorkload):
     def successor(self) -> Self:
         """Make the workload of the next epoch. Give it keys that no epoch has used, unless the clients do."""
         following = type(self)(self.options, self._run_id)
-        following.modes, following.oldest_ts = self.modes, self.oldest_ts
+        following.modes = self.modes
+        following.oldest_ts = self.oldest_ts
         return following

@@ -69,7 +69,8 @@ class HttpClient:
             UsageError: it refuses, so the mapping must be wrong.
             EnvironmentFailure: it does not answer, or reports errors again and again.
         """
-        problem, is_repeated = "", False
+        problem = ""
+        is_repeated = False
         for _ in range(SETUP_ATTEMPTS):
             self._begin()
             try:
@@ -121,16 +122,19 @@ class HttpClient:
         transfer = self._service.transfer
         request = transfer.fill(value, headers)
         left = self._service.attempts if transfer.uses("key") else 1
-        may_have_happened, tries = False, 0
+        may_have_happened = False
+        tries = 0
         while True:
             tries += 1
             try:
                 answer = await self._send(request)
             except NoAnswer as error:
                 may_have_happened |= not error.definite
-                word, outcome = error.word, ""
+                word = error.word
+                outcome = ""
             else:
-                word, outcome = f"status-{answer.status}", transfer.outcome(answer.status)
+                word = f"status-{answer.status}"
+                outcome = transfer.outcome(answer.status)
                 if outcome == "ok" and self._service.status:
                     return await self._follow(value, answer)
                 if outcome in ("ok", "done"):
@@ -169,7 +173,7 @@ class HttpClient:
         return OK, {**value, "outcome": {OK: DONE, FAIL: DECLINED, INFO: PENDING}[kind]}, None
 
     async def _ask(self, value: Mapping[str, Any]) -> Result:
-        """Ask once. The result is that of the transfer."""
+        """Ask the service once for a transfer's state: ``ok`` if done, ``fail`` if declined, else ``info``."""
         status = self._service.status
         assert status
         request = status.fill(value, self._service.headers)
@@ -216,9 +220,10 @@ class HttpClient:
         return FAIL if 400 <= answer.status < 500 else INFO, value, f"status-{answer.status}"
 
     def _begin(self, index: int | None = None) -> None:
-        """Begin the operation with this index in the history, or a step of the set-up."""
+        """Reset the trace id, the notes and the start time for the operation ``index``; None is a set-up step."""
         self._trace = trace_id(self._trace_seed, f"setup {self._sent}" if index is None else index)
-        self._notes, self._began = {"requests": []}, self._connection.clock.now()
+        self._notes = {"requests": []}
+        self._began = self._connection.clock.now()
 
     def _left_s(self) -> float:
         """Return how long the operation may still take."""

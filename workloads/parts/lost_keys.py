@@ -14,7 +14,7 @@ from quorumquake.workloads.parts.client import Key, Reads
 
 
 class LostKey(StoreError):
-    """A transaction found such a key absent. It is no ``Aborted``, which workloads retry."""
+    """A key that must exist was absent. This is no ``Aborted``, which workloads would retry."""
 
     definite = True
     word = "lost-key"
@@ -29,7 +29,7 @@ async def get_existing(txn: Reads, key: Key) -> Any:
 
 
 def find_lost_keys(history: History) -> Iterator[Finding]:
-    """Find the operations that ``get_existing`` has ended."""
+    """Yield a finding for the operations that failed because a key that must exist was absent."""
     for outcome in (FAIL_CODE, INFO_CODE):
         for op in history.ops(outcome):
             if op.error_word == LostKey.word and isinstance(op.error, list):

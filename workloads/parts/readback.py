@@ -94,7 +94,8 @@ class ReadbackGenerator:
 
     def _choose(self, ctx: Context) -> list[int]:
         if not self._anomalies:
-            stream, share = ctx.streams("bank", "readback"), round(self._share * _MILLION)
+            stream = ctx.streams("bank", "readback")
+            share = round(self._share * _MILLION)
             return [position for position in self._committed if stream.below(_MILLION) < share]
         known = set(self._committed)
         named = [int(self._history.pair[index]) for anomaly in self._anomalies for index in anomaly.ops]

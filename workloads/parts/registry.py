@@ -145,7 +145,7 @@ def mistake_option(workload: str, bug: str) -> dict[str, str]:
 
 
 def summary(workload: type[Workload]) -> str:
-    """Return the first line of its docstring."""
+    """Return the first line of a workload's docstring, without the full stop."""
     return (workload.__doc__ or "").strip().partition("\n")[0].rstrip(".")
 
 
@@ -181,7 +181,7 @@ def _module_names() -> list[str]:
 
 
 def _built_in(name: str) -> type[Workload] | None:
-    """Find the class of that name in the module of that name."""
+    """Import and return the built-in workload with this name; None if there is none."""
     if name not in _module_names():
         return None
     module = importlib.import_module(f"{workloads.__name__}.{name.replace('-', '_')}")
@@ -190,9 +190,10 @@ def _built_in(name: str) -> type[Workload] | None:
 
 
 def _installed(name: str) -> type[Workload] | None:
-    for entry in entry_points(group=GROUP, name=name):
-        return _checked(entry.value, _import(entry.value, entry.load))
-    return None
+    entry = next(iter(entry_points(group=GROUP, name=name)), None)
+    if entry is None:
+        return None
+    return _checked(entry.value, _import(entry.value, entry.load))
 
 
 def _by_path(path: str) -> type[Workload]:
@@ -205,7 +206,10 @@ def _by_path(path: str) -> type[Workload]:
 
 
 def _choose(module_name: str, shown: str, class_name: str = "") -> UsageError:
-    """Return the error for a module without a class, or without this one, which names the workloads in there."""
+    """Return the error for a missing or wrong class name, which lists the workloads in the user's module.
+
+    ``shown`` is what the message calls the module.
+    """
     _add_to_path(str(Path.cwd()))
     module = _import(shown, lambda: importlib.import_module(module_name))
     found = [

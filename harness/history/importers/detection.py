@@ -41,10 +41,14 @@ _T = TypeVar("_T")
 
 
 def with_meaning(work: Callable[[Source], _T], source: Source, given: Given) -> _T:
-    """Call ``work`` with the file as it is, and with its translation if it turns out not to be plain."""
+    """Return ``work(source)``; if the file is not in Jepsen's words, translate it and pass the translation.
+
+    ``work`` may run twice, because it can raise ``Unusual`` in the middle of the file.
+    """
     if isinstance(source, Translation):
         return work(source)
-    source.ignored_fields, source.is_literal = given.ignored, given.is_literal
+    source.ignored_fields = given.ignored
+    source.is_literal = given.is_literal
     if not given.columns and _table_in(source, given) is None:
         with contextlib.suppress(Unusual):
             return work(source)
@@ -54,10 +58,11 @@ def with_meaning(work: Callable[[Source], _T], source: Source, given: Given) -> 
 
 
 def other_reading(source: Translation, columns: Mapping[str, str]) -> Translation:
-    """Translate the file again, with more in ``--columns``, and without doubts of its own."""
+    """Translate the original file again, with ``columns`` added to ``--columns``. The new translation has no doubts."""
     again = Source(os.dup(source.original.fileno()), source.name, [])
     other = _translate(again, Given({**source.given.columns, **columns}, source.given.ignored))
-    other.doubts, other.timing = [], None
+    other.doubts = []
+    other.timing = None
     return other
 
 
@@ -107,7 +112,7 @@ def _syntax_of(source: Source) -> Syntax:
 
 
 def _has_rows(source: Source, syntax: Syntax, given: Given) -> bool:
-    """Whether each record is a whole operation with its times, and without the ``type`` of a completion."""
+    """Whether a JSON or EDN file is really a table: one record for each operation, with its start and end."""
     head = Source(os.dup(source.fileno()), source.name, [])
     records = itertools.islice((each for block in syntax.records(head) for each in block.values), _FIRST)
     try:

@@ -81,17 +81,25 @@ def skip(text: bytes, at: int = 0) -> int:
 
 
 def read_value(text: bytes, at: int = 0, depth: int = 0, keys: int = 0) -> tuple[Any, int]:
-    """Parse one value. Return it, or ``END`` or a ``Closed``, and the position behind it.
+    """Parse the next EDN value, and return it with the position behind it.
 
-    It is inside ``depth`` collections and tags, and in the keys of ``keys`` maps. Each level takes one Python frame.
+    In place of a value, return ``END`` at the end of the text, and a ``Closed`` at a closing bracket.
+
+    Args:
+        text: the EDN.
+        at: the position at which to begin.
+        depth: how many collections and tags enclose the value. Each level takes one Python frame.
+        keys: how many map keys enclose the value.
 
     Raises:
         EdnError: the text is not EDN.
         Unfinished: the text ends inside a value. A word at the end of the text counts as complete outside collections.
     """
     while (match := _TOKEN.match(text, at)) is not None:
-        token_type, at = match.lastindex or 0, match.end()
-        token, begin = match[token_type], match.start(token_type) - (token_type == _TAG)
+        token_type = match.lastindex or 0
+        at = match.end()
+        token = match[token_type]
+        begin = match.start(token_type) - (token_type == _TAG)
         if token_type in (_INTEGER, _CLOSE):
             return int(token) if token_type == _INTEGER else Closed(token), at
         if token_type not in (_OPEN, _TAG) or (token_type == _TAG and text.endswith(b"#", 0, begin)):
@@ -124,7 +132,7 @@ def only_value(text: bytes) -> Any:
 
 
 def _at_end(text: bytes, at: int, *, inside: bool) -> tuple[Any, int]:
-    """Handle a position without a token."""
+    """Return ``END`` if the text ends at ``at`` outside all values; else raise the error for the missing token."""
     if at >= len(text) and not inside:
         return END, at
     rest = text[at : at + 3]
@@ -183,7 +191,7 @@ def _string(text: str) -> str:
 
 
 def without_halves(text: str) -> str:
-    """Replace halves of characters by their codes, so that strings which differ by them still differ."""
+    """Replace lone UTF-16 surrogates by their escapes, so that strings which differ in them still differ."""
     return _HALF.sub(lambda half: f"\\u{ord(half[0]):04x}", text)
 
 
@@ -211,7 +219,15 @@ def _character(name: str) -> str:
 
 
 def _collection(opening: bytes, items: list[Any], closing: bytes, places: tuple[int, int], keys: int) -> Any:
-    """Return the value of a collection whose brackets are at these places."""
+    """Build a list, a sorted set or a map from parsed items. Raise an ``EdnError`` if it is malformed.
+
+    Args:
+        opening: the opening bracket.
+        items: the elements; in a map, keys and values alternate.
+        closing: the closing bracket.
+        places: the positions of both brackets, for errors.
+        keys: how many map keys enclose the collection.
+    """
     if closing != _CLOSING[opening]:
         raise EdnError(places[1], f"not EDN: {closing.decode()} where {_CLOSING[opening].decode()} should be")
     if opening != b"{":

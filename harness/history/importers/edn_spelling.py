@@ -51,7 +51,10 @@ class _Wrapped(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def respell(text: bytes) -> tuple[list[bytes], list[int]]:
-    """Cut the text behind each outermost collection. Return the JSON of each piece, and its end in the text."""
+    """Convert EDN to JSON, one piece for each outermost collection.
+
+    Return the pieces, and where each ends in ``text``. A piece that cannot be converted is not valid JSON.
+    """
     if b";" in text or b"\\" in text:
         text = _OPAQUE.sub(_masked, text)
     if b"#" in text:
@@ -96,7 +99,10 @@ def respell(text: bytes) -> tuple[list[bytes], list[int]]:
 
 
 def _masked(match: re.Match[bytes]) -> bytes:
-    """Return as many bytes, in which no bracket or quotation mark misleads. A string without escapes stays."""
+    """Replace a comment by blanks, and a token with a backslash by invalid bytes, keeping its length.
+
+    So their brackets and quotation marks do not count. A string without escapes stays.
+    """
     token = match[0]
     if token.startswith(b";"):
         return b" " * len(token)
@@ -104,7 +110,7 @@ def _masked(match: re.Match[bytes]) -> bytes:
 
 
 def _spread(places: Integers, values: NDArray[Any], size: int) -> NDArray[Any]:
-    """Return for each of ``size`` bytes the value of the last place up to it; 0 before the first."""
+    """Return an array of ``size`` that holds each value from its place up to the next place; 0 before the first."""
     return np.repeat(np.append(False, values), np.diff(places, prepend=0, append=size))
 
 
@@ -144,9 +150,14 @@ def _select_integers(text: bytes, starts: Integers, ends: Integers) -> Integers:
 
 
 def read_columns(texts: Sequence[bytes]) -> dict[bytes, Any]:
-    """Return what ``edn.only_value`` does for most of many short texts. No text may have a line break."""
+    """Parse many one-line EDN texts at once, and return their values by text.
+
+    Texts that this fast path cannot parse are missing in the result; ``edn.only_value`` reads them.
+    """
     texts = [text for text in texts if len(text) <= NESTING.default or text.count(b"[") <= NESTING.default]
-    lines, values, others = b"\n".join(texts).translate(_VECTORS), dict[bytes, Any](), list[bytes]()
+    lines = b"\n".join(texts).translate(_VECTORS)
+    values = dict[bytes, Any]()
+    others = list[bytes]()
     for word, spelled in _WORDS.items():
         lines = lines.replace(word, spelled)
     for text, json in zip(texts, lines.split(b"\n"), strict=False):

@@ -49,11 +49,11 @@ class Entries(Translation):
     Attributes:
         clocks: the fields that have the times in ``moments``.
         moments: the scale and the time of entries, by their positions.
-        unread: the other fields.
+        unread: the names of the fields that were not read.
     """
 
     def __init__(self, original: Source, syntax: Syntax, given: Given) -> None:
-        """Raise ``Malformed`` if the file is not a history."""
+        """Translate ``original`` in two passes. Raise ``Malformed`` if the file is not a history."""
         survey = Survey(given, original)
         with tempfile.TemporaryFile() as drafts, tempfile.TemporaryFile() as file:
             for records in syntax.records(original):
@@ -69,8 +69,11 @@ class Entries(Translation):
             writer = _Writer(survey, original)
             lines = writer.write(drafts, file)
             super().__init__(original, file, lines, syntax.title, survey.doubts)
-        self._starts, self.moments, fields = writer.starts, writer.moments, survey.fields
-        self.implied, self.dialect = np.frombuffer(writer.implied, bool), Dialect(writer.clients)
+        self._starts = writer.starts
+        self.moments = writer.moments
+        fields = survey.fields
+        self.implied = np.frombuffer(writer.implied, bool)
+        self.dialect = Dialect(writer.clients)
         self.clocks = list(fields.clocks)
         self.unread = [name for name in fields.unread if name not in self.clocks or not survey.has_invocations]
         self.timing = None if survey.has_invocations else fields.doubt_of_times(has_time=survey.has_time)
@@ -80,7 +83,7 @@ class Entries(Translation):
             self.assume(f"{words.first_few(names)} as the {role}")
 
     def line_at(self, position: int) -> int:
-        """See ``Translation``."""
+        """Return the line of the original file that has the entry at this position."""
         return self.original.line_of(self._starts[position])
 
 
@@ -90,20 +93,24 @@ class _Writer:
     Attributes:
         clients: the number of each client that has a name.
         starts: the first byte of the record of each operation.
-        implied: whether it is an invocation that the file does not have.
+        implied: for each entry, whether it is an invocation that the file does not have.
         moments: see ``Entries``.
     """
 
     def __init__(self, survey: Survey, source: Source) -> None:
-        self._survey, self._assume, self._alone = survey, source.assume, not survey.has_invocations
-        self.starts, self.implied = array("q"), bytearray()
+        self._survey = survey
+        self._assume = source.assume
+        self._only_completions = not survey.has_invocations
+        self.starts = array("q")
+        self.implied = bytearray()
         self.moments: dict[int, tuple[str, float]] = {}
-        self._count, self._last = 0, UNSET  # the number of records so far, and the last index among them
+        self._count = 0  # of the records so far
+        self._last = UNSET  # the last index among them
         meant = self._meant = set(survey.words.values())
         self._of_lists = "append" in meant and list in survey.types
         are_texts = survey.types <= {str, type(None)} and survey.has_keys and set(survey.words) <= {"get", "put"}
         self._of_strings = are_texts or ("append" in meant and not self._of_lists)
-        if self._alone and survey.words:
+        if self._only_completions and survey.words:
             self._assume(NO_INVOCATIONS)
         digits = min(survey.digits, default="") if int in survey.types else ""
         question = f"{digits!a} and {digits} may be one value or two"
@@ -111,21 +118,23 @@ class _Writer:
         if survey.in_seconds:
             self._assume("times in seconds")
         if survey.lacks_process:
-            self._assume(_NO_PROCESSES if self._alone else _ALTERNATING, needed=True)
-        first = max(_BESIDE_NUMBERS, survey.highest + 1) * (survey.highest >= 0)
+            self._assume(_NO_PROCESSES if self._only_completions else _ALTERNATING, needed=True)
+        first = max(_BESIDE_NUMBERS, survey.highest + 1) if survey.highest >= 0 else 0
         self.clients = {name: number for number, name in enumerate(self._find_clients(), first)}
         if self.clients and first:
             self._assume(words.first_few(f"{name} as process {number}" for name, number in self.clients.items()))
-        survey.doubts.of_unchecked(() if survey.is_literal else survey.words)
+        if not survey.is_literal:
+            survey.doubts.of_unchecked(survey.words)
 
     def _find_clients(self) -> Iterator[str]:
         """Yield the names of the clients. A client is known by its operations, and the nemesis by its faults."""
-        survey, others = self._survey, list[str]()
+        survey = self._survey
+        others = list[str]()
         for name, entries in survey.named.items():
             if NEMESIS in name.lower() or name in survey.given.nemeses:
                 continue
             done = dict.fromkeys(f for f, entry_type in entries if entry_type != INFO)
-            own = [f for f, entry_type in entries if f in done or self._alone]
+            own = [f for f, entry_type in entries if f in done or self._only_completions]
             if any(survey.given.operation(f) or f in survey.words for f in own):
                 yield name
             elif done:
@@ -137,8 +146,11 @@ class _Writer:
             self._assume(f"{words.first_few(others)} as the nemesis", needed=True)
 
     def write(self, drafts: IO[bytes], file: IO[bytes]) -> Lines:
-        """Write the JSON lines."""
-        numbers, times, processes, types = array("q"), array("q"), array("q"), array("b")
+        """Convert the stored drafts to operations, write them to ``file`` as JSON lines, and return their columns."""
+        numbers = array("q")
+        times = array("q")
+        processes = array("q")
+        types = array("b")
         for line in drafts:
             ops: list[Op] = []
             for draft in _DRAFTS.decode(line):
@@ -157,8 +169,10 @@ class _Writer:
         return Lines(np.asarray(numbers), np.asarray(times), np.asarray(processes), np.asarray(types))
 
     def _ops(self, draft: Draft) -> list[Op]:
-        """Return the entry, after the invocation that it implies; nothing if it is left out."""
-        ext, position, process = self._ext(draft), len(self.starts), self._process(draft)
+        """Convert a draft to its entry, preceded by an invocation if the file has none; empty to leave it out."""
+        ext = self._ext(draft)
+        position = len(self.starts)
+        process = self._process(draft)
         time = draft.time or 0
         if draft.time is None:
             self._assume(NO_TIMES)
@@ -170,15 +184,18 @@ class _Writer:
             return []
         else:
             f, value = found
-            ops = [Op(position + self._alone, time, process, draft.type, f, value, draft.error, draft.node, ext)]
-            if self._alone:
+            ops = [
+                Op(position + self._only_completions, time, process, draft.type, f, value, draft.error, draft.node, ext)
+            ]
+            if self._only_completions:
                 value = None if f == READ and isinstance(value, dict) else value  # balances are results
                 ops.insert(0, ops[0].replace(index=position, type=INVOKE, value=value, error=None))
-            for op in ops if self._alone or draft.time is None else ():
-                if moment := draft.start if op.type == INVOKE else draft.end:
-                    self.moments[op.index] = moment
+            if self._only_completions or draft.time is None:
+                for op in ops:
+                    if moment := draft.start if op.type == INVOKE else draft.end:
+                        self.moments[op.index] = moment
         self.starts.extend([draft.at] * len(ops))
-        self.implied += b"\1\0"[-len(ops) :]
+        self.implied += b"\1\0" if len(ops) == 2 else b"\0"  # of two entries, the first is implied
         return ops
 
     def _ext(self, draft: Draft) -> dict[str, Any] | None:
@@ -195,22 +212,27 @@ class _Writer:
     def _process(self, draft: Draft) -> int | str:
         if draft.process is not None:
             return self.clients.get(draft.process, NEMESIS) if isinstance(draft.process, str) else draft.process
-        if not self._alone and (draft.type == INVOKE) != (self._count % 2 == 0):
+        if not self._only_completions and (draft.type == INVOKE) != (self._count % 2 == 0):
             what = "a completion" if draft.type == INVOKE else "an invocation"
             raise ValueError(f"without a process, invocations and completions alternate, so it should be {what}")
-        return self._count if self._alone else self._count // 2
+        return self._count if self._only_completions else self._count // 2
 
     def _operation(self, draft: Draft) -> tuple[str, Any] | None:
         """Return the name and the value of a client's entry as the checkers know them; None to leave it out."""
-        survey, word, key, value = self._survey, draft.word, draft.key, draft.value
+        survey = self._survey
+        word = draft.word
+        key = draft.key
+        value = draft.value
         if survey.has_pairs and may_have_key(draft):
-            key, value = value[:1], value[1]
+            key = value[:1]
+            value = value[1]
         elif not key and word == "delete" and survey.has_pairs and value is not None:
             key = [value]
         if word == SKIP or self._is_unknown(draft, value):
             return None
         if draft.type == OK and self._has_failed(draft, value):
-            draft.type, value = INFO, value if word == "txn" else None
+            draft.type = INFO
+            value = value if word == "txn" else None
             self._assume("unknown outcome for results that name a failure", needed=True)
         if word == "txn" and (value is None or is_transaction(value)):
             space = draft.space or draft.key
@@ -227,7 +249,7 @@ class _Writer:
 
     def _is_unknown(self, draft: Draft, value: Any) -> bool:
         """Whether the entry belongs to a change that did not succeed, and whose value no entry has."""
-        if draft.word == "cas" and self._alone:
+        if draft.word == "cas" and self._only_completions:
             return draft.type == FAIL and not is_pair(value)
         return draft.at in self._survey.blank
 
@@ -243,7 +265,7 @@ class _Writer:
         return False
 
     def _single(self, value: Any) -> Any:
-        """Return what a text stands for: nil, a number, or itself."""
+        """Convert a text that stands for nil or for a number; return any other value unchanged."""
         if type(value) is not str:
             return value
         if value.isdecimal():
@@ -259,7 +281,7 @@ class _Writer:
             return word, list(map(self._single, value)) if word == "cas" and is_pair(value) else self._single(value)
         if word == "delete" and "add" not in self._meant:
             return "write", "" if self._of_strings else None
-        if word == "increment" and (value is None or not self._alone):  # otherwise it may be the sum
+        if word == "increment" and (value is None or not self._only_completions):  # otherwise it may be the sum
             return "add", 1 if value is None else value
         if word == "insert":
             return "add" if list in self._survey.types else "write", value

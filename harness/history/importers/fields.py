@@ -15,7 +15,16 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import INVOKE, OK
 from quorumquake.harness.history.format import FIELDS
 from quorumquake.harness.history.importers import words
-from quorumquake.harness.history.importers.names import KEYS, Given, doubted_by_key, role_of, unit_in
+from quorumquake.harness.history.importers.names import (
+    AGAINST_BOTH,
+    AGAINST_INVALID,
+    AGAINST_VALID,
+    KEYS,
+    Given,
+    doubted_by_key,
+    role_of,
+    unit_in,
+)
 from quorumquake.harness.history.importers.records import UNDERSTOOD
 from quorumquake.harness.history.importers.spreadsheet.dates import instant_of
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
@@ -26,12 +35,12 @@ _WATCHED: Final = 256  # fields whose values are compared
 
 
 class Layout(NamedTuple):
-    """The meaning of the fields of some entries.
+    """The roles of the fields in all entries that have one set of field names.
 
     Attributes:
         named: the field of each role that has one.
         types: the fields that may have the type; the first that has one counts.
-        clients: those that together name the process.
+        clients: the fields that together name the process.
         others: the fields that are not read, without those that mean nothing.
     """
 
@@ -56,16 +65,17 @@ def moment_of(name: str, value: Any) -> tuple[str, float] | None:
 
 
 class Fields:
-    """The fields of one file.
+    """Assigns roles to the fields of one file, and watches the unread fields for reasons to doubt a verdict.
 
     Attributes:
         unread: the clients' fields that are not read, in the order of their appearance.
-        renamed: for each role, those that are read although they do not have Jepsen's name.
-        clocks: those that have given a start or an end.
+        renamed: for each role, the fields that are read although they do not have Jepsen's name.
+        clocks: the fields that have given a start or an end.
     """
 
     def __init__(self, given: Given, doubts: Doubts) -> None:
-        self._given, self._doubts = given, doubts
+        self._given = given
+        self._doubts = doubts
         self._ignored = UNDERSTOOD.union(given.ignored)
         self._layouts: dict[tuple[str, ...], Layout] = {}
         self._unseen = {name: role for role, (name, _) in given.fields.items() if name}
@@ -98,9 +108,7 @@ class Fields:
         def others(role: str) -> list[str]:
             return [name for name in free if role_of(name) == role and name not in FIELDS and role not in given]
 
-        wanted = ["operation", "expected", "start", "end", *["namespace"] * ("key" in named)]
-        wanted += ["value", "amount", "from", "to"] * ("value" not in named) + ["error"] * ("type" not in names)
-        for role in wanted:
+        for role in _roles_to_find(names, named):
             if found := others(role):
                 named.setdefault(role, found[0])
         if "start" in named and "return" in free:
@@ -112,21 +120,32 @@ class Fields:
         for role, name in [*named.items(), *(("process", name) for name in clients)]:
             if name in read and name not in FIELDS:
                 self.renamed.setdefault(role, {})[name] = None
-        types += [name for name in [named.get("outcome")] if name]
+        if named.get("outcome"):
+            types.append(named["outcome"])
         return Layout(named, types, clients, [name for name in free if name not in read])
 
     def moment(self, record: Mapping[str, Any], layout: Layout, role: str) -> tuple[str, float] | None:
-        """Return the ``start`` or the ``end`` of an operation, or the ``time`` in another field than this."""
-        names = [layout.named[role]] if role in layout.named else []
-        for name in names if role != "time" else [name for name in layout.others if role_of(name) == role]:
+        """Return the scale and the time that a record has for a role; None if it has none.
+
+        ``role`` is ``start``, ``end`` or ``time``. For ``time`` only unread fields count, such as ``timestamp``.
+        """
+        if role == "time":
+            names = [name for name in layout.others if role_of(name) == role]
+        else:
+            names = [layout.named[role]] if role in layout.named else []
+        for name in names:
             if (moment := moment_of(name, record[name])) is not None:
                 self.clocks[name] = None
                 return moment
         return None
 
     def note(self, record: Mapping[str, Any], layout: Layout, asked: Mapping[str, Any] | None) -> None:
-        """Look at the other fields of a client's entry. ``asked`` is its invocation, if the file has one."""
-        self._operations += asked is None
+        """Collect the values of a client entry's unread fields, and note which differ from its invocation.
+
+        ``asked`` is the record of that invocation; None if the entry is not the completion of one.
+        """
+        if asked is None:
+            self._operations += 1
         for name in layout.others:
             if (value := record[name]) is None:
                 continue
@@ -141,12 +160,24 @@ class Fields:
                 self._counts[name] += 1
 
     def compare(self, record: Mapping[str, Any], layout: Layout, entry_type: str, word: str | None, own: Any) -> None:
-        """Note the fields that have a value or an outcome that the entry itself does not have."""
+        """Note the unread fields of a record that may hold the real result, value or outcome of its operation.
+
+        Args:
+            record: the fields of the entry.
+            layout: their roles.
+            entry_type: ``invoke``, ``ok``, ``fail`` or ``info``.
+            word: the standard name of the operation, if it has one.
+            own: the value that was read for the entry, without its key.
+        """
         is_answer = entry_type == OK and (word in words.RETURNS or word in words.IDS)
         self._has_results |= is_answer and own is not None
-        self._of_others.update(() if is_answer else layout.others)
-        for name in layout.others if entry_type in (INVOKE, OK) else ():
-            value, role = record[name], role_of(name).rstrip("?")
+        if not is_answer:
+            self._of_others.update(layout.others)
+        if entry_type not in (INVOKE, OK):
+            return
+        for name in layout.others:
+            value = record[name]
+            role = role_of(name).rstrip("?")
             is_same = any(type(value) is type(it) and value == it for it in (None, own, record.get("value")))
             if is_same or name in self.clocks:
                 continue
@@ -164,40 +195,51 @@ class Fields:
                 self._answers.setdefault(name, "output" if entry_type == OK else "value")
 
     def add_doubts(self, *, keyed: bool, transactional: bool, has_processes: bool) -> None:
-        """Add the doubts about the whole file.
+        """Add a doubt for each unread field that may be a key, a client, a transaction, a result or an outcome.
+
+        Args:
+            keyed: whether the operations have keys already.
+            transactional: whether some operations are transactions.
+            has_processes: whether the file needs no further field to tell its clients apart.
 
         Raises:
             UsageError: ``--columns`` names a field that the file does not have.
         """
-        for name, role in self._unseen.items():
+        if self._unseen:
+            name, role = next(iter(self._unseen.items()))
             raise UsageError(f"--columns {role}={name}: no entry has a field {name!r}")
         self._doubt_answers()
-        doubts, given = self._doubts, self._given.fields
+        doubts = self._doubts
+        given = self._given.fields
         keys: dict[str, Doubt] = {}
         for name, values in self._values.items():
-            role, count = role_of(name), self._counts[name]
-            lacks = [None] * (count < self._operations and role in KEYS)
+            role = role_of(name)
+            count = self._counts[name]
+            lacks = [None] if count < self._operations and role in KEYS else []
             if role == "transaction" and len(values) < count and not transactional:
                 doubts.append(Doubt(_unread([name], "which operations form a transaction: record one txn"), None))
             elif not has_processes and not role and len(values) < count and bool not in map(type, values):
-                doubts.append(Doubt(_unread([name], f"the client: say --columns process={name}"), None, (True,)))
+                doubts.append(Doubt(_unread([name], f"the client: say --columns process={name}"), None, AGAINST_VALID))
             if name in self._changing or float in map(type, values) or (transactional and not role):
                 continue
             if against := doubted_by_key(name, [*values, *lacks], count):
                 keys[name] = Doubt(_unread([name], "which key is meant: say {}"), None, against)
                 if role == "key" and not keyed:
-                    doubts.append(Doubt(keys[name].question.replace("{}", f"--columns key={name}"), None, (True,)))
+                    doubts.append(
+                        Doubt(keys[name].question.replace("{}", f"--columns key={name}"), None, AGAINST_VALID)
+                    )
         if (role := "namespace" if keyed else "key") not in given:
             doubts.of_keys(keys, role)
 
     def _doubt_answers(self) -> None:
         for name, role in self._answers.items():
             if role not in self._given.fields:
-                question, named = _unread([name], f"the {role}: say --columns {role}={name}"), role_of(name)
+                question = _unread([name], f"the {role}: say --columns {role}={name}")
+                named = role_of(name)
                 is_only_result = role == "output" and not self._has_results and name not in self._of_others
                 if named in ("output", "value", "outcome") or is_only_result:
-                    self._doubts.append(Doubt(question, None, (True,)))
-                self._doubts.append(Doubt(question, {role: name}, (True, False) if named else (False,)))
+                    self._doubts.append(Doubt(question, None, AGAINST_VALID))
+                self._doubts.append(Doubt(question, {role: name}, AGAINST_BOTH if named else AGAINST_INVALID))
 
     def doubt_of_times(self, *, has_time: bool) -> Doubt | None:
         """Return the doubt for a file without invocations whose fields may say when operations ran."""
@@ -210,8 +252,20 @@ class Fields:
         ]
         if any(role_of(name) != "end" for name in times) or (times and has_time) or len(times + numbers) > 1:
             meaning = "when operations ran: record start and end in one unit, without overlaps in a process"
-            return Doubt(_unread(list(dict.fromkeys(times + numbers)), meaning), None, (True,))
+            return Doubt(_unread(list(dict.fromkeys(times + numbers)), meaning), None, AGAINST_VALID)
         return None
+
+
+def _roles_to_find(names: tuple[str, ...], named: Mapping[str, str]) -> list[str]:
+    """Return the roles that a synonym may fill, given an entry's field ``names`` and the roles ``named`` so far."""
+    roles = ["operation", "expected", "start", "end"]
+    if "key" in named:
+        roles.append("namespace")
+    if "value" not in named:
+        roles += ["value", "amount", "from", "to"]
+    if "type" not in names:
+        roles.append("error")
+    return roles
 
 
 def _unread(names: list[str], meaning: str) -> str:

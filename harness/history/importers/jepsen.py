@@ -26,12 +26,14 @@ class Edn:
     """The ``Syntax`` of EDN: maps on separate lines, or in one list."""
 
     title = "Jepsen's EDN"
-    record, lead = staticmethod(only_value), staticmethod(skip)
+    record = staticmethod(only_value)
+    lead = staticmethod(skip)
 
     def records(self, source: Source, start: int = 0) -> Iterator[Records]:
-        """See ``Syntax``. An incomplete last record becomes a warning."""
+        """Yield the EDN records from the byte ``start`` on, in blocks. An incomplete last one becomes a warning."""
         first, closing = first_span(source)
-        at, size = start or first, _BLOCK
+        at = start or first
+        size = _BLOCK
         while True:
             text = source.read(at, at + size)
             values, ends, bracket = _parse(text, at)
@@ -39,7 +41,8 @@ class Edn:
                 if (rb"\ud" in text or rb"\uD" in text) and _HALF.search(text):
                     source.assume(HALVES)
                 yield Records(values, at, np.diff(ends, prepend=0))
-                at, size = at + ends[-1], _BLOCK
+                at = at + ends[-1]
+                size = _BLOCK
             elif bracket:
                 return _close(source, at + ends[0], bracket, closing)
             elif len(text) < size:
@@ -51,7 +54,7 @@ class Edn:
 
 
 def first_span(source: Source) -> tuple[int, bytes]:
-    """Return the position of the first span, and the bracket that closes the list of all operations, if any."""
+    """Return the byte at which the records begin, and the bracket that closes their list; empty without a list."""
     text = source.read(0, _BLOCK)
     begin = skip(text)
     closing = _BRACKETS.get(text[begin : begin + 1], b"")
@@ -59,19 +62,24 @@ def first_span(source: Source) -> tuple[int, bytes]:
 
 
 def _parse(text: bytes, at: int) -> tuple[list[Any], list[int], bytes]:
-    """Return the complete records at the byte ``at`` and their ends in ``text``; or else a closing bracket and its end.
+    """Parse the complete EDN records in ``text``, which begins at the byte ``at`` of the file.
 
-    The records stop before a problem. Raise ``Malformed`` if the first one has it.
+    Return the records, their ends in ``text``, and the closing bracket that follows them, if any. If there is only the
+    bracket, return its end. Parsing stops before a malformed record; raise ``Malformed`` if that is the first.
     """
-    values, ends, end = list[Any](), list[int](), 0
+    values = list[Any]()
+    ends = list[int]()
+    end = 0
     pieces, borders = respell(text)
     if not borders and len(text) <= LINE_LIMIT:  # a longer text would take long, only to be too long
-        pieces, borders = [b""], [0]
+        pieces = [b""]
+        borders = [0]
     for start, border, json in zip([0, *borders], borders, pieces, strict=False):
         if start != end:
             continue  # ``#_`` has joined two pieces
         try:
-            value, end = _decode(json), border
+            value = _decode(json)
+            end = border
         except UNREADABLE:
             try:
                 value, end = read_value(text, start)
@@ -96,7 +104,7 @@ def _decode(json: bytes) -> Any:
 
 
 def _close(source: Source, end: int, bracket: bytes, closing: bytes) -> None:
-    """Handle the closing bracket of the list of all operations. Nothing may follow it."""
+    """Raise ``Malformed`` unless ``bracket`` is the expected ``closing`` one and nothing follows it at ``end``."""
     behind = source.read(end, end + LINE_LIMIT)
     if bracket != closing:
         raise Malformed(end - 1, f"not EDN: {bracket.decode()} closes nothing")
@@ -105,7 +113,7 @@ def _close(source: Source, end: int, bracket: bytes, closing: bytes) -> None:
 
 
 def _finish(source: Source, text: bytes, at: int, closing: bytes) -> None:
-    """Handle the end of the file. The last operation may be incomplete."""
+    """Check the unparsed ``text`` at the end of the file: warn if it is cut off, raise if more records follow."""
     begin = skip(text)
     if _NEXT.search(text, begin):
         raise Malformed(at + begin, "not EDN: the value that begins here does not end")

@@ -31,19 +31,22 @@ def _lead(text: bytes) -> int:
 class JsonFile:
     """The ``Syntax`` of JSON."""
 
-    title, lead = "JSON", staticmethod(_lead)
+    title = "JSON"
+    lead = staticmethod(_lead)
 
     def records(self, source: Source, start: int = 0) -> Iterator[Records]:
-        """See ``Syntax``. An incomplete last record becomes a warning."""
+        """Yield the JSON records from the byte ``start`` on, in blocks. An incomplete last one becomes a warning."""
         head = source.read(0, _BLOCK) if start == 0 else b""
         in_array = head.lstrip().startswith(b"[")
-        at, size = head.index(b"[") + 1 if in_array else start, _BLOCK
+        at = head.index(b"[") + 1 if in_array else start
+        size = _BLOCK
         while True:
             text = source.read(at, at + size)
             values, ends = decode_lines(text[: text.rfind(b"\n") + 1], ENTRY, _ANY) or _parse_objects(source, text, at)
             if values:
                 yield Records(values, at, np.diff(ends, prepend=0))
-                at, size = at + int(ends[-1]), _BLOCK
+                at = at + int(ends[-1])
+                size = _BLOCK
             elif len(text) < size:
                 return _finish(source, text, at, in_array=in_array)
             elif size > LINE_LIMIT:
@@ -52,7 +55,7 @@ class JsonFile:
                 size = LINE_LIMIT + 1
 
     def record(self, text: bytes) -> Any:
-        """See ``Syntax``."""
+        """Parse the text of one record, after any blanks and commas."""
         text = text[_lead(text) :]
         try:
             return ENTRY.decode(text)
@@ -61,9 +64,10 @@ class JsonFile:
 
 
 def _parse_objects(source: Source, text: bytes, at: int) -> tuple[list[Any], list[int]]:
-    """Return the complete objects at the byte ``at``, wherever their lines end, and their ends in ``text``.
+    """Parse the complete JSON objects in ``text``; return them and their ends in it.
 
-    They stop before a problem. Raise ``Malformed`` if the first one has it.
+    ``text`` begins at the byte ``at`` of the file. Parsing stops before a malformed object; raise ``Malformed`` if that
+    is the first.
     """
     starts, ends = find_values(text)
     objects: list[bytes] = []
@@ -87,7 +91,7 @@ def _parse_objects(source: Source, text: bytes, at: int) -> tuple[list[Any], lis
 
 
 def _finish(source: Source, text: bytes, at: int, *, in_array: bool) -> None:
-    """Handle the end of the file, or of the array. The last operation may be incomplete."""
+    """Check the unparsed ``text`` at the end of the file: warn if it is cut off, raise if it is malformed."""
     rest = text[_lead(text) :]
     if in_array and rest.startswith(b"]"):
         if behind := rest[1:].lstrip():
@@ -122,7 +126,7 @@ def _parse(text: bytes, source: Source | None) -> Any:
 
 
 def _mended(value: Any) -> Any:
-    """Apply ``without_halves`` to all strings."""
+    """Return a JSON value with the lone surrogates in all its strings replaced by escapes."""
     if isinstance(value, str):
         return without_halves(value)
     if isinstance(value, list):

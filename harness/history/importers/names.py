@@ -82,6 +82,11 @@ _REMARK: Final = re.compile(r"(?i)(n|node|server|host|replica|req|request)[-_]?\
 KEYS: Final = ("key", "key?", "namespace")  # the roles of fields that say which object is meant
 SKIP: Final = "skip"  # in ``--columns``: operations that are left out
 
+# The verdicts that a doubt calls into question, as values of ``Results.valid``.
+AGAINST_VALID: Final = (True,)
+AGAINST_INVALID: Final = (False,)
+AGAINST_BOTH: Final = AGAINST_VALID + AGAINST_INVALID
+
 
 @functools.lru_cache(maxsize=1024)
 def meanings(name: str) -> tuple[str, ...]:
@@ -111,7 +116,8 @@ def role_of(name: str) -> str:
     Besides ``ROLES`` it may be ``time`` or a ``remark``. A name that only resembles a usual one has a question mark
     behind its role, as ``key?``. The result is empty if the name says nothing.
     """
-    found, words = meanings(name), _words(name)
+    found = meanings(name)
+    words = _words(name)
     is_timely = bool(_OF_TIMES.intersection(words)) or bool(unit_in(name))
     if found == _INSTANT:
         return "time"
@@ -134,7 +140,7 @@ def doubted_by_key(name: str, values: Collection[object], count: int) -> tuple[b
     is_open = role in ("", "from", "to") and not all(_REMARK.fullmatch(str(value)) for value in values)
     if len(values) < 2 or not (is_open or role in KEYS):
         return ()
-    return (False,) if is_open and len(values) >= count else (True, False)
+    return AGAINST_INVALID if is_open and len(values) >= count else AGAINST_BOTH
 
 
 class Given:
@@ -151,8 +157,10 @@ class Given:
     def __init__(
         self, columns: Mapping[str, str] | None = None, ignored: Collection[str] = (), *, is_literal: bool = False
     ) -> None:
-        """Raise a UsageError if ``columns`` has an unknown word."""
-        self.columns, self.ignored, self.is_literal = columns or {}, ignored, is_literal
+        """Parse ``--columns`` into fields, operations and settings. Raise a UsageError for an unknown word."""
+        self.columns = columns or {}
+        self.ignored = ignored
+        self.is_literal = is_literal
         self.fields: dict[str, tuple[str, str]] = {}
         self.nemeses = self.columns.get("nemesis", "").split("+")
         self._operations: dict[str, str] = {}

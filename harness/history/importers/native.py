@@ -35,13 +35,16 @@ _BLOCK: Final = 1 << 20  # bytes of the history in a chunk
 
 
 def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chunk] | None:
-    """Return all operations in chunks; None if Python must read them. Raise ``Unusual`` if they are not plain."""
+    """Read a whole history into chunks with the Go program; return None if Python must read it.
+
+    Raise ``Unusual`` if the file needs a translation.
+    """
     is_native = vars(type(encoder)).get("is_native")  # a class says so itself: a derived one may encode otherwise
     is_text = isinstance(form, Plain) and not isinstance(form.syntax, (Edn, JsonFile))
     if is_text or not is_native or source.size < _WORTHWHILE or (program := reader_program()) is None:
         return None
     has_mark = os.pread(source.fileno(), len(codecs.BOM_UTF8), 0) == codecs.BOM_UTF8
-    command = [str(program), encoder.name, str(_BLOCK), str(len(codecs.BOM_UTF8) * has_mark)]
+    command = [str(program), encoder.name, str(_BLOCK), str(len(codecs.BOM_UTF8) if has_mark else 0)]
     edn = form if isinstance(form, Plain) and isinstance(form.syntax, Edn) else None
     try:
         chunks, (gaps, *noted) = _run([*command, str(first_span(source)[0])] if edn else command, source, encoder)
@@ -62,7 +65,7 @@ def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chu
 
 
 def _run(command: list[str], source: Source, encoder: RowEncoder) -> tuple[list[Chunk], list[int]]:
-    """Return the chunks of the program and the numbers in its last line. Raise a ValueError if there is no chunk."""
+    """Run the Go reader; return its chunks and the numbers in its last line. Raise a ValueError if it gives up."""
     chunks: list[Chunk] = []
     with Popen(command, stdin=source.fileno(), stdout=PIPE, stderr=DEVNULL) as process:  # noqa: S603
         output = cast("io.BufferedReader", process.stdout)
@@ -75,13 +78,20 @@ def _run(command: list[str], source: Source, encoder: RowEncoder) -> tuple[list[
 
 
 def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:
-    """Do the rest of ``Plain.screen``: the program knows no words. Return False if Python must look at the values."""
+    """Whether the Go reader's chunks can be used as they are; False if Python must look at the values.
+
+    The Go reader knows no synonyms, so this completes ``Plain.screen``. Raise ``Unusual`` if the file needs a
+    translation.
+    """
     if not isinstance(form, Plain) or form.is_literal:
         return True
     written, returned = set[int](), set[int]()  # the codes of texts
     for chunk in chunks:
-        header, columns = chunk.header, chunk.columns
-        f, types, is_client = columns["f"], columns["type"], columns["process"] >= 0
+        header = chunk.header
+        columns = chunk.columns
+        f = columns["f"]
+        types = columns["type"]
+        is_client = columns["process"] >= 0
         if not all(is_plain_name(header.f_names[code]) for code in np.flatnonzero(np.bincount(f[is_client])).tolist()):
             raise Unusual
         is_read = is_client & np.isin(f, [code for code, name in enumerate(header.f_names) if name == READ])

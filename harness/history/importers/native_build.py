@@ -22,7 +22,7 @@ _VARIABLES: Final = {"GOPROXY": "off", "GOOS": "", "GOARCH": ""}  # no download,
 
 
 def reader_program() -> Path | None:
-    """Return the program, after building it if necessary; None if that is not possible now."""
+    """Return the path of the Go reader, after building it if necessary; None if that is not possible now."""
     try:
         path = built_program(READER)
         if not path.exists() and _has_time():

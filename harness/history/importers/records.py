@@ -41,7 +41,7 @@ _CLOCKS: Final = frozenset(("start", "end", "time"))
 
 
 class Unusual(Exception):
-    """The file is not plain."""
+    """Raised if a file is not in Jepsen's words and fields, so that it needs a translation."""
 
 
 class Entry(Op, kw_only=True, forbid_unknown_fields=True):
@@ -82,7 +82,7 @@ class Syntax(Protocol):
         ...
 
     def record(self, text: bytes) -> Any:
-        """Parse a span again."""
+        """Parse the text of one record that ``records`` has read before."""
         ...
 
     def lead(self, text: bytes) -> int:
@@ -96,7 +96,7 @@ def is_ours(source: Source) -> bool:
 
 
 def as_map(record: Any) -> dict[str, Any]:
-    """Return the fields of a record, with those in ``ext``. Raise a ValueError if it has none."""
+    """Return a record as a dict, with the fields of its ``ext`` at the top. Raise a ValueError if it is no map."""
     if isinstance(record, Op):
         record = {name: it for name, it in msgspec.structs.asdict(record).items() if it is not None or name == "value"}
     if not isinstance(record, dict):
@@ -113,13 +113,13 @@ def is_transaction(value: Any) -> bool:
 
 
 def is_plain_name(f: str) -> bool:
-    """Whether the name of a client's operation means what it says to the checkers."""
+    """Whether the checkers can take this name of a client's operation as it is, without a translation."""
     word = words.operation_of(f)
     return f not in words.UNCHECKED and word in (f, None) and word not in ("delete", "increment", "insert", "append")
 
 
 class Plain:
-    """The ``Format`` of a plain file.
+    """The ``Format`` of a file in Jepsen's words and fields, whose records are operations as they stand.
 
     Attributes:
         is_literal: whether operations and values mean what they say, whatever their words.
@@ -127,15 +127,20 @@ class Plain:
     """
 
     def __init__(self, syntax: Syntax, source: Source, *, foreign: bool = True) -> None:
-        self.syntax, self.title, self.lead, self.foreign = syntax, syntax.title, syntax.lead, foreign
+        self.syntax = syntax
+        self.title = syntax.title
+        self.lead = syntax.lead
+        self.foreign = foreign
         self._is_ours = is_ours(source)
         self.is_literal = self._is_ours or source.is_literal
         self.unread: dict[str, None] = {}
         self._ignored = UNDERSTOOD.union(source.ignored_fields)
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
-        """See ``Format``. Raise ``Unusual`` if the file is not plain."""
-        last, asked, has_begun = first - 1, dict[Any, Any](), first > 0
+        """Yield the operations in blocks, as ``Format.blocks``. Raise ``Unusual`` if they need a translation."""
+        last = first - 1
+        asked = dict[Any, Any]()
+        has_begun = first > 0
         has_gaps = is_untimed = False
         for records in self.syntax.records(source, start):
             ops = records.values
@@ -155,11 +160,14 @@ class Plain:
                     op.index = index
             else:
                 given = self._number(ops, [last, *(index for index in indices if index != UNSET)], first)
-                last, has_gaps = int(given[-1]), has_gaps or bool((np.diff(given[given != UNSET]) > 1).any())
+                last = int(given[-1])
+                has_gaps = has_gaps or bool((np.diff(given[given != UNSET]) > 1).any())
             for op in itertools.compress(ops, (block.time == UNSET).tolist()):
-                op.time, is_untimed = 0, True
+                op.time = 0
+                is_untimed = True
             self.foreign |= bool((np.diff(block.time, prepend=time) < 0).any())
-            first, time = first + len(ops), int(block.time[-1])
+            first = first + len(ops)
+            time = int(block.time[-1])
             yield block
         self.add_assumptions(source, has_gaps=has_gaps, is_untimed=is_untimed)
 
@@ -179,29 +187,31 @@ class Plain:
         return block
 
     def screen(self, ops: Sequence[Op], asked: dict[Any, Any]) -> None:
-        """Raise ``Unusual`` unless these entries of clients are plain. ``asked`` has the last changes."""
+        """Raise ``Unusual`` if a name, a field or a value of these client entries needs a translation.
+
+        ``asked`` maps each process to the value of its last invoked change; this method updates it.
+        """
         if self.is_literal:
             return
-        noted, names = [op for op in ops if op.ext or op.error], {op.f for op in ops}
+        noted = [op for op in ops if op.ext or op.error]
+        names = {op.f for op in ops}
         roles = set(map(role_of, {name for op in noted for name in op.ext or ()} - self._ignored - _NOTES))
         if not all(map(is_plain_name, names)) or not roles <= _HARMLESS | _CLOCKS:
             raise Unusual
         if any(op.f == READ and op.type != OK and words.says_absent(op.error) for op in noted if op.error):
             raise Unusual
-        for op in ops if names & _ECHOED else ():
-            if op.f not in _ECHOED:
-                continue
-            if op.type == INVOKE:
-                asked[op.process] = op.value
-            elif op.value != asked.get(op.process, op.value) and op.value is not None:
-                raise Unusual
+        if names & _ECHOED:
+            _require_echoes(ops, asked)
         results = [op.value for op in ops if op.type == OK]
         json = ENCODER.encode_lines(results)  # it shows much faster than a loop that no value ends with a text
         if (b'"]' in json or b'"\n' in json) and any(map(_has_odd_text, results)):
             raise Unusual
 
     def _number(self, ops: Sequence[Op], indices: list[int], first: int) -> Integers:
-        """Give the operations their positions. Return the indices of the file, which must increase."""
+        """Renumber ``ops`` from ``first`` on, and keep an index that differs in ``ext``.
+
+        Return ``indices``, which are from the file, as an array. Raise ``Unusual`` unless they increase.
+        """
         self.foreign = True
         try:
             given = ints(indices)
@@ -228,8 +238,10 @@ class Plain:
             raise Unusual from None
         op.error = error_of(record.get("error"))
         op.ext = {**others, **(op.ext or {})} if others else op.ext
-        for name in others if op.process != NEMESIS else ():
-            if others[name] is not None and name not in self._ignored:
+        if op.process == NEMESIS:
+            return op
+        for name, value in others.items():
+            if value is not None and name not in self._ignored:
                 role = role_of(name)
                 if not (self._is_ours or role in _HARMLESS or (role in _CLOCKS and op.time != UNSET)):
                     raise Unusual
@@ -237,35 +249,56 @@ class Plain:
         return op
 
     def add_assumptions(self, source: Source, *, has_gaps: bool, is_untimed: bool) -> None:
-        """Let the result say what was assumed for the whole file."""
-        for phrase in [GAPS] * has_gaps + [NO_TIMES] * is_untimed + ([without([*self.unread])] if self.unread else []):
-            source.assume(phrase)
+        """Record in ``source`` that the file has gaps in its indices, no times, or unread fields."""
+        if has_gaps:
+            source.assume(GAPS)
+        if is_untimed:
+            source.assume(NO_TIMES)
+        if self.unread:
+            source.assume(without([*self.unread]))
 
     def complete(self, op: Op) -> None:
-        """Fill in the name of a transaction and the type of the nemesis."""
+        """Name an unnamed operation ``txn``, and give an entry of the nemesis the type ``info``.
+
+        Raise ``Unusual`` if an unnamed operation has a value that is no transaction.
+        """
         if op.f is None and op.value is not None and not is_transaction(op.value):
             raise Unusual
-        op.f, op.type = "txn" if op.f is None else op.f, INFO if op.process == NEMESIS else op.type
+        op.f = "txn" if op.f is None else op.f
+        if op.process == NEMESIS:
+            op.type = INFO
 
     def op(self, text: bytes, index: int) -> Op:
-        """See ``Format``."""
+        """Parse the text of one record into the operation at position ``index``."""
         op = self.entry(self.syntax.record(text))
         self.complete(op)
         ext = op.ext if op.index in (UNSET, index) else {**(op.ext or {}), "index": op.index}
         return Op(index, max(op.time, 0), op.process, op.type, op.f, op.value, op.error, op.node, ext)
 
 
+def _require_echoes(ops: Sequence[Op], asked: dict[Any, Any]) -> None:
+    """Raise ``Unusual`` if a change completes with another value than it was invoked with, which ``asked`` keeps."""
+    for op in ops:
+        if op.f not in _ECHOED:
+            continue
+        if op.type == INVOKE:
+            asked[op.process] = op.value
+        elif op.value != asked.get(op.process, op.value) and op.value is not None:
+            raise Unusual
+
+
 def _has_odd_text(value: Any) -> bool:
-    """Whether a value, one with its key, or a micro-operation has a text that may mean something else."""
+    """Whether a result, or one of its micro-operations, ends in a text that may mean nil, a number or a failure."""
     parts = value if type(value) is list and value and type(value[0]) is list else [value]
     return any(words.is_odd(each[-1] if type(each) is list and each else each) for each in parts)
 
 
 def error_of(value: Any) -> str | list[Any] | None:
-    """Return an error as ``Op`` has it."""
+    """Convert a value to the type of ``Op.error``: wrap it in a list unless it is None, a string or a list."""
     return value if value is None or isinstance(value, (str, list)) else [value]
 
 
 def without(names: Sequence[str]) -> str:
-    """Return the assumption that these fields mean nothing."""
-    return f"without the field{'s' * (len(names) > 1)} {words.first_few(names)}"
+    """Return the phrase ``without the fields a and b``, by which a result names the unread fields."""
+    noun = "fields" if len(names) > 1 else "field"
+    return f"without the {noun} {words.first_few(names)}"

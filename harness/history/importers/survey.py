@@ -16,7 +16,7 @@ from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, READ, O
 from quorumquake.harness.history.format import FIELDS
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.fields import Fields, Layout, moment_of
-from quorumquake.harness.history.importers.names import SKIP, Given
+from quorumquake.harness.history.importers.names import AGAINST_INVALID, SKIP, Given
 from quorumquake.harness.history.importers.records import UNSET, as_map, error_of, is_ours, is_transaction
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
 from quorumquake.harness.history.source import Source
@@ -31,7 +31,7 @@ _JSON_TYPES: Final = {float: "a fraction", bool: "a boolean", list: "a list", di
 
 
 class Draft(msgspec.Struct, array_like=True, gc=False):
-    """An entry whose fields have a meaning."""
+    """An entry after the first pass: its fields have their roles, but its value is not yet translated."""
 
     at: int  # its first byte in the file
     index: int | None
@@ -41,7 +41,7 @@ class Draft(msgspec.Struct, array_like=True, gc=False):
     f: str
     word: str | None  # one of ``words.OPERATIONS``, or ``SKIP``
     key: list[Any]  # empty if no field has one
-    space: list[Any]  # the same for the namespace
+    space: list[Any]  # the namespace; empty if no field has one
     value: Any
     error: Any = None
     node: str | None = None
@@ -62,10 +62,10 @@ def may_have_key(draft: Draft) -> bool:
 
 
 class Survey:
-    """What the entries of a file have shown.
+    """Turns the records of a file into drafts, and collects the facts that only the whole file shows.
 
     Attributes:
-        has_invocations: whether a client has one.
+        has_invocations: whether any client has an invocation.
         has_pairs: whether values are lists of a key and the value itself.
         in_seconds: whether the times are seconds, also the whole numbers among them.
         highest: the highest number of a process; -1 if there is none.
@@ -79,7 +79,9 @@ class Survey:
     """
 
     def __init__(self, given: Given, source: Source) -> None:
-        self.given, self._is_ours, self.doubts = given, is_ours(source), Doubts(given)
+        self.given = given
+        self._is_ours = is_ours(source)
+        self.doubts = Doubts(given)
         self.is_literal = self._is_ours or given.is_literal
         self.fields = Fields(given, self.doubts)
         self.has_invocations = self.has_pairs = self.has_keys = self.has_transactions = self.in_seconds = False
@@ -97,11 +99,15 @@ class Survey:
         self._scales: set[str] = set()
 
     def draft(self, record: Any, at: int) -> Draft:
-        """Read a record. Raise a ValueError if it is no entry."""
+        """Convert the record at the byte ``at`` to a draft, and collect its facts.
+
+        Raise a ValueError if it is no entry.
+        """
         record = as_map(record)
         layout = self.fields.layout(tuple(record))
         cells = layout.cells(record)
-        value, entry_type = cells.get("value"), _type(record, layout)
+        value = cells.get("value")
+        entry_type = _type(record, layout)
         f = cells.get("operation")
         f = "txn" if f is None and (value is None or is_transaction(value)) else f
         if not isinstance(f, str):
@@ -110,17 +116,20 @@ class Survey:
         word = None if self.is_literal or process == NEMESIS else self.given.operation(f)
         has_steps = word != SKIP and not self.is_literal and value and is_transaction(value) and len(value[0]) == 3
         if has_steps:  # Elle does not look at f
-            word, f = "txn", word if word and f in words.UNCHECKED else f
+            f = word if word and f in words.UNCHECKED else f
+            word = "txn"
         key, space = ([cells[role]] if role in cells else [] for role in ("key", "namespace"))
         own = record.get("ext") or {}
         ext = {name: record[name] for name in record if name not in FIELDS and name not in own} | own
         node = record.get("node")
         if node is not None and not isinstance(node, str):
-            ext["node"], node = node, None
+            ext["node"] = node
+            node = None
         if isinstance(process, str) and process != NEMESIS:
             ext["process"] = process
         index = _natural("index", record.get("index"))
-        error, time = error_of(cells.get("error")), self._time(cells.get("time"))
+        error = error_of(cells.get("error"))
+        time = self._time(cells.get("time"))
         draft = Draft(at, index, time, process, entry_type, f, word, key, space, value, error, node)
         draft.ext = ext or record.get("ext")
         if process != NEMESIS and word != SKIP:
@@ -152,7 +161,8 @@ class Survey:
         return time
 
     def _of_client(self, draft: Draft, record: Mapping[str, Any], layout: Layout) -> None:
-        word, fields = draft.word, self.fields
+        word = draft.word
+        fields = self.fields
         asked, asked_record = (None, None) if draft.type == INVOKE else self._open.pop(draft.process, (None, None))
         if not isinstance(draft.process, str) or self.given.operation(draft.f):
             self.has_invocations |= draft.type == INVOKE
@@ -183,18 +193,22 @@ class Survey:
             self._of_failed_read(asked, done, [done.error, *(record[name] for name in layout.types)])
         if done.word == "txn" and asked is not None and _lacks(_writes(asked.value), _writes(done.value)):
             steps = zip(asked.value, done.value, strict=True)
-            asked.value, self.learnt[asked.at] = [old if old[0] in ("r", READ) else new for old, new in steps], asked
+            asked.value = [old if old[0] in ("r", READ) else new for old, new in steps]
+            self.learnt[asked.at] = asked
 
     def _share_keys(self, asked: Draft, done: Draft) -> None:
-        """Give both entries the key that one of them has."""
+        """Give an invocation and its completion the key and the namespace that only one of them has."""
         if (done.key and asked.key in ([], [None])) or (done.space and not asked.space):
-            asked.key, asked.space = done.key or asked.key, done.space or asked.space
+            asked.key = done.key or asked.key
+            asked.space = done.space or asked.space
             self.learnt[asked.at] = asked
-        done.key, done.space = done.key or asked.key, done.space or asked.space
+        done.key = done.key or asked.key
+        done.space = done.space or asked.space
 
     def _note_value(self, draft: Draft) -> Any:
-        """Learn from the value of an entry. Return it without its key."""
-        own, word = draft.value, draft.word
+        """Record the form of a draft's value and the texts that it writes; return the value without its key."""
+        own = draft.value
+        word = draft.word
         if may_have_key(draft):
             self.has_pairs |= word in _CHANGES or (word == READ and draft.type == INVOKE)
             own = own[1] if self.has_pairs else own
@@ -206,12 +220,17 @@ class Survey:
             self.written.update(each[-1] for each in own if each[0] not in ("r", READ) and type(each[-1]) is str)
         if word in (READ, "write", "append") and draft.type in (INVOKE, OK):
             self.types.add(type(own))
-            self.digits.update([own] if type(own) is str and _DIGITS.fullmatch(own) else ())
+            if type(own) is str and _DIGITS.fullmatch(own):
+                self.digits.add(own)
         return own
 
     def _of_change(self, asked: Draft | None, done: Draft, output: Any) -> None:
-        """Read what the completion of a change says: nothing new, whether it happened, or the value that it wrote."""
-        word, is_test = done.word or "", done.word in ("cas", "acquire")
+        """Interpret the answer to a change: correct the outcome of ``done``, or the value of its invocation ``asked``.
+
+        ``output`` is the answer if another field than the value has it.
+        """
+        word = done.word or ""
+        is_test = done.word in ("cas", "acquire")
         said = _answer(asked, done) if output is None else output
         text = str(said).lower() if type(said) in (bool, str) or (is_test and type(said) is int) else ""
         outcome = OK if is_test and text == "1" else words.outcome_of(text) if not text.isdecimal() else None
@@ -227,36 +246,43 @@ class Survey:
             self.blank |= dict.fromkeys((asked.at, done.at), done.type)
 
     def _of_value(self, asked: Draft, done: Draft, said: Any) -> None:
-        """Read a value in the completion of a change that its invocation does not have."""
+        """Copy the value ``said`` from a change's completion into its invocation, if that lacks it.
+
+        If both have different values, or a cas has an unclear answer, follow ``--columns`` or add a doubt.
+        """
         new = [asked.value[0], said] if self.has_pairs and is_pair(asked.value) else said
         is_other = type(said) is not dict and done.value == new != asked.value
         if _lacks(asked.value, new):
-            asked.value, self.learnt[asked.at], self._learns = new, asked, True
+            asked.value = new
+            self.learnt[asked.at] = asked
+            self._learns = True
         elif done.word == "cas" and (not is_pair(said) or any(each is False for each in said)):
             question = f"a cas answered {said!a:.40}, which may mean that it did not succeed"
             done.type = INFO if self.doubts.choose("unclear", question) == INFO else done.type
         elif done.word in ("write", "cas") and is_other and self._takes_completion(asked, done):
-            asked.value, self.learnt[asked.at] = new, asked
+            asked.value = new
+            self.learnt[asked.at] = asked
 
     def _takes_completion(self, asked: Draft, done: Draft) -> bool:
         question = f"a {done.word} was invoked with {asked.value!a:.40} and completed with {done.value!a:.40}"
         return self.doubts.choose("written", question) == "completion"
 
     def finish(self) -> None:
-        """Doubt anomalies if a change may have happened whose value only its completion would have said."""
+        """End the first pass; doubt an invalid verdict if a change of unknown outcome has no recorded value."""
         self.blank |= {asked.at: INFO for asked, _ in self._open.values() if _is_blank(asked)}
         if not self._learns:
             self.blank = {}  # nil is what they write
         if INFO in self.blank.values():
             question = "a change of unknown outcome has no value: record the value in its invocation"
-            self.doubts.append(Doubt(question, None, (False,)))
+            self.doubts.append(Doubt(question, None, AGAINST_INVALID))
 
     def _of_failed_read(self, asked: Draft | None, done: Draft, reasons: list[Any]) -> None:
         """Let a read that failed because its key is absent return nil, if the user says so."""
         reason = next((each for each in reasons if each is not None and words.says_absent(each)), None)
         if reason is not None and self.doubts.is_absent(reason):
             pair = (asked or done).value
-            done.type, done.value = OK, [pair[0], None] if is_pair(pair) and not done.key else None
+            done.type = OK
+            done.value = [pair[0], None] if is_pair(pair) and not done.key else None
 
 
 def _type(record: Mapping[str, Any], layout: Layout) -> OpType:
@@ -283,7 +309,7 @@ def _value(draft: Draft, cells: Mapping[str, Any]) -> Any:
 
 
 def _answer(asked: Draft | None, done: Draft) -> Any:
-    """Return the value of a change's completion without its key; None if it only says what the change was."""
+    """Return what the completion of a change answered, without the key; None if it only repeats the argument."""
     value = done.value
     if asked is None:
         return value if done.word == "cas" else None if done.word in _WITH_VALUES else _last(value)

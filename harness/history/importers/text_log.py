@@ -27,7 +27,7 @@ from quorumquake.harness.history.source import Source
 _LEVEL: Final = rb"(?:[^\t\n]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\s"
 _LOGGED: Final = rb"(?:" + _LEVEL + rb"[^\t\n]*?jepsen[\w.$]{0,200}+(?:\s+-|:)\s+)?"
 _ENTRY: Final = re.compile(_LOGGED + rb"(:?\w[^\s:]*)\s+(:(?:invoke|ok|fail|info))\s+(:\S+)(\t|\s)\s*(.*)", re.DOTALL)
-# The same for many lines: the logger, the head, the value, and the rest from a tab on. Any other line has none of them.
+# Splits each of many lines into logger, head, value, and the rest from a tab on. They are empty for any other line.
 _IN_LINES: Final = rb"(" + _LOGGED + rb")(:?\w[^ \t-\r:]*\s+:(?:invoke|ok|fail|info)\s+:\S+\s+)([^\t\n]*+)(.*+)\n"
 _LINES: Final = re.compile(_IN_LINES.replace(rb"\s", rb"[^\S\n]") + rb"|.*\n|.+")
 _MESSAGE: Final = re.compile(_LEVEL + rb"(?!.*\t:)", re.DOTALL)
@@ -51,12 +51,12 @@ class TextLog:
 
     @staticmethod
     def matches(sample: bytes) -> bool:
-        """Whether a file that begins like this has this format."""
+        """Whether the first line of ``sample`` is an operation or a message of Jepsen's log."""
         first = sample.lstrip().partition(b"\n")[0]
         return _ENTRY.match(first) is not None or _MESSAGE.match(first) is not None
 
     def records(self, source: Source, start: int = 0) -> Iterator[Records]:
-        """See ``Syntax``. An incomplete last line becomes a warning."""
+        """Yield the records of the log from the byte ``start`` on. An incomplete last line becomes a warning."""
         source.assume(NO_TIMES)
         self._may_continue = False
         end = start  # of the last span
@@ -107,7 +107,7 @@ class TextLog:
         return self._may_continue
 
     def record(self, text: bytes) -> dict[str, Any]:
-        """See ``Syntax``. Raise a ValueError if the line is not an operation."""
+        """Parse the last line of ``text`` into the fields of an operation. Raise a ValueError if it is none."""
         match = _ENTRY.match(text, self.lead(text))
         if match is None:
             raise ValueError(_MISSHAPEN)
@@ -122,12 +122,12 @@ class TextLog:
         return fields
 
     def lead(self, text: bytes) -> int:
-        """See ``Syntax``. The operation is in the last line of its span."""
+        """Return where the last line of ``text`` begins, which holds the operation."""
         return text.rstrip().rfind(b"\n") + 1
 
 
 class _Lines:
-    """Many lines, of which the usual ones are read together: their client has a number, and JSON can spell their value.
+    """A block of log lines. Usual lines, with a numeric process and a simple value, are parsed all at once.
 
     Attributes:
         borders: where the lines begin, and where the last one ends.
@@ -135,7 +135,7 @@ class _Lines:
         rests: what stands behind its value.
         ops: its operation, if it is usual.
         unusual: the other lines, which have a placeholder in ``ops``.
-        skipped: those that have turned out to be no operations.
+        skipped: the lines that have turned out to be no operations.
     """
 
     def __init__(self, text: bytes) -> None:
@@ -160,7 +160,8 @@ class _Lines:
                 unusual.add(at)
         unset = itertools.repeat(UNSET)
         self.ops: list[Any] = list(map(Op, unset, unset, processes, types, names, values, errors))
-        self.unusual, self.skipped = sorted(unusual), set[int]()
+        self.unusual = sorted(unusual)
+        self.skipped = set[int]()
 
     def line(self, at: int) -> bytes:
         """Return a line."""
@@ -177,7 +178,7 @@ def _head(text: bytes) -> tuple[int, OpType, str, bool]:
 
 
 def _with_stamps(lines: _Lines, kept: Sequence[int]) -> list[Any]:
-    """Return the records in these lines. The time of a log is a field like any other."""
+    """Return the records of the ``kept`` lines, with the logger's time as the field ``timestamp``."""
     records = lines.ops
     for at in itertools.compress(kept, map(lines.loggers.__getitem__, kept)):
         if stamp := _STAMP.match(lines.loggers[at]):
@@ -196,7 +197,7 @@ def _split(text: bytes, *, tabs: bool, may_fail: bool) -> tuple[bytes, bytes]:
 
 @functools.lru_cache
 def _error(text: bytes) -> str | list[Any] | None:
-    """Return an error as ``Op`` has it: one value, or any text, such as the message of an exception."""
+    """Parse the error column of a log line as one EDN value, or else keep it as text."""
     try:
         return error_of(only_value(text))
     except ValueError:

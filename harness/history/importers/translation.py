@@ -15,7 +15,14 @@ import numpy as np
 from quorumquake.harness.core.arrays import Codes, Integers, Longs
 from quorumquake.harness.core.op import SET_UP, Op
 from quorumquake.harness.history.format import Block, JsonLines, decode_lines
-from quorumquake.harness.history.importers.names import SETTINGS, SKIP, Given
+from quorumquake.harness.history.importers.names import (
+    AGAINST_BOTH,
+    AGAINST_INVALID,
+    AGAINST_VALID,
+    SETTINGS,
+    SKIP,
+    Given,
+)
 from quorumquake.harness.history.importers.words import UNCHECKED
 from quorumquake.harness.history.source import Source
 
@@ -24,61 +31,79 @@ _MOST_KEYS: Final = 8  # fields that are tried as the key; each takes a check of
 
 
 class Doubt(NamedTuple):
-    """Another way to read a file."""
+    """An ambiguity in a file: another reading, under which the verdict may differ."""
 
     question: str  # what is open, and the option that settles it
     columns: Mapping[str, str] | None  # what this reading adds to ``--columns``; None: it cannot be judged
-    against: tuple[bool, ...] = (True, False)  # the verdicts that it calls into question
+    against: tuple[bool, ...] = AGAINST_BOTH  # the verdicts that it calls into question
 
 
 class Doubts(list[Doubt]):
-    """The other ways to read one file."""
+    """The ambiguities of one file, each with the ``--columns`` option that settles it."""
 
     def __init__(self, given: Given) -> None:
         super().__init__()
-        self.given, self._given = given, given.columns
+        self.given = given
+        self._given = given.columns
 
     def choose(self, setting: str, question: str) -> str:
-        """Return the user's answer, or else the first one. For most settings the second one is only stricter."""
+        """Return the user's value for a setting of ``--columns``, or else its default.
+
+        With the default, add a doubt that asks ``question`` and tries the other value.
+        """
         first, second = SETTINGS[setting]
         if setting not in self._given and not any(doubt.columns == {setting: second} for doubt in self):
             question = f"{question}: say --columns {setting}={first} or {setting}={second}"
-            against = (True, False) if setting in ("values", "written") else (True,)
+            against = AGAINST_BOTH if setting in ("values", "written") else AGAINST_VALID
             self.append(Doubt(question, {setting: second}, against))
         return self._given.get(setting) or first
 
     def is_absent(self, error: object) -> bool:
-        """Whether the user says that a read with this error found its key absent. Otherwise, it may have."""
+        """Whether ``--columns missing=absent`` turns a read with this error into a read of nil.
+
+        Add a doubt if the user has not set ``missing``.
+        """
         return self.choose("missing", f"a read may have found its key absent ({error!a:.60})") == "absent"
 
     def of_keys(self, fields: Mapping[str, Doubt], role: str) -> None:
-        """Add the readings in which a field has this role. Its question has ``{}`` in place of the option."""
+        """Add a doubt for each field that may have the ``role`` of the key or the namespace.
+
+        ``fields`` has a template of the doubt by field name; its question has ``{}`` in place of the option.
+        """
         names = sorted(fields, key=lambda name: True not in fields[name].against)  # the likely ones first
         readings = [{role: name} for name in names]
         if names[1:] and role == "key":
             readings.append({"namespace": names[0], role: names[1]})
         for columns in readings:
-            doubt, option = fields[columns[role]], ",".join(map("=".join, columns.items()))
+            doubt = fields[columns[role]]
+            option = ",".join(map("=".join, columns.items()))
             question = doubt.question.replace("{}", f"--columns {option}")
             self.append(Doubt(question, columns if columns[role] in names[:_MOST_KEYS] else None, doubt.against))
 
     def of_unchecked(self, names: Iterable[str]) -> None:
-        """Doubt a verdict on operations of another tool that have the names of our own, which no checker reads."""
+        """Add doubts for imported operations that use a reserved name, because checkers skip them."""
         for name in sorted(UNCHECKED.intersection(names)):
             if not self.given.operation(name):
                 self.of_operation(name, f"no checker reads the operation {name}", f"{SKIP}={name}")
 
     def of_operation(self, name: str, why: str, other: str) -> None:
-        """Doubt a verdict that leaves out the operations of this name. ``other`` confirms that they do not count."""
+        """Add doubts because the check leaves out some operations, which may have read or written.
+
+        Args:
+            name: the name of these operations.
+            why: why they are left out.
+            other: the value of ``--columns`` by which the user confirms that they do not count.
+        """
         is_read = "read" in name.lower()
         meant = "write" if name == SET_UP else "read"
         question = f"{why}: say what it does, as in --columns {meant}={name}, or --columns {other}"
-        self.append(Doubt(question, None, (True,)))
-        self += [Doubt(question, {word: name}, (False,)) for word in ("write", "delete", "add") if not is_read]
+        self.append(Doubt(question, None, AGAINST_VALID))
+        if not is_read:
+            self.extend(Doubt(question, {word: name}, AGAINST_INVALID) for word in ("write", "delete", "add"))
 
 
 class Lines(NamedTuple):
-    """What is known about each line without reading it."""
+    """The number, time, process and type of each line of a translation, as arrays."""
 
     number: Longs  # what messages call the entry: its row, or its index in the file
     time: Integers  # nanoseconds; -1 if the file has none
@@ -87,7 +112,7 @@ class Lines(NamedTuple):
 
 
 class Translation(Source):
-    """The JSON lines of a file.
+    """A temporary file with another tool's history, rewritten as the JSON lines of this harness.
 
     Attributes:
         original: the file.
@@ -100,13 +125,18 @@ class Translation(Source):
     def __init__(self, original: Source, file: IO[bytes], lines: Lines, title: str, doubts: Doubts) -> None:
         file.flush()
         super().__init__(os.dup(file.fileno()), original.name, original.warnings)
-        self.assumed, self.needed, self.numbers = original.assumed, original.needed, lines.number
-        self.original, self.lines, self.title, self.given = original, lines, title, doubts.given
+        self.assumed = original.assumed
+        self.needed = original.needed
+        self.numbers = lines.number
+        self.original = original
+        self.lines = lines
+        self.title = title
+        self.given = doubts.given
         self.doubts: Sequence[Doubt] = doubts
         self.timing: Doubt | None = None
 
     def line_of(self, at: int) -> int:
-        """See ``Source``."""
+        """Return the line of the original file that corresponds to the byte ``at`` of the translation."""
         return self.line_at(min(super().line_of(at), len(self.lines.number)) - 1)
 
     def line_at(self, position: int) -> int:
@@ -114,7 +144,7 @@ class Translation(Source):
         return int(self.lines.number[position])
 
     def sha256(self) -> str:
-        """Return the SHA-256 of the file."""
+        """Return the SHA-256 of the original file."""
         return self.original.sha256()
 
 
@@ -122,10 +152,12 @@ class TranslatedLines(JsonLines):
     """The ``Format`` of a ``Translation``."""
 
     def __init__(self, source: Translation) -> None:
-        self.title, self.foreign, self._lines = source.title, True, source.lines
+        self.title = source.title
+        self.foreign = True
+        self._lines = source.lines
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
-        """See ``Format``."""
+        """Yield the translated operations in blocks from the byte ``start`` on, as ``Format.blocks``."""
         if (lines := self._lines).time.dtype == np.int64:
             for text in source.line_blocks(start):
                 if (decoded := decode_lines(text, _DECODER)) is None:
@@ -134,5 +166,6 @@ class TranslatedLines(JsonLines):
                 part = slice(first, first + len(ops))
                 types = lines.type[part].astype(np.int64)
                 yield Block(ops, lines.time[part], lines.process[part], types, start, np.diff(ends, prepend=0))
-                start, first = start + len(text), part.stop
+                start = start + len(text)
+                first = part.stop
         yield from super().blocks(source, start, first, time)

@@ -103,13 +103,13 @@ def says_absent(error: Any) -> bool:
 
 @functools.lru_cache(maxsize=1024)
 def is_nothing(text: str) -> bool:
-    """Whether a read that returned this text found nothing, unless the file writes the text."""
+    """Whether a returned text may stand for nil: it is empty, a word such as "null", or "not found"."""
     return not text or text.lower() in NULLS or (not text.isdecimal() and is_missing(text))
 
 
 @functools.lru_cache(maxsize=1024)
 def may_be_failure(text: str) -> bool:
-    """Whether an operation that returned this text may have failed, unless the file writes the text."""
+    """Whether a returned text looks like a failure, such as "timeout", and not like a value."""
     return not text.isdecimal() and outcome_of(text) in (FAIL, INFO) and plain(text) not in NO and not is_nothing(text)
 
 
@@ -125,12 +125,16 @@ def outcome_of(text: str) -> OpType | None:
         return OK if text[0] == "2" else FAIL if int(match[1]) in _REFUSED else INFO
     if (word := plain(text)).isdecimal():
         return None
+    if word in _OK or word in _ALSO_OK:
+        return OK
+    if word in _FAIL:
+        return FAIL
     is_unknown = word in _INFO or (text[:1] not in '[{("' and (_MESSAGE.search(text) or is_missing(text)))
-    return OK if word in _OK or word in _ALSO_OK else FAIL if word in _FAIL else INFO if is_unknown else None
+    return INFO if is_unknown else None
 
 
 def type_of(value: Any) -> OpType | None:
-    """Return the type of an entry that a field names, if any."""
+    """Return the entry type that a value names: invoke, ok, fail or info; None if it names none."""
     if type(value) not in (str, int, bool):
         return None
     return INVOKE if plain(text := str(value)) in _INVOKE else outcome_of(text)
@@ -142,6 +146,6 @@ def after_no(operation: str) -> OpType:
 
 
 def first_few(names: Iterable[str]) -> str:
-    """Return a list for a message, however many and however long the names in a file are."""
+    """Join the first five names for a message, each cut to 60 characters; "others" stands for the rest."""
     found = [f"{name:.60}" for name in names]
     return listed([*found[:_LISTED], "others"] if found[_LISTED:] else found)

@@ -41,12 +41,15 @@ def first_alike(keys: Iterable[Hashable]) -> Longs:
 
 
 def firsts(first: Longs) -> list[int]:
-    """Return the positions that stand for others, given the result of ``first_alike``."""
+    """Return the first position of each group of equal keys, given the result of ``first_alike``."""
     return np.flatnonzero(first == np.arange(len(first))).tolist()
 
 
 def groups(first: Longs) -> Iterable[Longs]:
-    """Yield the positions that are alike, given the result of ``first_alike``. A large group comes in parts."""
+    """Yield the positions of each group of equal keys, given the result of ``first_alike``.
+
+    A large group comes in parts.
+    """
     order = np.argsort(first, kind="stable")
     borders = [*np.flatnonzero(np.diff(first[order], prepend=-1)).tolist(), len(first)]
     for start, end in itertools.pairwise(borders):
@@ -58,7 +61,8 @@ def first_of_shape(texts: Sequence[str]) -> Longs:
 
     Such texts are numbers or times of the same form, or all are none.
     """
-    first, seen = np.empty(len(texts), np.int64), dict[str, int]()
+    first = np.empty(len(texts), np.int64)
+    seen = dict[str, int]()
     for start in range(0, len(texts), AT_ONCE):
         shapes = _shapes(texts[start : start + AT_ONCE])
         first[start : start + AT_ONCE] = list(map(seen.setdefault, shapes, itertools.count(start)))
@@ -66,9 +70,13 @@ def first_of_shape(texts: Sequence[str]) -> Longs:
 
 
 def _shapes(texts: Sequence[str]) -> list[str]:
-    """Return the shape of each text, or just one if all have it."""
+    """Return each text with its digits replaced by 1, and a 0 in front if it has a leading zero.
+
+    If all texts have the same shape, the list may hold it only once.
+    """
     joined = "\n" + "\n".join(texts)
-    ones, shape = joined.translate(_ONES), texts[0].translate(_ONES)
+    ones = joined.translate(_ONES)
+    shape = texts[0].translate(_ONES)
     is_uniform = "\n" not in shape and ones == f"\n{shape}" * len(texts)
     if is_uniform and shape.startswith("1") and "0" not in joined[1 :: len(shape) + 1]:
         return [shape]
@@ -76,5 +84,7 @@ def _shapes(texts: Sequence[str]) -> list[str]:
     if len(shapes) != len(texts):
         shapes = [text.translate(_ONES) for text in texts]
     if any(f"\n{start}" in joined for start in _ZERO_FIRST):
-        return ["0" * text.startswith(_ZERO_FIRST) + shape for text, shape in zip(texts, shapes, strict=True)]
+        return [
+            "0" + shape if text.startswith(_ZERO_FIRST) else shape for text, shape in zip(texts, shapes, strict=True)
+        ]
     return shapes

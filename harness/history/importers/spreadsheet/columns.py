@@ -9,7 +9,15 @@ from typing import Final, NamedTuple
 
 from quorumquake.harness.core.errors import UsageError, similar_name
 from quorumquake.harness.core.op import INVOKE
-from quorumquake.harness.history.importers.names import ROLES, Given, doubted_by_key, meanings, role_of, unit_in
+from quorumquake.harness.history.importers.names import (
+    AGAINST_INVALID,
+    ROLES,
+    Given,
+    doubted_by_key,
+    meanings,
+    role_of,
+    unit_in,
+)
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
 from quorumquake.harness.history.importers.words import NULLS, RETURNS, is_outcome, operation_of, plain
 from quorumquake.harness.history.source import Source
@@ -25,7 +33,7 @@ _MAY_BE: Final = "the column {0!r} may be the {1}: say {{}}, or {1}= if it is no
 
 
 class Column(NamedTuple):
-    """A column."""
+    """A column of a table: its name and the texts of its cells."""
 
     name: str
     label: str  # what ``--columns`` calls it: its name, or its number as in ``#3``
@@ -45,19 +53,30 @@ class CellError(TableError):
 
     def __init__(self, column: Column, at: int, reason: str) -> None:
         super().__init__(reason)
-        self.column, self.at = column, at
+        self.column = column
+        self.at = at
 
 
 def assign(
     header: Sequence[str], cells: Callable[[int], Sequence[str]], given: Given
 ) -> tuple[dict[str, Column], list[Column]]:
-    """Return the columns by meaning, and those without one."""
-    folded, named = [name.casefold() for name in header], {name.casefold() for name, _ in given.fields.values()}
+    """Give each column its role; return the columns by role, and the unused columns.
+
+    Raise a TableError if a necessary role has no column, or a role has several.
+
+    Args:
+        header: the names of the columns.
+        cells: returns the cells of the column at a position.
+        given: what the user has said about the columns.
+    """
+    folded = [name.casefold() for name in header]
+    named = {name.casefold() for name, _ in given.fields.values()}
     places = [at for at, name in enumerate(header) if name and name not in given.ignored]
     places.sort(key=lambda at: (not {folded[at], f"#{at + 1}"} & named, not meanings(header[at])))
     numbered = {}
     for at in sorted(places[:_MOST]):
-        name, number = header[at], f"#{at + 1}"
+        name = header[at]
+        number = f"#{at + 1}"
         is_plain = name.isprintable() and "=" not in name and folded.count(folded[at]) == 1
         numbered[number] = Column(name, name if is_plain else number, cells(at), unit_in(name))
     columns = list(numbered.values())
@@ -75,7 +94,8 @@ def assign(
             own = [each for each in own if plain(each.name) == role] or own
             if own[1:]:
                 raise TableError(f"the columns {_list(own)} may all be the {role}: choose with --columns {role}=NAME")
-            found.update(zip([role], own, strict=False))
+            if own:
+                found[role] = own[0]
     missing = [role for role in ("operation", "start", "end") if role not in found]
     if missing := [role for role in missing if role == "operation" or len(_CLOCK & found.keys()) < 2]:
         needed = " nor ".join(missing).replace("end", "end (or duration)")
@@ -93,7 +113,7 @@ def _left(columns: Sequence[Column], found: Mapping[str, Column]) -> list[Column
 
 
 def _chosen(numbered: Mapping[str, Column], given: Given) -> dict[str, Column | None]:
-    """Return the columns that the user names. None says that the table has no such column."""
+    """Return the column that ``--columns`` names for each role; None where it says that there is none."""
     by_name = {**numbered, **{column.name.casefold(): column for column in reversed(list(numbered.values()))}}
     chosen: dict[str, Column | None] = {}
     for role, (name, unit) in given.fields.items():
@@ -107,7 +127,7 @@ def _chosen(numbered: Mapping[str, Column], given: Given) -> dict[str, Column | 
 
 
 def as_option(found: Mapping[str, Column], given: Given) -> str:
-    """Return the value of ``--columns`` that reads the table in the same way."""
+    """Return the value of ``--columns`` that assigns these columns to their roles and keeps the user's settings."""
     units = {role: f"_{column.unit}" for role, column in found.items() if column.unit and role in _CLOCK}
     pairs = [f"{role}{units.get(role, '')}={found[role].label}" for role in ROLES if role in found]
     others = [f"{key}={name}" for key, name in given.columns.items() if not name or not (meanings(key) or key in ROLES)]
@@ -119,7 +139,7 @@ def _list(columns: Sequence[Column]) -> str:
 
 
 def _is_used(role: str, found: Mapping[str, Column]) -> bool:
-    """Whether an operation of the table has a use for such a column."""
+    """Whether the table needs a column with this role, given its operations and the columns ``found`` so far."""
     if role not in ("from", "to", "amount") or "operation" not in found:
         return role != "node" and (role != "duration" or not {"start", "end"} <= found.keys())
     names = set(map(operation_of, set(found["operation"].cells)))
@@ -145,7 +165,7 @@ def _allows(role: str, column: Column, found: Mapping[str, Column]) -> bool:
 
 
 def has_results(column: Column, found: Mapping[str, Column]) -> bool:
-    """Whether the column has what reads returned. It has not if it has only outcomes, and another one has results."""
+    """Whether a column holds the values that reads returned, and not only outcomes such as "ok"."""
     names = found["operation"].cells if "operation" in found else ()
     if not any(column.cells):
         return False
@@ -160,13 +180,16 @@ def has_results(column: Column, found: Mapping[str, Column]) -> bool:
 
 
 class Sheet(dict[str, Column]):
-    """The columns by meaning; one that the table lacks is empty. ``given`` is from ``--columns``."""
+    """The columns of a table by role. A missing role gives an empty column. ``given`` is from ``--columns``."""
 
     def __init__(self, columns: Mapping[str, Column], rows: Sequence[int], given: Given, file: Source) -> None:
         super().__init__(columns)
-        self.rows, self.given, self.assume = rows, given.columns, file.assume
+        self.rows = rows
+        self.given = given.columns
+        self.assume = file.assume
         names = {text: given.operation(text) or plain(text) for text in set(self["operation"].cells)}
-        self.names, self.known = list(map(names.__getitem__, self["operation"].cells)), set(names.values())
+        self.names = list(map(names.__getitem__, self["operation"].cells))
+        self.known = set(names.values())
         if self.known <= {"acquire", "release"} and "value" in self and "output" not in self:
             self["output"] = self.pop("value")  # these take nothing
         self.doubts = Doubts(given)
@@ -179,14 +202,17 @@ class Sheet(dict[str, Column]):
     def drop_cells(self) -> None:
         """Free the memory of the cells. The columns keep their names."""
         self.update({role: column._replace(cells=()) for role, column in self.items()})
-        self.names, self._empty = [], self._empty._replace(cells=())
+        self.names = []
+        self._empty = self._empty._replace(cells=())
 
     def doubt_columns(self, unused: Sequence[Column]) -> None:
-        """Add the readings in which an unused column is the outcome, the output or a part of the key."""
-        settled, keys = {*self, *self.doubts.given.fields}, dict[str, Doubt]()
+        """Add a doubt for each unused column that may be the outcome, the output or a part of the key."""
+        settled = {*self, *self.doubts.given.fields}
+        keys = dict[str, Doubt]()
         part = "namespace" if "key" in self else "key"
         for column in unused:
-            texts, hint = set(column.cells), role_of(column.name)
+            texts = set(column.cells)
+            hint = role_of(column.name)
             rows = zip(column.cells, self.names, self["value"].cells, strict=True)
             answers = (text for text, name, own in rows if name in RETURNS and (not own or own.lower() in NULLS))
             has_outcomes = all(map(is_outcome, texts)) and ("200" in texts or not any(map(str.isdecimal, texts)))
@@ -202,7 +228,7 @@ class Sheet(dict[str, Column]):
         self.doubts.of_keys(keys, part)
 
     def doubt_cells(self) -> None:
-        """Doubt numbers that have lost digits, and add the reading in which the values of increments are sums."""
+        """Add doubts if numbers may have lost digits, or if the values of increments may be their results."""
         for column in (self[role] for role in ("key", "value", "output", "expected") if role in self):
             others = itertools.filterfalse(str.isdecimal, filter(None, column.cells))
             has_whole = max(map(len, column.cells)) > _DIGITS + 1
@@ -218,4 +244,4 @@ class Sheet(dict[str, Column]):
         if len(set(amounts)) == len(amounts) > 1 and not {"amount", "output"} & {*self, *self.given}:
             say = f"say --columns output= for amounts, or value=,output={value.label} for results"
             question = f"the column {value.name!r} may have the amounts or the results of increments: {say}"
-            self.doubts.append(Doubt(question, {"value": "", "output": value.label}, (False,)))
+            self.doubts.append(Doubt(question, {"value": "", "output": value.label}, AGAINST_INVALID))

@@ -38,7 +38,7 @@ _Date = tuple[str, str, str, str]  # three numbers, and what separates them
 
 
 class Shaped:
-    """A column whose cells are grouped by their shape.
+    """A column whose cells are grouped by shape: texts that differ only in their digits belong together.
 
     Attributes:
         first: for each cell the position of the first with its shape.
@@ -47,7 +47,8 @@ class Shaped:
     """
 
     def __init__(self, column: Column) -> None:
-        self.column, self.first = column, alike.first_of_shape(column.cells)
+        self.column = column
+        self.first = alike.first_of_shape(column.cells)
         places = [at for at in alike.firsts(self.first) if column.cells[at]]
         self.samples: list[Cell] = [(column, at, column.cells[at]) for at in places]
         self.counts: list[int] = np.bincount(self.first)[places].tolist()
@@ -78,17 +79,19 @@ class _Minutes(NamedTuple):
 
 
 def _parse(text: str) -> _Parsed | None:
-    """Parse a time; return None if it is none."""
+    """Parse a date, a time of day, or both; return None for any other text."""
     if (named := _NAMED_DATE.match(text)) and (month := (named["m"] or named["m2"])[:3].lower()) in _MONTHS:
         text = f"{named['y']}-{_MONTHS.index(month) + 1:02}-{named['d'] or named['d2']} {text[named.end() :]}".rstrip()
-    date, period = None, _DAY
+    date = None
+    period = _DAY
     if match := _DATE.match(text):
         date = (match[1], match[3], match[4], match[2]) if match[1] else (match[5], match[6], match[7], "-")
         text = text[match.end() :].lstrip("T ,")
         if not text:
             return _Parsed(date, 0, _DAY, "", _DAY)
     elif _MINUTES.fullmatch(text):
-        text, period = f"0:{'0' * (text[1] == ':')}{text}", _HOUR
+        text = f"0:0{text}" if text[1] == ":" else f"0:{text}"
+        period = _HOUR
     clock = _CLOCK.fullmatch(text)
     if clock is None:
         return None
@@ -115,16 +118,22 @@ def instant_of(text: str) -> tuple[str, int] | None:
 
 
 def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[Moments]:
-    """Return the times of columns that have one clock. If it is ``trusted``, it never turned back."""
+    """Parse columns of dates or times of day that come from one clock.
+
+    Unless ``trusted``, raise a CellError if the clock may have turned back, as at midnight.
+    """
     times: list[tuple[Cell, _Parsed]] = []
     minutes = [_read_minutes(column, times) for column in columns]
-    order, found = _date_order(times), []
+    order = _date_order(times)
+    found = []
     for column, parsed, places, minute, clock in minutes:
         days = [(_day(t.date, order) * _DAY if t.date else 0) - (_offset(t.zone) or 0) for _, t in parsed]
         step = min((time.step for _, time in parsed), default=SECOND)
         midnights = Moments.of([(np.arange(len(days)), alike.objects(days), 1)] if days else [], len(days), step)
-        at, known = np.zeros(len(column.cells), midnights.at.dtype), np.zeros(len(column.cells), bool)
-        at[places], known[places] = midnights.at[minute] + clock, True
+        at = np.zeros(len(column.cells), midnights.at.dtype)
+        known = np.zeros(len(column.cells), bool)
+        at[places] = midnights.at[minute] + clock
+        known[places] = True
         found.append(with_resolution(Moments(midnights.origin, at, known, step)))
     if times and not trusted:
         _check_turns(minutes)
@@ -132,8 +141,12 @@ def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[Moments]:
 
 
 def _read_minutes(shaped: Shaped, times: list[tuple[Cell, _Parsed]]) -> _Minutes:
-    """Parse a column. ``times`` has the parsed cells of the columns before it, and gets its own."""
-    column, begin = shaped.column, len(times)
+    """Parse the times of a column, one cell for each minute, and append the parsed cells to ``times``.
+
+    Raise a CellError if a cell is no time, or cannot be compared with the first of ``times``.
+    """
+    column = shaped.column
+    begin = len(times)
     first, seconds = _split_seconds(shaped)
     places = np.flatnonzero(first >= 0)
     own = alike.firsts(first)
@@ -143,7 +156,8 @@ def _read_minutes(shaped: Shaped, times: list[tuple[Cell, _Parsed]]) -> _Minutes
         times.append((cell, time))
         if (bool(time.date), *time[3:5]) != (bool(times[0][1].date), *times[0][1][3:5]):
             _check_form(cell, time, times[0][1])
-    parsed, minute = times[begin:], np.searchsorted(own, first[places])
+    parsed = times[begin:]
+    minute = np.searchsorted(own, first[places])
     clock = np.array([time.clock for _, time in parsed], np.int64) - seconds[own]
     return _Minutes(column, parsed, places, minute, clock[minute] + seconds[places])
 
@@ -154,7 +168,8 @@ def _split_seconds(shaped: Shaped) -> tuple[Longs, Longs]:
     An empty cell has the position -1. One that must be parsed has its own.
     """
     cells = shaped.column.cells
-    first, seconds = np.arange(len(cells)), np.zeros(len(cells), np.int64)
+    first = np.arange(len(cells))
+    seconds = np.zeros(len(cells), np.int64)
     for places in alike.groups(shaped.first):
         texts = alike.part(cells, places)
         if not texts[0]:
@@ -173,7 +188,8 @@ def _split_seconds(shaped: Shaped) -> tuple[Longs, Longs]:
 def _check_form(cell: Cell, time: _Parsed, first: _Parsed) -> None:
     """Raise a CellError if a time cannot be compared with the first one."""
     has = [{"date": bool(t.date), "time zone": bool(t.zone), "hour": t.period == _DAY} for t in (time, first)]
-    for what in (what for what in has[0] if has[0][what] != has[1][what]):
+    if differences := [what for what in has[0] if has[0][what] != has[1][what]]:
+        what = differences[0]
         who = ("a", "none") if has[0][what] else ("no", "one")
         raise CellError(*cell[:2], f"{cell[2]!r} has {who[0]} {what}, and others have {who[1]}")
     if time.zone != first.zone and (names := [zone for zone in (time.zone, first.zone) if _offset(zone) is None]):
@@ -182,7 +198,7 @@ def _check_form(cell: Cell, time: _Parsed, first: _Parsed) -> None:
 
 @functools.cache
 def _offset(zone: str) -> int | None:
-    """Return how far the local time is ahead of UTC; None if that is not known."""
+    """Return the picoseconds by which a time zone is ahead of UTC; None if the zone is not known."""
     if match := re.fullmatch(r"(?:UTC|GMT)?([+-])(\d\d):?(\d*)", zone):
         return int(f"{match[1]}60") * (int(match[2]) * 60 + int(match[3] or 0)) * SECOND
     return _ZONES[zone] * _HOUR if zone in _ZONES else None
@@ -190,7 +206,7 @@ def _offset(zone: str) -> int | None:
 
 @functools.lru_cache
 def _day(date: _Date, order: tuple[int, int, int]) -> int:
-    """Return the number of the day; 0 if the numbers are no date in this order."""
+    """Return the ordinal of a date whose year, month and day are at the positions ``order``; 0 if it is invalid."""
     lengths = [len(number) for number in date[:3]]
     day_first = date[3] == "." and lengths[0] != 4
     if lengths[order[0]] != (4 if 4 in lengths else 2) or (day_first and order != (2, 1, 0)):
@@ -203,7 +219,10 @@ def _day(date: _Date, order: tuple[int, int, int]) -> int:
 
 
 def _date_order(times: _Times) -> tuple[int, int, int]:
-    """Return where the dates have year, month and day."""
+    """Return the positions of year, month and day that fit all dates.
+
+    Raise a CellError if that is ambiguous or impossible.
+    """
     places: dict[_Date, Cell] = {}
     orders = _ORDERS
     for cell, time in times:
@@ -224,10 +243,12 @@ def _check_turns(columns: Sequence[_Minutes]) -> None:
     parsed = [each for column in columns for each in column.parsed]
     starts = np.cumsum([0, *(len(column.parsed) for column in columns)])
     minute = np.concatenate([column.minute + start for column, start in zip(columns, starts, strict=False)])
-    places, clock = np.concatenate([each.places for each in columns]), np.concatenate([each.clock for each in columns])
+    places = np.concatenate([each.places for each in columns])
+    clock = np.concatenate([each.clock for each in columns])
 
     def error(n: int, reason: str) -> CellError:
-        column, at = parsed[minute[n]][0][0], int(places[n])
+        column = parsed[minute[n]][0][0]
+        at = int(places[n])
         return CellError(column, at, f"{reason.replace('{}', repr(column.cells[at]))}, {remedy}")
 
     latest = int(clock.argmax())
@@ -236,7 +257,8 @@ def _check_turns(columns: Sequence[_Minutes]) -> None:
         what, border = ("date", "midnight") if last.period == _DAY else ("hour", "a full hour")
         raise error(latest, f"{{}} has no {what}, so it may be before or after {border}: add it")
     hours = [(time.date, time.clock // _HOUR) for _, time in parsed]
-    known, text = dict.fromkeys(hours), column.cells[places[latest]]
+    known = dict.fromkeys(hours)
+    text = column.cells[places[latest]]
     if {hour for _, hour in known} <= {1, 2, 3, 4, 9, 10, 11, 12} and not re.search(r"(?i)\d ?[ap]\.?m", text):
         for date, hour in known:
             if hour < 5 and any((date, late) in known for late in range(9, 13)):

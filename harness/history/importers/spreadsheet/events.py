@@ -23,7 +23,7 @@ _NANOSECOND: Final = 1000  # picoseconds
 
 
 class Entries(NamedTuple):
-    """Operations. Each array has an element for each of them."""
+    """The operations of a table, as arrays with one element for each operation."""
 
     row: Longs  # the number of its row
     f: Objects
@@ -43,7 +43,10 @@ class _Ext(msgspec.Struct, gc=False):
 
 
 def packed(values: list[Any]) -> list[Any]:
-    """Return values that are written in the same way. A list takes a tenth of the memory as JSON."""
+    """Encode each value as raw JSON, which takes a tenth of a list's memory.
+
+    If one has no JSON, return all unchanged.
+    """
     try:
         return list(map(msgspec.Raw, ENCODER.encode_lines(values).split(b"\n")[:-1]))
     except _NO_JSON:
@@ -51,8 +54,16 @@ def packed(values: list[Any]) -> list[Any]:
 
 
 def write_events(file: BinaryIO, entries: Entries, spans: Spans, events: Longs) -> Lines:
-    """Write a line for each event, see ``Order``."""
-    ends, places = events < 0, np.maximum(events, ~events)
+    """Write each invocation and completion as a JSON line, and return the columns of these lines.
+
+    Args:
+        file: receives the lines.
+        entries: the operations.
+        spans: their times and processes.
+        events: the order of the lines: an operation's position for its invocation, ``~position`` for its completion.
+    """
+    ends = events < 0
+    places = np.maximum(events, ~events)
     times = np.where(ends, spans.end[places], spans.start[places]) - spans.start.min()
     times = np.maximum.accumulate(np.maximum(times, 0)) // _NANOSECOND
     outcomes = np.frombuffer(bytes(map(TYPE_CODES.__getitem__, entries.type)), np.int8)
@@ -64,7 +75,8 @@ def write_events(file: BinaryIO, entries: Entries, spans: Spans, events: Longs) 
     names = np.array(TYPES, object)
     for first in range(0, len(events), AT_ONCE):
         part = slice(first, first + AT_ONCE)
-        rows, own = lines.number[part].tolist(), events[part]
+        rows = lines.number[part].tolist()
+        own = events[part]
         heads = times[part], lines.process[part], names[types[part]], entries.f[places[part]]
         fields: list[Any] = [column.tolist() for column in (*heads, values[own], errors[own])]
         ops = list(map(Op, itertools.count(first), *fields, itertools.repeat(None), map(_Ext, rows)))

@@ -11,6 +11,7 @@ import numpy as np
 
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
+from quorumquake.harness.history.importers.names import AGAINST_VALID
 from quorumquake.harness.history.importers.spreadsheet.alike import AT_ONCE, Objects, first_alike, firsts, objects
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet
 from quorumquake.harness.history.importers.spreadsheet.events import Entries, packed
@@ -26,16 +27,21 @@ _BITS: Final = {step: 1 << at for at, step in enumerate(_STEPS)}
 
 
 def join_transactions(sheet: Sheet, entries: Entries, spans: Spans, step: int) -> tuple[Entries, Spans]:
-    """Return the operations. Rows with the same process and transaction are one."""
+    """Merge the rows with the same process and transaction into one operation; return operations and spans.
+
+    ``step`` is the resolution of the start times.
+    """
     if "transaction" not in sheet:
         return entries, spans
     by_time = np.argsort(spans.start, kind="stable")
     names = objects(sheet["transaction"].cells)
     has_name = names != ""
-    keys = zip((spans.process * ("process" in sheet))[by_time].tolist(), names[by_time], strict=True)
+    process = spans.process if "process" in sheet else np.zeros_like(spans.process)
+    keys = zip(process[by_time].tolist(), names[by_time], strict=True)
     group = np.where(has_name[by_time], first_alike(keys), np.arange(len(by_time)))
     order = np.argsort(group, kind="stable")
-    rows, starts = by_time[order], np.flatnonzero(np.diff(group[order], prepend=-1))  # the rows of each one in turn
+    rows = by_time[order]  # grouped by transaction
+    starts = np.flatnonzero(np.diff(group[order], prepend=-1))
     if len(starts) == len(rows):
         return entries, spans
     has_commits = bool((entries.f == "commit").any())
@@ -45,9 +51,11 @@ def join_transactions(sheet: Sheet, entries: Entries, spans: Spans, step: int) -
     last = rows[_first_maxima(spans.after[rows], starts)]
     outcomes = _outcomes(entries, rows, starts, (has_name[first] & has_commits).tolist())
     found = Entries.empty(entries.row[first])
-    found.f[:], found.type[:] = "txn", outcomes
+    found.f[:] = "txn"
+    found.type[:] = outcomes
     _join_values(sheet, entries, rows, starts, found)
-    start, is_open = spans.start[first], spans.is_open[last]
+    start = spans.start[first]
+    is_open = spans.is_open[last]
     end = np.where(is_open, start, spans.end[last])
     joined = Spans(spans.process[first], start, end, spans.after[last], is_open, outcomes == INFO)
     if ends_later:
@@ -67,7 +75,10 @@ def _first_maxima(times: Times, starts: Longs) -> Longs:
 
 
 def _following(spans: Spans, latest: int) -> Times:
-    """Return when the process of each operation began its next one. The operations are in the order of time."""
+    """Return when the process of each operation began its next one, or ``latest``.
+
+    ``spans`` are in the order of time.
+    """
     line = np.argsort(spans.process, kind="stable")
     goes_on = spans.process[line[:-1]] == spans.process[line[1:]]
     times = np.full(len(line), latest, spans.start.dtype)
@@ -96,17 +107,22 @@ def _outcome(bits: int, needs_commit: bool) -> OpType:
 
 
 def _join_values(sheet: Sheet, entries: Entries, rows: Longs, starts: Longs, found: Entries) -> None:
-    """Put the micro-operations of each transaction into ``found``."""
+    """Fill ``found`` with the micro-operations of each transaction.
+
+    ``rows`` has the positions in ``entries``, grouped by transaction; each group begins at one of ``starts``.
+    """
     borders = np.append(starts, len(rows))
     is_step = ~np.isin(entries.f[rows], list(BOUNDS))
     counts = is_step & (np.repeat(found.type != OK, np.diff(borders)) | (entries.type[rows] == OK))
-    rows, borders = rows[counts], np.append(0, np.cumsum(counts))[borders]
+    rows = rows[counts]
+    borders = np.append(0, np.cumsum(counts))[borders]
     if len(others := np.flatnonzero(~np.isin(entries.f[rows], ("txn", "read", "write")))):
         at = others[others >= borders[np.searchsorted(borders, others[-1], side="right") - 1]][0]  # in the last one
         reason = "a transaction can only read, write and append to lists; --columns transaction= judges each row alone"
         raise CellError(sheet["operation"], int(rows[at]), reason)
     for first in range(0, len(starts), AT_ONCE):
-        part, own = slice(first, first + AT_ONCE), borders[first : first + AT_ONCE + 1]
+        part = slice(first, first + AT_ONCE)
+        own = borders[first : first + AT_ONCE + 1]
         micros = list(_micro_operations(sheet, entries, rows[own[0] : own[-1]]))
         spans = itertools.pairwise((own - own[0]).tolist())
         if not are_transactions(micros):
@@ -120,7 +136,8 @@ def _join_values(sheet: Sheet, entries: Entries, rows: Longs, starts: Longs, fou
 
 def _micro_operations(sheet: Sheet, entries: Entries, rows: Longs) -> Iterator[list[Any]]:
     """Yield the micro-operations of each row."""
-    keys, namespaces = sheet["key"].cells, sheet["namespace"].cells
+    keys = sheet["key"].cells
+    namespaces = sheet["namespace"].cells
     for at, f, value in zip(rows.tolist(), entries.f[rows], entries.answered[rows], strict=True):
         yield value if f == "txn" else [[f[0], *value] if keys[at] or namespaces[at] else [f[0], "", value]]
 
@@ -140,6 +157,6 @@ def doubt_sums(sheet: Sheet, entries: Entries, spans: Spans) -> None:
         last, began = before.get(key, (-1, spans.start[at]))
         if total == last or spans.after[at] <= began:
             question = f"the increment in row {sheet.rows[at]} returned {total}, which cannot be the sum"
-            sheet.doubts.append(Doubt(f"{question}: if it is none, say --columns sums=ignored", None, (True,)))
+            sheet.doubts.append(Doubt(f"{question}: if it is none, say --columns sums=ignored", None, AGAINST_VALID))
             return
         before[key] = total, max(began, spans.start[at])

@@ -37,16 +37,19 @@ _UNSIGNED_DIGITS: Final = 20  # of 64 bits
 
 
 def read_number(text: str, sign: str) -> Decimal | None:
-    """Return the number; None if the text is none with this decimal sign."""
+    """Parse a number whose decimal sign is ``sign``; return None if the text is no such number."""
     if len(text) > NAME.default or not _NUMBER[sign].fullmatch(text):
         return None
     return Decimal(text if text.isdecimal() else re.sub(rf"[^\deE+{sign}-]", "", text).replace(sign, "."))
 
 
 def decimal_sign(cells: Iterable[Cell], others: Iterable[Cell] = (), *, ordered: bool = False) -> str:
-    """Return the decimal sign of these cells. ``others`` may decide what they leave open.
+    """Return the decimal sign that the cells use: a point or a comma. Raise a CellError if that is not clear.
 
-    ``ordered`` says that only the order of the numbers counts. It is the same if all of them have three decimals.
+    Args:
+        cells: the numbers.
+        others: further numbers, which decide if ``cells`` allow both signs.
+        ordered: only the order of the numbers counts. Both signs give the same order if all have three decimals.
     """
     seen = _signs(cells)
     if {".", ","} <= seen.keys():
@@ -71,7 +74,10 @@ def samples(column: Column, places: Sequence[int]) -> Iterator[Cell]:
 
 
 def _signs(cells: Iterable[Cell]) -> dict[str, Cell]:
-    """Return a number that needs each decimal sign, one that ``either`` changes, and one that has ``none``."""
+    """Classify numbers by the decimal sign that they need, and return a cell for each class.
+
+    The classes are ``.``, ``,``, ``either`` (ambiguous, as 1,000) and ``none`` (no point and no comma).
+    """
     seen: dict[str, Cell] = {}
     for cell in cells:
         if cell[2].isdecimal():
@@ -82,7 +88,7 @@ def _signs(cells: Iterable[Cell]) -> dict[str, Cell]:
 
 
 def _all_json(texts: Sequence[str]) -> list[Any] | None:
-    """Return what ``_structured`` does for each text if all are JSON; None if they are not."""
+    """Parse all texts as JSON; return None if one is not JSON or is nested too deeply."""
     long = itertools.compress(texts, map(NESTING.most.__lt__, map(len, texts)))
     if not any(is_too_deep(text.encode()) for text in long):
         with contextlib.suppress(msgspec.DecodeError, RecursionError):
@@ -91,7 +97,7 @@ def _all_json(texts: Sequence[str]) -> list[Any] | None:
 
 
 def _structured(text: str) -> Any:
-    """Return a value in JSON, Python or EDN, or else the text. Raise a ValueError beyond a limit on input."""
+    """Parse a text as JSON, Python or EDN, or else return it unchanged. Raise a ValueError beyond a limit on input."""
     if is_too_deep(text.encode()):
         raise ValueError(TOO_DEEP)
     with contextlib.suppress(msgspec.DecodeError, RecursionError):
@@ -116,17 +122,26 @@ class Spellings:
     """
 
     def __init__(self, sign: str, *, notes_all: bool = False, as_text: Collection[str] = ()) -> None:
-        """Plain integers are noted only if ``notes_all``. The cells in ``as_text`` stay text."""
-        self._sign, self._as_text, self._notes_all = sign, as_text, notes_all
+        """Begin without any noted spelling.
+
+        Args:
+            sign: the decimal sign.
+            notes_all: also note the spellings of plain integers, which is slower.
+            as_text: cells that stay text although they look like numbers or nil.
+        """
+        self._sign = sign
+        self._as_text = as_text
+        self._notes_all = notes_all
         self._noted: defaultdict[Any, dict[str, bool]] = defaultdict(dict)  # of each value: whether it is written
         self._has_whole_float = False  # 1.00000000000000000001 is a float that equals 1
         self._has_skipped = False
         self.writing = False
 
     def values(self, column: Column, rows: Sequence[int], texts: Sequence[str] | None = None) -> list[Any]:
-        """Return the ``value`` of each of these cells."""
+        """Parse the cells of a column at ``rows``, or the ``texts`` that stand in for these cells."""
         texts = pick(column.cells, rows) if texts is None else texts
-        joined, value = "".join(texts), self.value
+        joined = "".join(texts)
+        value = self.value
         is_json = "." not in joined and all(map(str.startswith, texts, itertools.repeat(OPENING)))
         if is_json and (found := _all_json(texts)) is not None:
             return found
@@ -150,7 +165,7 @@ class Spellings:
             raise CellError(column, at, str(error)) from None
 
     def text(self, text: str) -> str:
-        """Return a string of a key-value store, in which an absent key is empty."""
+        """Return a cell as a string value; a word for nil, such as "null", becomes the empty string."""
         return "" if (not text or text.lower() in NULLS) and self._single(text, self._sign) is None else text
 
     def has_other_integers(self) -> bool:
@@ -159,7 +174,7 @@ class Spellings:
         return self._has_skipped and any(texts.keys() != {str(int(value))} for value, texts in whole)
 
     def may_clash(self) -> bool:
-        """Whether ``that_differ`` may find cells, in whatever order they were read."""
+        """Whether two spellings, such as 1.1 and 1.10, may have given the same value."""
         return self._has_whole_float or bool(self._clashes())
 
     def that_differ(self, sheet: Sheet) -> set[str]:
@@ -174,7 +189,10 @@ class Spellings:
         return {text for value, texts, _ in clashes for text in texts if answer == "text" and text != str(value)}
 
     def _clashes(self) -> list[tuple[Any, list[str], list[str]]]:
-        """Return the values whose spellings matter, each with these spellings and with those that are written."""
+        """Return the values with several spellings that may mean different things.
+
+        Each is a tuple of the value, these spellings, and the spellings that writes have used.
+        """
         clashes = []
         for value, texts in (each for each in self._noted.items() if len(each[1]) > 1):
             written = [text for text in texts if texts[text]]
@@ -187,11 +205,14 @@ class Spellings:
         return clashes
 
     def _as_single(self, match: re.Match[str]) -> str:
-        """Write a number in a list as the value that it has in a cell of its own."""
+        """Rewrite a decimal number inside a list as JSON, with the value that it would have alone in a cell."""
         return msgspec.json.encode(self._single(match[1], ".")).decode() if match[1] else match[0]
 
     def _single(self, text: str, sign: str) -> Any:
-        """Return a number, None, or the text. Digits after a zero, as in a postal code, are text."""
+        """Parse a scalar cell as a number, None or text, and note its spelling.
+
+        Digits after a leading zero, as in a postal code, stay text.
+        """
         if text in self._as_text or (text.isdecimal() and text[0] == "0" and text[1:]):
             return text
         value = None

@@ -30,32 +30,41 @@ class Moments(NamedTuple):
 
     @staticmethod
     def of(parts: Sequence[tuple[Longs, NDArray[Any], int]], count: int, step: int) -> Moments:
-        """Join parts of a column, each with its positions, its numbers, and the picoseconds of their unit."""
+        """Assemble the times of a column from parts.
+
+        Args:
+            parts: each has positions in the column, the numbers there, and their unit in picoseconds.
+            count: the number of cells.
+            step: the resolution in picoseconds.
+        """
         lows = [int(numbers.min()) * size for _, numbers, size in parts]
         origin = min(lows, default=0)
         kind = type_for(0, *(max(int(numbers.max()) * size - origin, size) for _, numbers, size in parts))
-        at, known = np.zeros(count, kind), np.zeros(count, bool)
+        at = np.zeros(count, kind)
+        known = np.zeros(count, bool)
         for (places, numbers, size), low in zip(parts, lows, strict=True):
-            at[places], known[places] = (numbers - numbers.min()).astype(kind) * size + (low - origin), True
+            at[places] = (numbers - numbers.min()).astype(kind) * size + (low - origin)
+            known[places] = True
         return Moments(origin, at, known, step)
 
     def as_list(self) -> list[int | None]:
-        """Return the times without an origin; None for an empty cell."""
+        """Return the absolute times in picoseconds; None for an empty cell."""
         return np.where(self.known, self.at.astype(object) + self.origin, np.array(None)).tolist()
 
     def bounds(self) -> tuple[int, int]:
-        """Return a time that is not after the first one, and one that is not before the last one."""
+        """Return a lower and an upper bound of the absolute times."""
         return self.origin + int(self.at.min()), self.origin + int(self.at.max())
 
     def since(self, origin: int, kind: type) -> Times:
-        """Return the times from another origin."""
+        """Return the times relative to ``origin``, as an array with elements of the type ``kind``."""
         return self.at.astype(kind) + (self.origin - origin)
 
     def plus(self, durations: Moments, sign: int) -> Moments:
         """Return the times that are these durations later, or earlier if ``sign`` is -1."""
         kind = type_for(int(abs(self.at).max()), int(durations.at.max()))
         at = self.at.astype(kind) + sign * durations.at.astype(kind)
-        known, step = self.known & durations.known, self.step + durations.step
+        known = self.known & durations.known
+        step = self.step + durations.step
         return Moments(self.origin + sign * durations.origin, at, known, step)
 
 

@@ -64,19 +64,24 @@ def _sort(*keys: NDArray[Any]) -> Longs:
 
 
 class Order:
-    """The events of some operations in order. ``step`` is the resolution of their starts.
+    """Sorts the starts and ends of operations into one sequence.
 
-    The operations of the process ``by_rows`` follow each other as their rows do. One order can show that for only one.
+    Args:
+        spans: when the operations took place.
+        step: the resolution of their starts.
+        by_rows: a process whose operations follow each other as their rows do. One order can show that for only one.
 
     Attributes:
         events: positions of operations for their starts, and ``~position`` for their ends.
         open_order: the processes in which the times do not order two operations.
-        overlapping: those with several operations at a time.
+        overlapping: the processes with several operations at a time.
     """
 
     def __init__(self, spans: Spans, step: int, by_rows: int | None = None) -> None:
-        count, by_time = len(spans.start), _sort(spans.start, spans.after)
-        self._step, self._by_rows = step, by_rows
+        count = len(spans.start)
+        by_time = _sort(spans.start, spans.after)
+        self._step = step
+        self._by_rows = by_rows
         self._starts = _numbers(spans.start[by_time[spans.process[by_time] != by_rows]])
         self._process, self._start, self._end, self._after, _, self._unknown = map(_numbers, spans)
         # At one time come the ends, then the starts, then the ends and starts that separate operations of one process.
@@ -111,13 +116,23 @@ class Order:
         return set(spans.process[one[began & (spans.process[one] == spans.process[other])]].tolist())
 
     def _separate(self, first: int, second: int) -> None:
-        """Move the end of the first operation before the start of the second one, if that claims nothing else."""
-        times, turns, serials, start, step = self._time, self._turn, self._serial, self._start[second], self._step
-        time, process = max(start, times[first]), self._process[first]
+        """Order the end of ``first`` before the start of ``second``, two operations of one process.
+
+        Leave them as they are if that would also order operations that the times leave concurrent.
+        """
+        times = self._time
+        turns = self._turn
+        serials = self._serial
+        start = self._start[second]
+        step = self._step
+        time = max(start, times[first])
+        process = self._process[first]
         if self._after[second] <= time:
             return
         if self._unknown[first] and (times[first], turns[first], serials[first]) < (start, 1, serials[second] - 1):
-            times[~first], turns[~first], serials[~first] = start, 1, serials[second] - 1
+            times[~first] = start
+            turns[~first] = 1
+            serials[~first] = serials[second] - 1
             return
         if self._by_rows is None and max(start, self._end[second] or start) < self._start[first] + step:
             self.open_order.add(process)
@@ -126,18 +141,31 @@ class Order:
         is_alone = later == len(self._starts) or self._starts[later] >= min(self._after[first], time + step)
         if is_alone and self._separated.setdefault(time, process) == process:
             for event in (~first, second):
-                times[event], turns[event], serials[event] = time, 2, next(self._serials)
+                times[event] = time
+                turns[event] = 2
+                serials[event] = next(self._serials)
 
 
 def renumber(given: Longs, events: Longs) -> tuple[Longs, list[int]]:
-    """Give each process number one operation at a time. Return the numbers, and the operations that got a new one."""
+    """Move operations that overlap within a process to other processes.
+
+    Return the process of each operation, and the operations for which a new process was made.
+
+    Args:
+        given: the process of each operation in the table.
+        events: the starts and ends in order, as in ``Order``.
+    """
     owners = given[np.maximum(events, ~events)]
     order = np.argsort(owners, kind="stable")
-    line, owner = events[order], owners[order]
+    line = events[order]
+    owner = owners[order]
     interrupted = (owner[:-1] == owner[1:]) & (line[:-1] >= 0) & (line[1:] != ~line[:-1])
     free: dict[int, list[int]] = {number: [number] for number in np.unique(owner[:-1][interrupted]).tolist()}
-    numbers, moved = given.copy(), []
-    process, own, unused = _numbers(numbers), _numbers(given), itertools.count(int(given.max()) + 1)
+    numbers = given.copy()
+    moved = []
+    process = _numbers(numbers)
+    own = _numbers(given)
+    unused = itertools.count(int(given.max()) + 1)
     for event in _numbers(events[np.isin(owners, list(free))]):
         if event < 0:
             bisect.insort(free[own[~event]], process[~event])

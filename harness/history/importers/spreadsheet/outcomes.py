@@ -20,10 +20,12 @@ _COUNTING: Final = frozenset(("increment", "add"))
 
 
 class Outcomes:
-    """The outcomes of all rows. ``results`` has what reads returned."""
+    """Decides for each row whether it is ok, fail or info. ``results`` is the column of what reads returned."""
 
     def __init__(self, sheet: Sheet, results: Column) -> None:
-        self._sheet, self._results, self._output = sheet, results, sheet["output"]
+        self._sheet = sheet
+        self._results = results
+        self._output = sheet["output"]
         if "outcome" in sheet and any(text.endswith(".0") for text in set(sheet["outcome"].cells)):
             # pandas writes 200.0 in a column with empty cells
             sheet["outcome"] = sheet["outcome"]._replace(cells=[s.removesuffix(".0") for s in sheet["outcome"].cells])
@@ -51,11 +53,12 @@ class Outcomes:
         return written
 
     def read(self, is_open: Mask) -> Objects:
-        """Return the outcomes. ``is_open`` says which operations have no end."""
+        """Return ok, fail or info for each row. ``is_open`` marks the operations without an end, which are info."""
         sheet = self._sheet
         cells = (sheet[role].cells for role in ("operation", "outcome", "error") if role in sheet)
-        first = self.first = first_alike(zip(is_open.tolist(), *cells, self._telling(), strict=True))
-        found, decided = np.empty(len(first), object), firsts(first)
+        first = self.first = first_alike(zip(is_open.tolist(), *cells, self._grouping_keys(), strict=True))
+        found = np.empty(len(first), object)
+        decided = firsts(first)
         found[decided] = [INFO if is_open[at] else self._outcome(at) for at in decided]
         self.absent = np.isin(first, self._absent)
         stated = dict.fromkeys(sheet["outcome"].cells[at] for at in decided if not is_open[at])
@@ -70,33 +73,44 @@ class Outcomes:
             sheet.assume(f"unknown outcome for {texts}", needed=True)
         if self._absent:
             sheet.assume("a key that is not found is absent")
-        for at, column in list(self._unclear.items())[:1]:
+        if self._unclear:
+            at, column = next(iter(self._unclear.items()))
             cell = f"{column.cells[at]!r:.60} in row {sheet.rows[at]}, column {column.name!r}"
             if sheet.doubts.choose("unclear", f"{cell}, may mean that the operation did not succeed") == INFO:
                 found[list(self._unclear)] = INFO
         return found[first]
 
-    def _telling(self) -> list[object]:
-        """Return for each row all that ``_outcome`` needs to know about its result and its output."""
-        names, results, outputs = self._sheet.names, self._results.cells, self._output.cells
-        telling: list[object] = [
+    def _grouping_keys(self) -> list[object]:
+        """Return a grouping key for each row: the parts of its result and output that can affect its outcome."""
+        names = self._sheet.names
+        results = self._results.cells
+        outputs = self._output.cells
+        keys: list[object] = [
             name in words.RETURNS and (len(text) == 3 or not text.isdecimal()) and outcome_of(text) and text
             for name, text in zip(names, results, strict=True)
         ]
-        expected, has_aside = self._sheet["expected"].cells, self._results is not self._output
-        for at in (at for at, text in enumerate(outputs) if text) if any(outputs) else ():
-            name, text = names[at], outputs[at]
+        expected = self._sheet["expected"].cells
+        has_aside = self._results is not self._output
+        if not any(outputs):
+            return keys
+        for at in (at for at, text in enumerate(outputs) if text):
+            name = names[at]
+            text = outputs[at]
             if name in words.RETURNS:
-                telling[at] = (telling[at], text) if has_aside else telling[at]
+                keys[at] = (keys[at], text) if has_aside else keys[at]
             elif name == "cas":
-                telling[at] = text, text == expected[at]
+                keys[at] = text, text == expected[at]
             elif outcome_of(text) or plain(text) == "0":
-                telling[at] = text
-        return telling
+                keys[at] = text
+        return keys
 
     def _outcome(self, at: int) -> OpType:
-        name, status, error = self._sheet.names[at], self._sheet["outcome"].cells[at], self._sheet["error"].cells[at]
-        stated, erred, output = self._stated(at), error.lower() not in words.NO_ERROR, self._output.cells[at]
+        name = self._sheet.names[at]
+        status = self._sheet["outcome"].cells[at]
+        error = self._sheet["error"].cells[at]
+        stated = self._stated(at)
+        erred = error.lower() not in words.NO_ERROR
+        output = self._output.cells[at]
         aside = output if name in words.RETURNS and self._results is not self._output else ""
         if name in words.RETURNS and any(map(self._is_absent, (status, error, aside))):
             return self._not_found(at)
@@ -116,7 +130,7 @@ class Outcomes:
         return self._sheet.doubts.is_absent(text)
 
     def _stated(self, at: int) -> OpType | None:
-        """Return what the column of outcomes says; None if there is none."""
+        """Return the outcome that the outcome column states for a row; None if the table has no such column."""
         column = self._sheet["outcome"]
         text = column.cells[at]
         if text in ("0", "1") and plain(column.name) not in ("ok", "success", "succeeded", "successful"):

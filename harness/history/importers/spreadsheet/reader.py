@@ -14,7 +14,7 @@ from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import NAME
 from quorumquake.harness.core.op import INFO
-from quorumquake.harness.history.importers.names import SKIP, Given
+from quorumquake.harness.history.importers.names import AGAINST_VALID, SKIP, Given
 from quorumquake.harness.history.importers.spreadsheet.alike import pick
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet, TableError, as_option, assign
 from quorumquake.harness.history.importers.spreadsheet.events import Entries, write_events
@@ -39,7 +39,7 @@ class Spreadsheet(Translation):
     """The translation of a file with a row for each operation. Both entries of an operation have its number."""
 
     def __init__(self, original: Source, rows: Callable[[], tuple[list[str], Body]], given: Given, title: str) -> None:
-        """``rows`` reads the header and the rows."""
+        """Translate the table whose header and body ``rows()`` returns. Raise a UsageError if it is no history."""
         try:
             with tempfile.TemporaryFile() as file:
                 sheet = _read_sheet(original, *rows(), given)
@@ -66,22 +66,23 @@ def _convert(sheet: Sheet, file: BinaryIO) -> Lines:
 
 
 def _read_sheet(source: Source, header: list[str], body: Body, given: Given) -> Sheet:
-    """Return the rows that have operations, without sums and remarks."""
+    """Build the sheet: give the columns their roles, drop rows with sums or remarks, and add doubts."""
     columns, unused = assign(header, body.column, given)
-    numbers, operation = body.numbers, columns["operation"]
+    numbers = body.numbers
+    operation = columns["operation"]
     for column in (columns[role] for role in _SHORT if role in columns):
         if max(map(len, column.cells), default=0) > NAME.most:
             row = numbers[column.cells.index(max(column.cells, key=len))]
             raise TableError(f"row {row}, column {column.name!r}: the cell is longer than {NAME}")
     if unused:
-        source.assume(
-            f"without the column{'s' * bool(unused[1:])} {first_few(repr(c.name) for c in unused)}", needed=True
-        )
+        noun = "columns" if len(unused) > 1 else "column"
+        source.assume(f"without the {noun} {first_few(repr(c.name) for c in unused)}", needed=True)
     named = [columns[role].cells for role in ("process", "operation", "outcome") if role in columns]
     doubtful = {text for text in set(operation.cells) if not text or text.lower().rstrip(":") in _SUMS}
     skipped = {text for text in set(operation.cells) if given.operation(text) == SKIP}
     dropped = {at for at, text in enumerate(operation.cells) if text in skipped} if skipped else set[int]()
-    for at in [at for at, text in enumerate(operation.cells) if text in doubtful] if doubtful else ():
+    doubtful_rows = [at for at, text in enumerate(operation.cells) if text in doubtful] if doubtful else []
+    for at in doubtful_rows:
         label = body.label(at)
         is_sum = label.lower().rstrip(":") in _SUMS and all(cells[at] in ("", label) for cells in named)
         if is_sum or (not operation.cells[at] and sum(bool(column.cells[at]) for column in columns.values()) < 2):
@@ -106,13 +107,16 @@ def _read_spans(sheet: Sheet) -> tuple[Spans, int]:
     """Return when the operations took place, and the resolution of their start."""
     processes = _processes(sheet)
     starts, ends = read_clock(sheet, processes)
-    spans, where = Spans.of(np.array(processes, np.int64), starts, ends), sheet.get("start") or sheet["end"]
+    spans = Spans.of(np.array(processes, np.int64), starts, ends)
+    where = sheet.get("start") or sheet["end"]
     is_reversed = spans.after <= spans.start
     is_far = np.zeros(len(processes), bool)
     if spans.start.dtype == object:  # 64 bits have no room for centuries
         is_far = abs(spans.start - spans.start[0]) > _LONGEST
         is_far |= np.where(spans.is_open, 0, spans.end) - spans.start > _LONGEST
-    for at in np.flatnonzero(~starts.known | is_reversed | is_far)[:1].tolist():
+    is_wrong = ~starts.known | is_reversed | is_far
+    if is_wrong.any():
+        at = int(is_wrong.argmax())
         if not starts.known[at]:
             raise CellError(where, at, "the time is missing")
         if is_reversed[at]:
@@ -125,7 +129,11 @@ def _read_spans(sheet: Sheet) -> tuple[Spans, int]:
 
 
 def _processes(sheet: Sheet) -> list[int]:
-    """Return the process numbers: those in the names, if all names differ only in their number."""
+    """Return the process number of each row.
+
+    Names such as ``client-3`` keep their numbers if they differ in nothing else; other names are numbered in sorted
+    order. Without a process column, each row has its own process.
+    """
     column = sheet.get("process")
     if column is None:
         sheet.assume("a process for each operation", needed=True)
@@ -141,7 +149,10 @@ def _processes(sheet: Sheet) -> list[int]:
 
 
 def _order(sheet: Sheet, entries: Entries, spans: Spans, step: int) -> tuple[Longs, Longs]:
-    """Return the events in order, see ``Order``, and the process of each operation."""
+    """Sort the starts and ends of all operations; return these events, and the process of each operation.
+
+    Add doubts where the times leave the order open. ``Order`` says how events are encoded.
+    """
     answer = sheet.given.get("order", "")
     if answer == "rows":
         places = np.arange(len(spans.start))
@@ -155,12 +166,17 @@ def _order(sheet: Sheet, entries: Entries, spans: Spans, step: int) -> tuple[Lon
         is_earlier = (spans.process[one] == spans.process[next_]) & (spans.after[next_] <= spans.start[one])
         shuffled = set(spans.process[one[is_earlier]].tolist())
         others = list(map(str, sorted(order.open_order - shuffled)[:_MOST_BY_ROWS]))
-        others += ["rows"] * bool((spans.start == spans.start[0]).all() and (spans.end == spans.start[0]).all())
-        sheet.doubts += [Doubt(question, {"order": other}, (True,)) for other in others]
+        if (spans.start == spans.start[0]).all() and (spans.end == spans.start[0]).all():
+            others.append("rows")
+        sheet.doubts += [Doubt(question, {"order": other}, AGAINST_VALID) for other in others]
     process, moved = renumber(spans.process, order.events)
-    reasons = ("whose order in their process the times do not show", "that began while their process had another one")
-    for overlaps, why in enumerate(reasons):
-        if found := [at for at in moved if (spans.process[at] in order.overlapping) == overlaps]:
+    unordered = [at for at in moved if spans.process[at] not in order.overlapping]
+    overlapping = [at for at in moved if spans.process[at] in order.overlapping]
+    for found, why in (
+        (unordered, "whose order in their process the times do not show"),
+        (overlapping, "that began while their process had another one"),
+    ):
+        if found:
             operations = "1 operation" if len(found) == 1 else f"{len(found):,} operations"
             where = f"(the first is in row {entries.row[min(found)]})"
             sheet.assume(f"other processes for {operations} {why} {where}", needed=True)

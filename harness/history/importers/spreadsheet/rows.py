@@ -50,7 +50,7 @@ class Rows:
 
     @property
     def is_clean(self) -> bool:
-        """Whether ``_cleaned`` would change no cell so far. If the count of lines differs, a cell has a line break."""
+        """Whether the cells so far need no cleaning: they are ASCII, without line breaks or blanks around them."""
         return self._is_clean and self._reader.line_num == self.count and not self.is_in_quotes
 
     @property
@@ -109,14 +109,16 @@ class Body:
         header = self._header
         numbers: Iterable[int] = range(first, first + len(rows))
         if not all(rows):
-            numbers, rows = list(itertools.compress(numbers, rows)), list(filter(None, rows))
+            numbers = list(itertools.compress(numbers, rows))
+            rows = list(filter(None, rows))
         is_regular = set(map(len, rows)) == {len(header)}
         columns = zip(*rows, strict=True) if is_regular else ()
         part: list[Sequence[str]] = list(map(tuple if is_clean else _cleaned, columns))
         if not any(map(_has_only_data, header, part)):
             rows = list(map(_cleaned, rows))
             has_data = [row != header and not _RULE.fullmatch("".join(row)) for row in rows]
-            numbers, rows = list(itertools.compress(numbers, has_data)), list(itertools.compress(rows, has_data))
+            numbers = list(itertools.compress(numbers, has_data))
+            rows = list(itertools.compress(rows, has_data))
             is_regular = set(map(len, rows)) == {len(header)}
             part = list(zip(*rows, strict=True) if is_regular else rows)
         if is_regular:
@@ -139,7 +141,8 @@ class Body:
     def label(self, at: int) -> str:
         """Return the first text in the row at this position."""
         number = bisect.bisect_right(self._starts, at) - 1
-        (has_columns, part), place = self._parts[number], at - self._starts[number]
+        (has_columns, part) = self._parts[number]
+        place = at - self._starts[number]
         return next(filter(None, (cells[place] for cells in part) if has_columns else part[place]))
 
 
@@ -149,14 +152,17 @@ def _has_only_data(name: str, cells: Sequence[str]) -> bool:
 
 
 def _shared(cells: Sequence[str]) -> Sequence[str]:
-    """Return the cells with one object for equal texts, unless most of the first ones differ."""
+    """Intern equal texts to save memory; return the cells unchanged if most of the first ones differ."""
     if 4 * len(set(cells[:_SAMPLE])) > 3 * _SAMPLE:
         return cells
     return list(map(dict[str, str]().setdefault, cells, cells))
 
 
 def decode(data: bytes, source: Source | None = None) -> str:
-    """Return the text. Without ``source`` the bytes are a sample, which may end in the middle of a character."""
+    """Decode bytes as UTF-16, UTF-8 or Windows-1252.
+
+    Without ``source`` the bytes are a sample, which may end in the middle of a character.
+    """
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return data.decode("utf-16", "replace")
     if data[1:2] == b"\0" or data[:1] == b"\0":
@@ -170,11 +176,15 @@ def decode(data: bytes, source: Source | None = None) -> str:
 
 
 def find_table(sample: str, given: Sequence[str]) -> Table | None:
-    """Return the table whose header has the most known columns; None if there is none."""
+    """Return the separator and the header row that give the most known columns; None if the text is no table.
+
+    ``given`` has the column names from ``--columns``.
+    """
     if sample.lstrip()[:1] in ("", "{", "[", "("):
         return None
     named = {name.strip().casefold() for name in given}
-    best, most = None, 1
+    best = None
+    most = 1
     for separator in _SEPARATORS:
         try:
             top = list(map(_cleaned, Rows(sample, separator).take(_TOP)))
@@ -184,14 +194,15 @@ def find_table(sample: str, given: Sequence[str]) -> Table | None:
             known = {meanings(name) for name in row if name and name[0] != ":" and len(name) < 50} - {()}
             count = len(known) + 2 * len(named & {name.casefold() for name in row})
             if count > most and len(row) > 2:
-                best, most = (separator, at), count
+                best = (separator, at)
+                most = count
         if best is None and _has_operations(top):
             best = (separator, next(at for at, row in enumerate(top) if all(row[:3])))
     return best
 
 
 def _has_operations(rows: Sequence[Sequence[str]]) -> bool:
-    """Whether rows of the same length have names of operations, so that only the names of the columns are unknown."""
+    """Whether the rows look like a table of operations: equal lengths, a header, and operation names below it."""
     full = [row for row in rows if len(row) > 3 and all(row[:3])]
     is_table = len({len(row) for row in full}) == 1 and not any(cell[0] in ":{[" for row in full for cell in row[:3])
     return is_table and not any(map(operation_of, full[0])) and any(any(map(operation_of, row)) for row in full)
@@ -221,12 +232,17 @@ def read_rows(source: Source, table: Table) -> tuple[list[str], Body]:
     *above, header = map(_cleaned, reader.take(top + 1))
     if any(len(row) == len(header) and any(map(operation_of, row)) and all(row[:3]) for row in above):
         raise TableError(f"it has operations above row {reader.count}, which has the names of the columns")
-    body, before, first = Body(header), header, reader.count + 1
+    body = Body(header)
+    before = header
+    first = reader.count + 1
     rows = reader.take(AT_ONCE)
     while following := reader.take(AT_ONCE):
         body.add(rows, first, is_clean=reader.is_clean)
-        before, first, rows = rows[-1], first + len(rows), following
-    before, last = [before, before, *rows[-2:]][-2:]
+        before = rows[-1]
+        first = first + len(rows)
+        rows = following
+    last = rows[-1] if rows else before
+    before = rows[-2] if len(rows) > 1 else before
     if reader.is_in_quotes and re.search(r"[\r\n]", last[-1].strip()):  # the lines in this cell may be operations
         raise TableError(f"row {reader.count}: a cell lacks its closing quotation mark")
     if not text.endswith(("\n", "\r")) and reader.count > top + 2 and len(last) < len(header) == len(before):

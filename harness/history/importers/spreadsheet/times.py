@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from quorumquake.harness.core.arrays import Longs
-from quorumquake.harness.history.importers.names import UNIT_OF
+from quorumquake.harness.history.importers.names import AGAINST_VALID, UNIT_OF
 from quorumquake.harness.history.importers.spreadsheet.alike import groups, objects, part
 from quorumquake.harness.history.importers.spreadsheet.columns import Cell, CellError, Column, Sheet
 from quorumquake.harness.history.importers.spreadsheet.dates import Shaped, read_dates
@@ -51,16 +51,19 @@ def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[Moments, Moments
         times = read_dates(clock, trusted="order" in sheet.given)
     if duration is None:
         return times[0], times[1]
-    (role,), (shaped,), (known,) = used, clock, times
-    column, lengths = shaped.column, duration.column
+    (role,) = used
+    (shaped,) = clock
+    (known,) = times
+    column = shaped.column
+    lengths = duration.column
     shares_unit = whole and not epochs[0] and all(text.isdecimal() for _, _, text in duration.samples)
     took = _scaled(duration, sign, lengths.unit or (unit if shares_unit else ""), what="duration")
     if shares_unit and not lengths.unit:
-        _doubt_shared_unit(role, column._replace(unit=unit), lengths, _room(known, took, processes), sheet)
+        _doubt_shared_unit(role, column._replace(unit=unit), lengths, _gap_ratio(known, took, processes), sheet)
     elif numeric and not units[0]:
         # Without a process that calls twice, the whole history must be longer than one call.
-        own = _room(known, took, processes)
-        room = (own or _room(known, took, [0] * len(processes), span=True)) / _SIZES[unit]
+        own = _gap_ratio(known, took, processes)
+        room = (own or _gap_ratio(known, took, [0] * len(processes), span=True)) / _SIZES[unit]
         unit = (lengths.unit or "ms") if whole else "s"
         known = _scaled(shaped, sign, unit)
         sheet.assume(f"the column {column.name!r} in {unit}", needed=True)
@@ -90,8 +93,17 @@ def _shaped(sheet: Sheet, role: str) -> Shaped:
     return shaped if cells is column.cells else Shaped(column._replace(cells=cells))
 
 
-def _room(times: Moments, took: Moments, processes: Sequence[int], *, span: bool = False) -> float:
-    """Return how many calls usually fit between two calls of a process, or its first and last; 0 if none has two."""
+def _gap_ratio(times: Moments, took: Moments, processes: Sequence[int], *, span: bool = False) -> float:
+    """Return the median ratio of the time between two calls of a process to the duration of the shorter call.
+
+    The result is 0 if no process has two calls. An implausible ratio suggests a wrong unit.
+
+    Args:
+        times: when each call began, or when each ended.
+        took: the duration of each call.
+        processes: the process of each call.
+        span: compare only the first call with the last one.
+    """
     each = zip(processes, times.as_list(), took.as_list(), strict=True)
     calls = sorted((p, t, d) for p, t, d in each if t is not None and d)
     pairs = itertools.pairwise([*calls[:1], *calls[1:][-1:]] if span else calls)
@@ -100,11 +112,19 @@ def _room(times: Moments, took: Moments, processes: Sequence[int], *, span: bool
 
 
 def _doubt_shared_unit(role: str, clock: Column, duration: Column, room: float, sheet: Sheet) -> None:
-    """Doubt that the durations have the unit of the clock if the processes have far too little or too much time."""
+    """Add doubts if the durations may have another unit than the clock.
+
+    Args:
+        role: what the clock shows: ``start`` or ``end``.
+        clock: the column of times.
+        duration: the column of durations.
+        room: how many durations fit between two calls of a process if both columns have one unit.
+        sheet: receives the doubts.
+    """
     option = f"{role}_ms={clock.label},duration_ms={duration.label}"
     question = f"the unit of the column {duration.name!r} is open: say it as in --columns {option}"
     if 0 < room < _LEAST_ROOM:
-        sheet.doubts.append(Doubt(question, None, (True,)))
+        sheet.doubts.append(Doubt(question, None, AGAINST_VALID))
     for unit, size in _SIZES.items():
         if size > _SIZES[clock.unit] and room * _SIZES[clock.unit] / size >= _LEAST_ROOM:
             units = {f"{role}_{clock.unit}": clock.label, f"duration_{unit}": duration.label}
@@ -114,7 +134,8 @@ def _doubt_shared_unit(role: str, clock: Column, duration: Column, room: float, 
 def _unit_since_1970(shaped: Shaped, sign: str) -> str:
     """Return the unit in which all numbers are times since 1970; empty if there is none."""
     units: dict[str, Cell] = {}
-    column, cells = shaped.column, shaped.column.cells
+    column = shaped.column
+    cells = shaped.column.cells
     last = next(filter(None, reversed(cells)), "")
     if not _epoch_unit(last, sign):
         return ""  # the usual case, which needs no look at the other cells
@@ -126,7 +147,8 @@ def _unit_since_1970(shaped: Shaped, sign: str) -> str:
             units.setdefault(_epoch_unit(cells[at], sign), (column, at, cells[at]))
         if "" in units:
             return ""
-    for other, cell in list(units.items())[1:]:
+    if len(units) > 1:
+        other, cell = list(units.items())[1]
         raise CellError(*cell[:2], f"{cell[2]!r} counts {other} since 1970, and other rows count {next(iter(units))}")
     return next(iter(units), "")
 
@@ -137,7 +159,10 @@ def _epoch_unit(text: str, sign: str) -> str:
 
 
 def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> Moments:
-    """Read numbers in this unit. Those with only digits and a decimal sign are read together."""
+    """Convert a column of numbers in ``unit`` to picoseconds.
+
+    ``sign`` is the decimal sign. ``what`` is ``time`` or ``duration``.
+    """
     cells = shaped.column.cells
     parts: list[tuple[Longs, NDArray[Any], int]] = []
     others: list[int] = []

@@ -30,14 +30,18 @@ _Operations = tuple[str, list[Any], list[Any]]  # their name, and the values of 
 
 
 class Values:
-    """The values of all rows. What the operations are together decides what a cell means."""
+    """Converts the rows of a sheet to operations. The mix of operations in the sheet decides what a cell means."""
 
     def __init__(self, sheet: Sheet, is_open: Mask) -> None:
-        self._sheet, self._names, self._known, self._output = sheet, sheet.names, sheet.known, sheet["output"]
+        self._sheet = sheet
+        self._names = sheet.names
+        self._known = sheet.known
+        self._output = sheet["output"]
         self._given = sheet["value" if "value" in sheet else "amount"]
         self._results = self._output if has_results(self._output, sheet) else self._given
         outcomes = Outcomes(sheet, self._results)
-        self._outcomes, self._absent = outcomes.read(is_open), outcomes.absent
+        self._outcomes = outcomes.read(is_open)
+        self._absent = outcomes.absent
         self._rows = firsts(outcomes.first)  # each stands for others with the same operation and outcome
         self._row_of = np.searchsorted(self._rows, outcomes.first)
         is_ok = (self._outcomes[self._rows] == OK)[self._row_of]
@@ -46,21 +50,24 @@ class Values:
         self._of_lists = self._has_list(returned)
         self._of_strings = "append" in self._known and not self._of_lists
         self._counts = not self._of_lists and bool(self._known & {"add", "increment"})
-        self._keys, self._sign = self._read_keys(), self._read_sign()
+        self._keys = self._read_keys()
+        self._sign = self._read_sign()
         if "" in returned and not self._of_lists and not self._of_strings and (self._named({"write"}) & is_ok).any():
             self._check_empty_results(reads[returned.index("")], returned)
         self._spellings = Spellings(self._sign)
 
     def entries(self) -> Entries:
         """Return all operations."""
-        sheet, names = self._sheet, self._names
+        sheet = self._sheet
+        names = self._names
         expected = sheet["expected"].cells if "expected" in sheet else ()
         tests = [at for at, text in enumerate(expected) if text and names[at] == "write"]
         question = f"the write in row {sheet.rows[tests[0]]} has an expected value" if tests else ""
         if tests and sheet.doubts.choose("writes", question) == "cas":
             for at in tests:
                 names[at] = "cas"
-            self._rows, self._row_of = list(range(len(names))), np.arange(len(names))
+            self._rows = list(range(len(names)))
+            self._row_of = np.arange(len(names))
         keys = ((sheet["operation"].cells[at], names[at], self._outcomes[at], self._absent[at]) for at in self._rows)
         alike = list(groups(first_alike(keys)[self._row_of]))
         found = self._read_all(alike)
@@ -100,7 +107,9 @@ class Values:
 
     def _read_sign(self) -> str:
         """Return the decimal sign of the cells that may be single numbers."""
-        lists = ["read"] * self._of_lists + ["cas"] * ("expected" not in self._sheet)
+        lists = ["read"] if self._of_lists else []  # the operations whose cells have several values
+        if "expected" not in self._sheet:
+            lists.append("cas")
         own = [self._given, self._results, *(self._sheet[role] for role in ("expected", "amount"))]
         columns = {id(column): column for column in own if not self._of_strings and any(column.cells)}.values()
         places: list[int] = np.flatnonzero(~self._named(lists)).tolist()
@@ -109,7 +118,10 @@ class Values:
         return decimal_sign((cell for column in columns for cell in samples(column, places)), times)
 
     def _check_empty_results(self, first: int, returned: Sequence[str]) -> None:
-        """Raise a CellError if the empty result at ``first`` may also be one that the file does not have."""
+        """Raise a CellError at the row ``first`` if an empty result may mean "not recorded" instead of nil.
+
+        That is so if all the ``returned`` results are empty, or if others say null.
+        """
         if not any(returned):
             raise CellError(self._results, first, "no read has a result: write null where a read found nothing")
         if any(text.lower() in NULLS for text in returned):
@@ -132,19 +144,23 @@ class Values:
         return found
 
     def _read_group(self, places: Longs, found: Entries) -> None:
-        """Put the operations of rows that are alike into ``found``."""
+        """Parse rows that have the same operation and outcome, and store their operations in ``found``."""
         rows: list[int] = places.tolist()
-        name, outcome = self._names[rows[0]], self._outcomes[rows[0]]
+        name = self._names[rows[0]]
+        outcome = self._outcomes[rows[0]]
         self._spellings.writing = name not in words.RETURNS
         f, asked, answered = self._operations(name, rows, outcome)
-        found.f[places], found.type[places] = f, outcome
+        found.f[places] = f
+        found.type[places] = outcome
         if outcome != OK:
-            errors, outcomes = self._sheet["error"].cells, self._sheet["outcome"].cells
+            errors = self._sheet["error"].cells
+            outcomes = self._sheet["outcome"].cells
             said = [errors[at] or outcomes[at] for at in rows]
             found.error[places] = [None if text.lower() in ("", "fail", "failed", "info") else text for text in said]
         elif f == "dequeue":
             empty = places[[value is None for value in answered]]
-            found.type[empty], found.error[empty] = FAIL, "empty"
+            found.type[empty] = FAIL
+            found.error[empty] = "empty"
         is_same = asked is answered
         if f not in ("txn", "transfer", *words.IDS):
             keys = pick(self._keys, rows)
@@ -153,10 +169,11 @@ class Values:
         elif f == "txn" and "transaction" not in self._sheet:
             asked = packed(asked)
             answered = asked if is_same else packed(answered)
-        found.asked[places], found.answered[places] = objects(asked), objects(answered)
+        found.asked[places] = objects(asked)
+        found.answered[places] = objects(answered)
 
     def _operations(self, name: str, rows: _Places, outcome: OpType) -> _Operations:
-        """Return the operations without their keys."""
+        """Return the standard name of the rows' operation, and their invoked and completed values without keys."""
         if name == "txn":
             return self._transactions(rows, outcome)
         if name == "read":
@@ -166,7 +183,8 @@ class Values:
             return name, nothing, self._returned(name, rows) if outcome == OK else nothing
         if name == "append" and self._of_lists:
             pairs = zip(pick(self._keys, rows), self._arguments(rows), strict=True)
-            name, values = "txn", [[["append", key, value]] for key, value in pairs]
+            name = "txn"
+            values = [[["append", key, value]] for key, value in pairs]
         elif name == "transfer" and self._sheet.keys() & {"from", "amount"}:
             columns = {"amount": self._given, **self._sheet}
             roles = [role for role in ("from", "to", "amount") if role in columns]
@@ -209,15 +227,15 @@ class Values:
             column = self._given if True in are_outcomes else self._output
         texts = pick(column.cells, rows)
         if "output" in self._sheet and self._names[rows[0]] != "cas":
-            texts = list(map(self._learnt, rows, texts))
+            texts = list(map(self._written_text, rows, texts))
         if "" in texts and self._outcomes[at := rows[texts.index("")]] != FAIL:
             hint = "" if "value" in self._sheet else ": name its column with --columns value=NAME"
             raise CellError(column, at, f"the {self._sheet['operation'].cells[at]} has no value{hint}")
         spellings = self._spellings
         return list(map(spellings.text, texts)) if self._of_strings else spellings.values(column, rows, texts)
 
-    def _learnt(self, at: int, text: str) -> str:
-        """Return the value of a change, which only its output may have."""
+    def _written_text(self, at: int, text: str) -> str:
+        """Return the text of the value that a row wrote: ``text``, or the row's output if only that has a value."""
         output = self._output.cells[at]
         if (text and text.lower() not in NULLS) or output.lower() in words.NO_ERROR or words.is_outcome(output):
             return text
@@ -261,7 +279,10 @@ class Values:
         return [value if type(value) is list and len(value) == 2 else self._change(at, value) for at, value in pairs]
 
     def _change(self, at: int, value: Any) -> list[Any]:
-        """Return two values that are not written as a list. ``value`` is what else the cell has in brackets."""
+        """Parse the cell of a compare-and-set such as ``3 -> 4`` into ``[expected, new]``, or raise a CellError.
+
+        ``value`` is the parsed cell if it has brackets but is no pair, which is an error; else None.
+        """
         text = self._given.cells[at]
         match = _CHANGE.fullmatch(text)
         if value is not None or match is None:
