@@ -53,7 +53,7 @@ from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec
+from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec, layer_named
 from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
@@ -109,7 +109,7 @@ class DockerCluster(TikvCluster):
         self.shares_machine = shares_machine
         self._remote = None if shares_machine else remote.RemoteAccess(engine, layout.name, layout.options.subnet)
         self._origin: Origin = origin
-        self._stop_s = QUICK_STOP_S if layout.options.stops_quickly and not next_release else STOP_S
+        self._stop_s = STOP_S if next_release else _stop_timeout_s(layout.options)
         self.hosts = {node.name: self._host(node, layout.image(node.role)) for node in layout.nodes}
         events = self._remote.find_events if self._remote else partial(find_events, engine, layout.name)
         trial = partial(try_commands if shares_machine else remote.try_commands, engine)
@@ -477,6 +477,16 @@ class _Membership:
         if evidence.verified:
             await cluster.remove_host(node)
         return evidence
+
+
+def _stop_timeout_s(options: DockerOptions) -> int:
+    """Return the seconds from SIGTERM to SIGKILL.
+
+    If one of our layers shortens TiKV's graceful shutdown, a store that still runs after a few seconds is waiting for a
+    PD that is down, and would never end by itself.
+    """
+    servers = (layer_named(name).get("server", {}) for name in options.kv_layers)
+    return QUICK_STOP_S if any("graceful-shutdown-timeout" in server for server in servers) else STOP_S
 
 
 def layout_of(found: FoundCluster) -> Layout | None:

@@ -27,7 +27,7 @@ from quorumquake.cluster.tikv.access import MOUNTED, Access
 from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.pd_api import PdError
 from quorumquake.cluster.with_hosts import ClusterWithHosts
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
 _LOOK_S: Final = 5.0
@@ -56,7 +56,7 @@ class KubernetesCluster(ClusterWithHosts):
         EnvironmentFailure: Kubernetes does not answer or refuses.
     """
 
-    def __init__(self, spec: RunSpec, proxy: Proxy | None) -> None:
+    def __init__(self, spec: RunOptions, proxy: Proxy | None) -> None:
         namespace, _, name = spec.cluster_choice.place.partition("/")
         self.space = Namespace(namespace, "" if OWN_POD in os.environ else spec.context)
         self._image = spec.image

@@ -12,12 +12,12 @@ import enum
 import pkgutil
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple
 
 from quorumquake.cluster.api import Cluster, Store
 from quorumquake.cluster.api.store import CollectsGarbage
 from quorumquake.harness.config.epoch_sizes import why_no_epochs
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Generator, Section, Watcher, Workload
 from quorumquake.harness.core.op import Op
 from quorumquake.harness.core.time import Clock
@@ -56,6 +56,13 @@ class Settings:
     optional_modes: tuple[str, ...] = ()  # ways to commit and to read that the run tries, but does not require
     counts_modes: bool = False  # the results count the ways to commit and to read, even if none is required
     explained: frozenset[str] = frozenset()  # checkers explain more than the first anomalies of these names
+
+
+class AddedFaults(NamedTuple):
+    """What a feature adds to a run whose options name no faults."""
+
+    nemeses: tuple[str, ...] = ()  # besides those of ``all``; the run gets the ones that its cluster supports
+    workload_options: Mapping[str, Any] = {}  # that suit these faults; they apply only if the user sets none of them
 
 
 class Stop(enum.Enum):
@@ -153,6 +160,16 @@ class Feature:
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
         """Return the options that a run has unless the user gives others. It is asked for every run."""
         return {}
+
+    @staticmethod
+    def added_faults(options: RunOptions) -> AddedFaults:
+        """Return the faults to add if the user names none. It is asked for every such run."""
+        return AddedFaults()
+
+    @staticmethod
+    def added_workloads(given: Mapping[str, Any]) -> tuple[str, ...]:
+        """Return the workloads that ``gate`` and ``guarantees`` also run with these options."""
+        return ()
 
     def refuse(self, workload: Workload) -> None:
         """Raise a UsageError if the options do not fit. This must ask no server."""

@@ -59,7 +59,7 @@ def pytest_collection_finish():
 def _client_library(request, monkeypatch):
     """A test without servers only plans runs on real clusters, so it needs no client library on this machine."""
     if not request.node.get_closest_marker("servers"):
-        monkeypatch.setattr("quorumquake.harness.run.plan.choose_library", lambda: LibraryChoice(CLIENT_GO))
+        monkeypatch.setattr("quorumquake.harness.run.asked.choose_library", lambda: LibraryChoice(CLIENT_GO))
 
 
 @pytest.fixture(autouse=True)

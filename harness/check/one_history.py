@@ -16,6 +16,7 @@ from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.cluster.sql.claims import REPEATABLE_READ, TIDB, WITH_LOCKS, level_claim, product_of, with_lag
 from quorumquake.harness.check.files import Report, ignore, merged, require_whole, run_checkers
 from quorumquake.harness.check.stored_run import read_description
+from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import unknown_name
 from quorumquake.harness.core.interfaces import CheckContext, Checker, Workload
@@ -46,6 +47,7 @@ class Check:
     def __init__(self, features: Features, models: Sequence[str] = (), deadline: float = math.inf) -> None:
         self.features, self.spec = features, features.spec
         self.workload = make_workload(self.spec.workload, self.spec.workload_options, "check")
+        self._faults = FaultChoice.of(self.spec)
         self.models = tuple(models or self.spec.model or ())
         self._deadline, self._seconds = deadline, deadline - time.process_time()
 
@@ -64,25 +66,25 @@ class Check:
             client=self.spec.client,
             client_anomalies=self.spec.client_anomalies,
             known=self.features.settings.explained,
-            unverified_faults_excuse=self.spec.named is not None,
+            unverified_faults_excuse=self._faults.asked is not None,
         )
 
     def about(self, *, interrupted: bool = False) -> Results:
         """Return what is known of the run without a check."""
         spec, context = self.spec, self.context()
         about = Results(cluster=spec.cluster, workload=spec.workload, claim=context.claim, asked=list(context.asked))
-        about.interrupted, about.left_out = interrupted, list(spec.left_out) or msgspec.UNSET
+        about.interrupted, about.left_out = interrupted, list(self._faults.left_out) or msgspec.UNSET
         return about
 
     def coverage(self, minimums: Mapping[str, int]) -> Coverage:
         """Return the checker that decides whether the run has shown enough."""
         spec, settings = self.spec, self.features.settings
-        for name in spec.nemesis:
+        for name in self._faults.injected:
             if name not in NEMESES:
                 raise unknown_name("nemesis", name, NEMESES)
-        faults = {name: NEMESES[name].kinds for name in spec.nemesis}
+        faults = {name: NEMESES[name].kinds for name in self._faults.injected}
         if spec.operations is not None:  # the author of the scenario decides how many operations are enough
-            return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=spec.named)
+            return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=self._faults.asked)
         return Coverage(
             **minimums,
             faults=faults,
@@ -90,8 +92,8 @@ class Check:
             limit_ns=spec.time_limit_ns,
             overlap="" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations",
             counts_modes=settings.counts_modes,
-            optional=spec.added,
-            named=spec.named,
+            optional=self._faults.added,
+            named=self._faults.asked,
         )
 
     def history(

@@ -43,6 +43,11 @@ class ClusterChoice:
     sql: bool = False
 
     @property
+    def own_real_servers(self) -> bool:
+        """Whether the cluster consists of real servers that the harness has started, for this run or before."""
+        return self.owned and not self.simulated
+
+    @property
     def in_kubernetes(self) -> bool:
         """Whether it runs under TiDB Operator; ``place`` is then ``NAMESPACE/NAME``."""
         return self.kind == "k8s"

@@ -102,22 +102,24 @@ def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, A
         raise UsageError("--trace-url needs --target: only requests to a service have traces")
     if cluster.kind == "docker" and "cluster" in typed and "keyspace" not in typed:
         chosen.pop("keyspace", None)  # the keyspace in the file belongs to another cluster
+    version_in_file = None
     if cluster.new_servers:
-        chosen |= _api_version_options(chosen)
+        version_in_file = _api_version_in_file(chosen)
+        chosen |= _api_version_options(chosen, version_in_file)
     fields = fields_of(RUN, chosen, cluster)
     if fields["mapping"]:
         fields["workload_options"] = {**fields["workload_options"], "mapping": read_text(Path(fields["mapping"]))}
     fields["seed"] = secrets.randbits(32) if fields["seed"] is None else fields["seed"]
-    return {**fields, "docker": docker_options(chosen) if cluster.new_servers else None}
+    return {**fields, "docker": _docker_options(chosen, version_in_file) if cluster.new_servers else None}
 
 
-def _api_version_options(chosen: Mapping[str, Any]) -> dict[str, Any]:
+def _api_version_options(chosen: Mapping[str, Any], version_in_file: Any) -> dict[str, Any]:
     """Return the options that let new servers and their clients agree on the API version.
 
     Raises:
         UsageError: a keyspace is not possible.
     """
-    version = chosen.get("api-version") or _api_version_in_file(chosen)
+    version = chosen.get("api-version") or version_in_file
     if not (keyspace := chosen.get("keyspace")):
         return {"keyspace": DEFAULT_KEYSPACE} if version == 2 and "api-version" not in chosen else {}
     if not re.fullmatch(r"[A-Za-z0-9_-]{1,20}", keyspace):
@@ -159,13 +161,17 @@ def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
     Raises:
         UsageError: the subnet is too small, or the file of ``--kv-config`` is not TOML.
     """
-    version, in_file = chosen.get("api-version"), _api_version_in_file(chosen)
-    has_keyspaces = (version or in_file) == 2
+    return _docker_options(chosen, _api_version_in_file(chosen))
+
+
+def _docker_options(chosen: Mapping[str, Any], version_in_file: Any) -> DockerOptions:
+    version = chosen.get("api-version")
+    has_keyspaces = (version or version_in_file) == 2
     options = DockerOptions(
         **fields_of(SERVERS, chosen),
         deep=chosen.get("deep", False),
         api_v2=version == 2,
-        api_v1=version == 1 and in_file == 2,
+        api_v1=version == 1 and version_in_file == 2,
         keyspace=chosen.get("keyspace", "") if has_keyspaces else "",
     )
     nodes = options.pd + options.kv

@@ -1,6 +1,6 @@
 """The table of options. The command line, the TOML file, ``make_spec`` and the replay command are derived from it.
 
-Each field of ``RunSpec``, ``DockerOptions`` or ``CheckOptions`` that calls ``option`` is a row of the table;
+Each field of ``RunOptions``, ``DockerOptions`` or ``CheckOptions`` that calls ``option`` is a row of the table;
 ``load_option`` and the like also put it into a group of the help. The field ``time_limit_s`` is ``--time-limit`` on the
 command line and ``time-limit`` in a TOML file.
 """
@@ -174,15 +174,10 @@ class DockerOptions:
     pd_config: str = docker_option("", FILE, "Configuration of PD. [default: one for small machines]", off="")
     kv_config: str = docker_option("", FILE, "Configuration of TiKV. [default: one for small machines]", off="")
     deep: bool = False  # whether the settings of a deep run lie over TiKV's configuration
-    api_v2: bool = False  # the same for those of API version 2
+    api_v2: bool = False  # whether the settings of API version 2 lie over it
     api_v1: bool = False  # forces API version 1 if the user's file asks for 2
     keyspace: str = ""  # one that PD creates besides DEFAULT
     disks: bool = docker_option(False, FLAG, "Give each node its own disk, which the faults of disks need.", off=False)
-
-    @property
-    def stops_quickly(self) -> bool:
-        """Whether a store ends within seconds after SIGTERM, unless it waits for a PD that is down."""
-        return self.deep
 
     @property
     def kv_layers(self) -> tuple[str, ...]:
@@ -192,31 +187,13 @@ class DockerOptions:
 
 
 @dataclass(frozen=True, kw_only=True)
-class RunSpec:
-    """Everything that defines a run, enough to repeat it. ``spec.json`` in the run folder contains it.
-
-    Most fields are options. A scenario also has these:
+class RunOptions:
+    """What the user can ask of a run: the workload and the options. A scenario adds its faults and operations.
 
     Attributes:
         faults: the faults to inject; None: they are drawn from the seed. Parameters that are missing in their plans
             get defaults.
         operations: the operations of the clients; None: the workload draws them, and adds a final phase.
-
-    The harness sets these:
-
-    Attributes:
-        extends: whether the main phase goes on, for as long again at most, until the run has shown enough.
-        named: the names that the user gave in ``--nemesis``, or ``all``; they decide which faults must be verified.
-            None in simulated runs and in those of version 0.2.0 and older.
-        unnamed: the nemeses that only ``all`` asks for in Docker. A short run may leave them out.
-        left_out: those that it has left out. They are not in ``nemesis``.
-        added: the nemeses that ``--deep`` asks for without ``--nemesis``. ``nemesis`` has those that are possible.
-        accepted: the content of the file for ``known``, which may change.
-        client_reason: why the harness chose tikv-client; empty if it did not.
-        needs_overlap: whether the run is unknown if no two of its transactions overlapped.
-        has_auto_rate: whether it chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
-        server: product and version of an SQL database, on which the claim depends.
-        added_locks: whether it chose ``locks``, because the level of an SQL database permits lost updates.
     """
 
     workload: str
@@ -394,31 +371,6 @@ class RunSpec:
     docker: DockerOptions | None = None
     faults: tuple[PlannedFault, ...] | None = None
     operations: tuple[PlannedOp, ...] | None = None
-    extends: bool = False
-    unnamed: tuple[str, ...] = ()
-    left_out: tuple[str, ...] = ()
-    added: tuple[str, ...] = ()
-    accepted: tuple[KnownAnomaly, ...] = ()
-    client_reason: str = ""
-    server: str = ""
-    needs_overlap: bool = False
-    added_locks: bool = False
-    named: tuple[str, ...] | None = None
-    has_auto_rate: bool = False
-
-    @staticmethod
-    def of(content: Mapping[str, Any]) -> RunSpec:
-        """Convert the content of ``spec.json``, which has more keys than the spec.
-
-        Raises:
-            msgspec.ValidationError: a field is missing or has the wrong type.
-        """
-        options = content.get("workload_options")
-        for old, today in REPLACED_WORKLOAD_OPTIONS.get(str(content.get("workload")), {}).items():
-            if isinstance(options, dict) and old in options:
-                others = {name: value for name, value in options.items() if name != old}
-                content = {**content, "workload_options": others, RUN[today].field: options[old]}
-        return msgspec.convert(content, RunSpec)
 
     @property
     def time_limit_ns(self) -> int:
@@ -470,9 +422,58 @@ class RunSpec:
         """Whether the cluster is an SQL database."""
         return self.cluster_choice.sql
 
+
+@dataclass(frozen=True, kw_only=True)
+class RunSpec(RunOptions):
+    """Everything that defines a run, enough to repeat it. ``spec.json`` in the run folder contains it.
+
+    A spec has a field for each option of ``quorumquake run``, and the ``faults`` and ``operations`` of a scenario. The
+    harness derives the following fields from the options and the cluster.
+
+    Attributes:
+        extends: whether the main phase goes on, for as long again at most, until the run has shown enough.
+        named: the names that the user gave in ``--nemesis``, or ``all``; they decide which faults must be verified.
+            None in simulated runs and in runs of version 0.2.0 and older.
+        unnamed: the nemeses that only ``all`` asks for in Docker. A short run may leave them out.
+        left_out: the nemeses that a short run has left out. They are not in ``nemesis``.
+        added: the nemeses that ``--deep`` asks for without ``--nemesis``. ``nemesis`` has those that are possible.
+        accepted: the entries that the file of ``known`` had when the run was planned.
+        client_reason: why the harness chose tikv-client; empty if it did not.
+        needs_overlap: whether the run is unknown if no two of its transactions overlapped.
+        has_auto_rate: whether the harness chose ``rate``, and perhaps ``concurrency``, for ``--rate auto``.
+        server: product and version of an SQL database, on which the claim depends.
+        added_locks: whether the harness chose ``locks``, because the level of an SQL database permits lost updates.
+    """
+
+    extends: bool = False
+    unnamed: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
+    added: tuple[str, ...] = ()
+    accepted: tuple[KnownAnomaly, ...] = ()
+    client_reason: str = ""
+    server: str = ""
+    needs_overlap: bool = False
+    added_locks: bool = False
+    named: tuple[str, ...] | None = None
+    has_auto_rate: bool = False
+
+    @staticmethod
+    def of(content: Mapping[str, Any]) -> RunSpec:
+        """Convert the content of ``spec.json``, which has more keys than the spec.
+
+        Raises:
+            msgspec.ValidationError: a field is missing or has the wrong type.
+        """
+        options = content.get("workload_options")
+        for old, today in REPLACED_WORKLOAD_OPTIONS.get(str(content.get("workload")), {}).items():
+            if isinstance(options, dict) and old in options:
+                others = {name: value for name, value in options.items() if name != old}
+                content = {**content, "workload_options": others, RUN[today].field: options[old]}
+        return msgspec.convert(content, RunSpec)
+
     @property
     def may_add_faults(self) -> bool:
-        """Whether the run has more faults than ``all`` unless its options name some."""
+        """Whether the run has more faults than ``all`` unless its options name some. Only users' programs read this."""
         return self.deep and self.cluster_choice.owned and not self.simulated and not self.target
 
     def asked_nemeses(self) -> tuple[str, ...]:
@@ -586,7 +587,7 @@ class FuzzOptions(Output):
     )
 
 
-RUN: Final = options_of(RunSpec)
+RUN: Final = options_of(RunOptions)
 SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
 GUARANTEES: Final = options_of(GuaranteeOptions)

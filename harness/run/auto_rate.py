@@ -8,12 +8,11 @@ a replay or a scenario has the same load on every machine.
 from __future__ import annotations
 
 import bisect
-import dataclasses
 import os
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorumquake.harness.check.memory_estimate import REPORT, profile_of
-from quorumquake.harness.config.options import RUN, RunSpec
+from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.planned import LONG_RUN
 from quorumquake.harness.system.memory import GB
 from quorumquake.workloads.parts.epochs import InEpochs
@@ -29,18 +28,25 @@ SECONDS_PER_OPERATION: Final = 100e-6
 SECONDS_PER_NUMBER: Final = 1e-6
 
 
-def choose_load(spec: RunSpec, *, keeps_concurrency: bool) -> RunSpec:
-    """Return the spec with the load of ``--rate auto``. It is never below the usual one."""
-    concurrency = spec.concurrency
-    if not keeps_concurrency and not spec.simulated:  # a simulated run must not depend on the machine
+class ChosenLoad(NamedTuple):
+    """The operations per second, and the number of clients."""
+
+    rate: float
+    concurrency: int
+
+
+def choose_load(options: RunOptions, *, keeps_concurrency: bool) -> ChosenLoad:
+    """Return the load for ``--rate auto``, which is never below the default load."""
+    concurrency = options.concurrency
+    if not keeps_concurrency and not options.simulated:  # a simulated run must not depend on the machine
         concurrency = max(concurrency, min(CLIENTS_PER_CORE * _cores(), MOST_CLIENTS))
-    rate = max(most_operations(spec) // spec.time_limit_s, RUN["rate"].default)
-    return dataclasses.replace(spec, rate=float(rate), concurrency=concurrency, has_auto_rate=True)
+    rate = max(most_operations(options) // options.time_limit_s, RUN["rate"].default)
+    return ChosenLoad(float(rate), concurrency)
 
 
-def most_operations(spec: RunSpec) -> int:
+def most_operations(options: RunOptions) -> int:
     """Estimate how many operations of a run's workload check and report can handle in their time and memory."""
-    profile, workload = profile_of(spec.workload), make_workload(spec.workload, spec.workload_options, "check")
+    profile, workload = profile_of(options.workload), make_workload(options.workload, options.workload_options, "check")
     weight = workload.weight() if isinstance(workload, InEpochs) else 1
 
     def is_too_many(operations: int) -> bool:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import functools
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-from quorumquake.cluster.api import READ_REPLICAS, Capability, Cluster
+from quorumquake.cluster.api import READ_REPLICAS, Capability, Cluster, Node
 from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.facilities import Session
@@ -30,7 +30,7 @@ from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
 from quorumquake.harness.check.one_history import has_tikv_transactions, tests_the_level
 from quorumquake.harness.config.database_url import DatabaseUrl
 from quorumquake.harness.config.option_types import ASGI, MIXED, NONE
-from quorumquake.harness.config.options import RUN, RUNNING, UNNAMED_HOSTS, RunSpec
+from quorumquake.harness.config.options import RUN, RUNNING, UNNAMED_HOSTS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
@@ -52,136 +52,162 @@ _NO_RAW_KEYS: Final = Capability(available=False, reason="it needs a real TiKV, 
 _ON_ASSUMPTION: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("on assumption", default=None)
 
 
-def make_cluster(spec: RunSpec) -> Cluster:
-    """Make the cluster of a run.
+class ClusterOffer(NamedTuple):
+    """What a cluster can do, and which nodes it has."""
+
+    capabilities: Mapping[str, Capability]
+    nodes: Sequence[Node]
+
+
+def offer_of(options: RunOptions, prepared_for: tuple[str, ...] = ()) -> ClusterOffer:
+    """Return what the cluster of these options could do. Nothing is started.
+
+    Args:
+        options: name the cluster. Their nemeses are ignored.
+        prepared_for: the nemeses for which the cluster would get extra parts, such as disks or a proxy.
+    """
+    cluster = make_cluster(dataclasses.replace(options, nemesis=prepared_for))
+    return ClusterOffer(cluster.capabilities(), cluster.nodes)
+
+
+def make_cluster(options: RunOptions, *, quick_elections: bool = False, session: Session | None = None) -> Cluster:
+    """Make the cluster of a run, with the service above it if the run has one.
+
+    Args:
+        options: the options of the run.
+        quick_elections: whether simulated regions elect their leaders quickly, and keep short logs.
+        session: how clients use an SQL database. Without it, the cluster knows only the URL.
 
     Raises:
         UsageError: there is no such bug, or the service does not go together with the cluster.
     """
-    if spec.bug is not None and spec.bug not in BUGS:
-        raise unknown_name("bug", spec.bug, BUGS)
-    proxy = Proxy() if {CONNECTION_CUT, CLIENT_PARTITION} & set(spec.nemesis) else None  # it costs time
-    return _with_service(spec, proxy) if spec.target else _cluster_of(spec, proxy)
-
-
-def _cluster_of(spec: RunSpec, proxy: Proxy | None) -> Cluster:
-    if spec.hosts and spec.cluster_choice.in_kubernetes:
+    if options.bug is not None and options.bug not in BUGS:
+        raise unknown_name("bug", options.bug, BUGS)
+    proxy = Proxy() if {CONNECTION_CUT, CLIENT_PARTITION} & set(options.nemesis) else None  # it costs time
+    if options.target and options.uses_sql:
+        raise UsageError("a service uses its SQL database by itself: omit --cluster if you give --target")
+    if options.hosts and options.cluster_choice.in_kubernetes:
         raise UsageError("on Kubernetes the nodes are found by their labels: omit --hosts")
-    cluster = _without_hosts(spec, proxy)
-    if not spec.hosts:
-        return cluster
-    if spec.hosts == UNNAMED_HOSTS:
+    cluster = _plain_cluster(options, None if options.target else proxy, quick_elections, session)
+    if options.hosts:
+        cluster = _with_hosts(options, cluster)
+    return _with_service(options, cluster, proxy) if options.target else cluster
+
+
+def _with_hosts(options: RunOptions, cluster: Cluster) -> Cluster:
+    if options.hosts == UNNAMED_HOSTS:
         raise UsageError("this run had a hosts file, which a run folder cannot name: give --hosts again")
     if not isinstance(cluster, ExternalCluster):
         raise UsageError(f"--hosts needs {RUNNING}")
     from quorumquake.cluster.with_hosts import ClusterWithHosts  # noqa: PLC0415 (only needed here)
 
-    return ClusterWithHosts(cluster, read_hosts(Path(spec.hosts)), Path(spec.hosts))
+    return ClusterWithHosts(cluster, read_hosts(Path(options.hosts)), Path(options.hosts))
 
 
-def _without_hosts(spec: RunSpec, proxy: Proxy | None) -> Cluster:
-    zones = Zones.of(spec.zones, spec.round_trips, spec.client_zone)
-    if zones and spec.cluster_choice.kind not in ("sim", "docker"):
+def _plain_cluster(options: RunOptions, proxy: Proxy | None, quick_elections: bool, session: Session | None) -> Cluster:
+    zones = Zones.of(options.zones, options.round_trips, options.client_zone)
+    if zones and options.cluster_choice.kind not in ("sim", "docker"):
         raise UsageError("--zones needs --cluster sim or --cluster docker")
-    match spec.cluster_choice.kind:
+    match options.cluster_choice.kind:
         case "sim":
-            bugs = frozenset({spec.bug} if spec.bug else ())
-            streams = Streams(spec.seed).below("cluster", *(["timing", spec.timing] if spec.timing else []))
-            return SimCluster(streams, nodes=spec.nodes, bugs=bugs, latency=spec.latency, deep=spec.deep, zones=zones)
+            bugs = frozenset({options.bug} if options.bug else ())
+            streams = Streams(options.seed).below("cluster", *(["timing", options.timing] if options.timing else []))
+            return SimCluster(
+                streams, nodes=options.nodes, bugs=bugs, latency=options.latency, deep=quick_elections, zones=zones
+            )
         case "docker":
-            return _in_docker(spec, proxy, zones)
+            return _in_docker(options, proxy, zones)
         case "k8s":
-            return _in_kubernetes(spec, proxy)
+            return _in_kubernetes(options, proxy)
         case "sql":
-            return SqlCluster(session_of(spec), proxy)
+            return SqlCluster(session or Session(options.cluster, server="", level=""), proxy)
         case "pd" | "unknown":  # it refuses all URLs but its own
-            return ExternalCluster(spec.cluster, spec.client, proxy, _access_of(spec))
+            return ExternalCluster(options.cluster, options.client, proxy, _access_of(options))
         case "none":
-            return ExternalCluster("", spec.client, proxy)
+            return ExternalCluster("", options.client, proxy)
 
 
-def _access_of(spec: RunSpec) -> Access:
-    if not spec.hosts or spec.hosts == UNNAMED_HOSTS:
-        return Access.of(spec)
-    access = Access.of(spec).knowing(read_hosts(Path(spec.hosts)).names())
-    require_access(spec.client, access)
+def _access_of(options: RunOptions) -> Access:
+    if not options.hosts or options.hosts == UNNAMED_HOSTS:
+        return Access.of(options)
+    access = Access.of(options).knowing(read_hosts(Path(options.hosts)).names())
+    require_access(options.client, access)
     return access
 
 
 @contextlib.contextmanager
 def without_engine(say: Callable[[str], None]) -> Iterator[None]:
     """Let a new cluster in Docker be planned meanwhile, even if no engine answers; ``say`` then gets the assumption."""
-    token = _ON_ASSUMPTION.set(functools.cache(say))  # planning makes the cluster several times
+    token = _ON_ASSUMPTION.set(functools.cache(say))  # ``offer_of`` and ``plan_run`` both make a cluster
     try:
         yield
     finally:
         _ON_ASSUMPTION.reset(token)
 
 
-def _in_docker(spec: RunSpec, proxy: Proxy | None, zones: Zones | None) -> Cluster:
+def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) -> Cluster:
     from quorumquake.cluster.assumed_docker import ASSUMED, AssumedDockerCluster  # noqa: PLC0415 (slow)
     from quorumquake.cluster.tikv_in_docker import DockerCluster, engine_answers  # noqa: PLC0415 (slow)
 
-    if spec.docker is None:
-        cluster = DockerCluster.existing(spec.cluster_choice.place, spec.client)
+    if options.docker is None:
+        cluster = DockerCluster.existing(options.cluster_choice.place, options.client)
     else:
-        disks = spec.docker.disks or any(name in OF_DISKS for name in spec.nemesis)
-        options = dataclasses.replace(spec.docker, disks=disks)
+        disks = options.docker.disks or any(name in OF_DISKS for name in options.nemesis)
+        servers = dataclasses.replace(options.docker, disks=disks)
         if (say := _ON_ASSUMPTION.get()) and not engine_answers():
             say(ASSUMED)
-            cluster = AssumedDockerCluster(options, spec.client, spec.releases[1:])
+            cluster = AssumedDockerCluster(servers, options.client, options.releases[1:])
         else:
-            cluster = DockerCluster.new(options, "", spec.client, spec.releases[1:])
-        cluster.set_up_for(needs_of(spec))
-        if spec.uses_library and not spec.uses_raw and cluster.setup.serves_only_raw_keys():
-            raise UsageError(f"{options.kv_config} {ONLY_RAW_KEYS}")
-    cluster.api.use_keys_of(Access.of(spec))
+            cluster = DockerCluster.new(servers, "", options.client, options.releases[1:])
+        cluster.set_up_for(needs_of(options))
+        if options.uses_library and not options.uses_raw and cluster.setup.serves_only_raw_keys():
+            raise UsageError(f"{servers.kv_config} {ONLY_RAW_KEYS}")
+    cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
-    cluster.needs_failpoints = FAILPOINTS in spec.nemesis
-    cluster.keeps_drift = spec.faults is not None
+    cluster.needs_failpoints = FAILPOINTS in options.nemesis
+    cluster.keeps_drift = options.faults is not None
     return cluster.in_zones(zones)
 
 
-def needs_of(spec: RunSpec) -> RunNeeds:
+def needs_of(options: RunOptions) -> RunNeeds:
     """Return what a run needs of the stores that it creates."""
-    traits = traits_of(WORKLOADS[spec.workload]) if spec.workload in WORKLOADS else Traits()
+    traits = traits_of(WORKLOADS[options.workload]) if options.workload in WORKLOADS else Traits()
     reads_replicas = "stale" in traits.own_modes or READ_REPLICAS in traits.needs
     return RunNeeds(
-        stale_reads=spec.read_from in ("stale", MIXED) or reads_replicas,
-        drift=CLOCK in spec.nemesis,
-        store_faults=takes_stores_away(spec.nemesis),
-        seed=spec.seed if spec.vary_settings else None,
+        stale_reads=options.read_from in ("stale", MIXED) or reads_replicas,
+        drift=CLOCK in options.nemesis,
+        store_faults=takes_stores_away(options.nemesis),
+        seed=options.seed if options.vary_settings else None,
     )
 
 
-def settings_of(spec: RunSpec) -> list[str]:
+def settings_of(options: RunOptions) -> list[str]:
     """Return the settings that a run draws for its stores, as lines of TOML."""
-    return StoreSetup(spec.docker, needs_of(spec)).varied() if spec.docker else []
+    return StoreSetup(options.docker, needs_of(options)).varied() if options.docker else []
 
 
-def _in_kubernetes(spec: RunSpec, proxy: Proxy | None) -> Cluster:
+def _in_kubernetes(options: RunOptions, proxy: Proxy | None) -> Cluster:
     from quorumquake.cluster.tikv_in_kubernetes import KubernetesCluster  # noqa: PLC0415 (only needed here)
 
-    if not spec.image:
-        raise UsageError(f"{spec.cluster} comes from a file, not from --cluster: give --image to confirm a run there")
-    return KubernetesCluster(spec, proxy)
+    if not options.image:
+        raise UsageError(
+            f"{options.cluster} comes from a file, not from --cluster: give --image to confirm a run there"
+        )
+    return KubernetesCluster(options, proxy)
 
 
-def _with_service(spec: RunSpec, proxy: Proxy | None) -> Cluster:
-    """Make the cluster together with the service above it. The proxy stands before the service."""
-    if spec.uses_sql:
-        raise UsageError("a service uses its SQL database by itself: omit --cluster if you give --target")
-    cluster = _cluster_of(spec, None)
-    if not spec.target.startswith(ASGI):
+def _with_service(options: RunOptions, cluster: Cluster, proxy: Proxy | None) -> Cluster:
+    """Put the service of ``--target`` above a cluster. The proxy stands between the clients and the service."""
+    if not options.target.startswith(ASGI):
         if isinstance(cluster, SimCluster):
             raise UsageError("a service at a URL cannot use --cluster sim; run it there with --target asgi:MODULE:APP")
-        return ServiceCluster(spec.target, RemoteService(spec.target, cluster.clock, proxy), cluster)
+        return ServiceCluster(options.target, RemoteService(options.target, cluster.clock, proxy), cluster)
     if not isinstance(cluster, SimCluster):
         raise UsageError(f"--target {ASGI}MODULE:APP runs the service in the simulation; it needs --cluster sim")
     from quorumquake.cluster.sim.service import SimService  # noqa: PLC0415 (slow, and only needed here)
 
-    streams = Streams(spec.seed).below("service")
-    return ServiceCluster(spec.target, SimService(spec.target.removeprefix(ASGI), cluster, streams), cluster)
+    streams = Streams(options.seed).below("service")
+    return ServiceCluster(options.target, SimService(options.target.removeprefix(ASGI), cluster, streams), cluster)
 
 
 def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
@@ -202,7 +228,11 @@ def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
 
 def why_unsupported(workload: Workload | type[Workload], cluster: Cluster) -> str:
     """Return why a workload, or its class, cannot run on this cluster; empty if it can."""
-    capabilities = cluster.capabilities()
+    return missing_capability(workload, cluster.capabilities())
+
+
+def missing_capability(workload: Workload | type[Workload], capabilities: Mapping[str, Capability]) -> str:
+    """Return the reason for the first capability that a workload needs and does not get; empty if it gets all."""
     found = [
         capabilities.get(need, _NO_RAW_KEYS if need == RAW_KEYS else _NO_SERVICE) for need in traits_of(workload).needs
     ]
@@ -237,8 +267,8 @@ def for_database(spec: RunSpec, workload: Workload) -> RunSpec:
 
 
 def session_of(spec: RunSpec) -> Session:
-    """Return how the clients of a run use its database. Before ``for_database``, only the URL is known."""
-    needs_locks = bool(spec.server) and level_claim(spec.server, spec.isolation).needs_locks
+    """Return how the clients of a run use its SQL database. The spec must come from ``for_database``."""
+    needs_locks = level_claim(spec.server, spec.isolation).needs_locks
     return Session(
         spec.cluster, spec.server, spec.isolation or "", needs_locks and spec.locks == "pessimistic", spec.reader
     )

@@ -10,16 +10,17 @@ from quorumquake.checkers.run.coverage import Coverage, modes_missed
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.cluster.api import COLLECT_GARBAGE, Store
 from quorumquake.cluster.api.raw import RAW_KEYS
+from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.option_types import AUTO, MIXED
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import COLLECT, NEMESIS, Op
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.feature import CheckCase, Feature, NemesisOps, Phase, Settings
+from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, NemesisOps, Phase, Settings
 from quorumquake.harness.features.deep.padding import refuse_without_store
 from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
 from quorumquake.harness.history.columns import OK_CODE
@@ -30,6 +31,9 @@ from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 STORES: Final = 4  # one more than a region has replicas, so that replicas can move
+ADDED: Final = ("requests", "aimed", "store-power-loss")  # to the nemeses of ``all``, in Docker
+# With 8 accounts, the clients mostly wait for each other's locks, and one delayed request stops them all.
+_WIDER_WORKLOADS: Final = {"bank": {"accounts": 40, "total": 4000}}
 _MODES: Final = ("locks", "commit", "read-from")
 _LIMIT_LATENCY: Final = ("recovery",)  # these workloads hold the speed of the cluster against a limit
 # How long a leader must be away to lose its office for certain. An election ends after 4 s with the deep settings, and
@@ -68,6 +72,16 @@ class Deep(Feature):
         if cluster.kind == "docker" and "concurrency" not in given and workload not in _LIMIT_LATENCY:
             options["rate"] = AUTO
         return options | ({"kv": STORES} if cluster.new_servers else {})
+
+    @staticmethod
+    def added_faults(options: RunOptions) -> AddedFaults:
+        if options.deep and options.cluster_choice.own_real_servers and not options.target:
+            return AddedFaults(ADDED, _WIDER_WORKLOADS.get(options.workload, {}))
+        return AddedFaults()
+
+    @staticmethod
+    def added_workloads(given: Mapping[str, Any]) -> tuple[str, ...]:
+        return ("scans",) if given.get("deep") else ()  # deleted keys can return only after garbage collection
 
     def refuse(self, workload: Workload) -> None:
         spec = self.spec
@@ -126,7 +140,7 @@ class Deep(Feature):
             missed.append("garbage collection")
         coverage = results.details_of(Coverage.name)
         in_summary = coverage.get(NEVER_VERIFIED, ())
-        added = [name for name in self.spec.added if name not in in_summary]
+        added = [name for name in FaultChoice.of(self.spec).added if name not in in_summary]
         missed += [f"fault {name}" for name in added if not coverage.get("faults", {}).get(name, {}).get("verified")]
         if missed:
             results.warnings.append(f"this deep run had no {either(missed)}")

@@ -17,7 +17,7 @@ from quorumquake.cluster.api import Degradation
 from quorumquake.cluster.api.errors import Aborted, TooOld
 from quorumquake.cluster.sim.cluster import Pruner
 from quorumquake.cluster.sim.commit import Committer
-from quorumquake.cluster.sim.mvcc import DEFAULT, WRITE, Mvcc, Write
+from quorumquake.cluster.sim.mvcc import DEFAULT, WRITE, Mvcc, WriteRecord
 from quorumquake.cluster.sim.network import Network
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import INVOKE, OK, Op
@@ -43,7 +43,7 @@ def test_snapshots_and_undecided_transactions_stay_the_same_also_after_a_kill(ki
         for number, kind in enumerate(kinds, start=1):
             start_ts = 2 * number if kind == "rollback" else 2 * number - 1
             mvcc.apply(((DEFAULT, (b"k", start_ts), b"%d" % number),) if kind == "put" else ())
-            mvcc.apply(((WRITE, b"k", Write(2 * number, kind, start_ts)),))
+            mvcc.apply(((WRITE, b"k", WriteRecord(2 * number, kind, start_ts)),))
             if number <= flushed:
                 mvcc.flush()
     pruned.prune(ts, undecided)

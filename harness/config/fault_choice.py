@@ -1,0 +1,41 @@
+"""The nemeses that the harness has chosen for a run, and how a ``RunSpec`` stores that choice."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from quorumquake.harness.config.options import RunSpec
+
+
+class FaultChoice(NamedTuple):
+    """The nemeses of a run, and why the run has or lacks each one.
+
+    Attributes:
+        injected: the nemeses that the run injects.
+        asked: the names in ``--nemesis``, which may include ``all``. They decide which faults must be verified. None in
+            simulated runs, and in runs of version 0.2.0 and older.
+        expendable: the nemeses that a short run on real servers may leave out, because the user did not name them.
+        left_out: the expendable nemeses for which the run has no time. They are not in ``injected``.
+        added: the nemeses that features ask for. Only those that the cluster supports are in ``injected``.
+    """
+
+    injected: tuple[str, ...]
+    asked: tuple[str, ...] | None
+    expendable: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
+    added: tuple[str, ...] = ()
+
+    @staticmethod
+    def of(spec: RunSpec) -> FaultChoice:
+        """Read the choice from the fields of a spec."""
+        return FaultChoice(spec.nemesis, spec.named, spec.unnamed, spec.left_out, spec.added)
+
+    def spec_fields(self) -> dict[str, Any]:
+        """Return the fields of a ``RunSpec`` that store this choice."""
+        return {
+            "nemesis": self.injected,
+            "named": self.asked,
+            "unnamed": self.expendable,
+            "left_out": self.left_out,
+            "added": self.added,
+        }

@@ -1,0 +1,146 @@
+"""Plans the faults of a run: chooses the nemeses, fits them to its length, and draws their schedule."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from quorumquake.cluster.api import Cluster
+from quorumquake.cluster.facilities import UserHosts
+from quorumquake.harness.config.fault_choice import FaultChoice
+from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
+from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.feature import Settings
+from quorumquake.harness.run.clusters import (
+    offer_of,
+)
+from quorumquake.nemesis.blast_radius import narrow, require_allowed
+from quorumquake.nemesis.clock_faults import StaleLease
+from quorumquake.nemesis.registry import ALL, FAULTS, NEMESES, Selection, expand, names_of, select, why_unavailable
+from quorumquake.nemesis.schedule import (
+    ELECTION_NS,
+    QUICK_ELECTION_NS,
+    Schedule,
+    choose_left_out,
+    complete_schedule,
+    draw_schedule,
+    short_run_calm_ns,
+    shortest_limit_ns,
+    tightened,
+)
+from quorumquake.nemesis.situation import Topology
+from quorumquake.workloads.parts.client import Keyspace
+
+
+def choose_faults(options: RunOptions, added: tuple[str, ...]) -> FaultChoice:
+    """Replace ``all`` in ``--nemesis`` by the nemeses that the cluster supports.
+
+    Args:
+        options: the options of the run.
+        added: the nemeses that features add to ``all``. A short run may leave out the disruptive ones.
+
+    Raises:
+        UsageError: a name is unknown.
+        EnvironmentFailure: the cluster supports no fault.
+    """
+    names = options.nemesis
+    asked = None if options.simulated else names
+    if ALL not in names:
+        return FaultChoice(expand(names, {}), asked)
+    offer = offer_of(options, prepared_for=added)
+    usual = expand(names, offer.capabilities, offer.nodes)
+    possible = [name for name in added if not why_unavailable(name, offer.capabilities, offer.nodes)]
+    expendable = [name for name in usual if name not in names] if options.cluster_choice.own_real_servers else []
+    expendable += [name for name in possible if any(fault.recovery_ms for fault in NEMESES[name].faults)]
+    return FaultChoice(expand([*usual, *possible], {}), asked, tuple(expendable), added=added)
+
+
+def fit_faults(spec: RunSpec, cluster: Cluster, settings: Settings) -> tuple[FaultChoice, Selection]:
+    """Return the nemeses for which a run has time, and the kinds of their faults that its cluster supports.
+
+    Raises:
+        UsageError: an option needs a nemesis that the run lacks.
+        EnvironmentFailure: the cluster supports no fault of one of the nemeses.
+    """
+    choice = FaultChoice.of(spec)
+    if choice.asked is None and not spec.simulated:  # it repeats a run of an older version
+        choice = choice._replace(asked=spec.asked_nemeses())
+    if spec.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.injected:
+        raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
+    capabilities = cluster.capabilities()
+    selection = select(choice.injected, capabilities, cluster.nodes)
+    skipped = dict(selection.skipped)
+    for name in choice.added:
+        if name not in (*choice.injected, *choice.left_out):
+            skipped[name] = why_unavailable(name, capabilities, cluster.nodes)
+    choice = _within_time_limit(choice, spec, settings)
+    kinds = selection.kinds
+    if choice.left_out:
+        kinds = tuple(kind for kind in kinds if names_of([kind])[0] in choice.injected)
+    return choice, msgspec.structs.replace(selection, kinds=kinds, skipped=skipped)
+
+
+def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Settings) -> FaultChoice:
+    """Leave out the expendable nemeses for which the run has no time. A stored run or a scenario keeps its choice."""
+    if not choice.expendable or choice.left_out or options.faults is not None:
+        return choice
+    left_out = choose_left_out(
+        [name for name in choice.injected if name in choice.expendable or name not in choice.added],
+        choice.expendable,
+        Streams(options.seed)("left out"),
+        limit_ns=options.time_limit_ns,
+        election_ns=QUICK_ELECTION_NS if settings.has_quick_elections else ELECTION_NS,
+    )
+    kept = tuple(name for name in choice.injected if name not in left_out)
+    return choice._replace(injected=kept, left_out=left_out, expendable=choice.expendable if left_out else ())
+
+
+def make_schedule(
+    options: RunOptions, choice: FaultChoice, selection: Selection, topology: Topology, settings: Settings
+) -> Schedule:
+    """Return the faults that a scenario names, or draw them."""
+    if options.faults is None:
+        if options.simulated:
+            _require_time(options, selection.kinds, topology)
+        streams = Streams(options.seed).below("nemesis")
+        schedule = draw_schedule(
+            selection.kinds,
+            topology,
+            streams,
+            interval_ns=options.interval_ns,
+            limit_ns=options.time_limit_ns,
+            calm_start=options.simulated,
+            elections=settings.elections,
+            calm_end_ns=short_run_calm_ns(options.time_limit_ns) if choice.left_out else 0,
+        )
+        schedule = tightened(schedule) if choice.left_out else schedule
+        return schedule.with_parameters(StaleLease.kind, back_ms=round(options.lease_step_s * 1000))
+    for fault in options.faults:
+        if fault.kind in selection.skipped:
+            raise EnvironmentFailure(f"the fault {fault.kind} is not available here: {selection.skipped[fault.kind]}")
+    return complete_schedule(options.faults, topology, options.time_limit_ns)
+
+
+def limit_to_hosts(options: RunOptions, schedule: Schedule, hosts: UserHosts, keys: Keyspace) -> Schedule:
+    """Keep the faults within what the hosts file allows, and tell the cluster what they will need."""
+    if options.faults is None:
+        schedule = narrow(schedule, hosts.hosts_file, options.interval_ns)
+    else:
+        require_allowed(schedule, hosts.hosts_file)
+    needs = {need for fault in schedule.faults for need in FAULTS[fault.kind].needs}
+    hosts.expect(needs, (keys.start, keys.end) if options.uses_library else (b"", b""))
+    return schedule
+
+
+def _require_time(options: RunOptions, kinds: Sequence[str], topology: Topology) -> None:
+    """Raise a UsageError if the run is too short to have a fault of each kind: it could not end as valid."""
+    shortest_s = shortest_limit_ns(kinds, topology) / SECOND
+    if kinds and options.time_limit_s < shortest_s:
+        what = f"{len(kinds)} kinds of faults" if len(kinds) > 1 else f"the fault {kinds[0]}"
+        raise UsageError(
+            f"--time-limit {options.time_limit_s:g}s is too short for {what}: "
+            f"use at least {shortest_s:g}s, or fewer faults with --nemesis"
+        )
