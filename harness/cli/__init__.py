@@ -21,8 +21,8 @@ from typing import Any, Final, TextIO
 from quorumquake.harness.core.errors import ExitCode, describe, without_commands, worst_code
 from quorumquake.harness.system.signals import handle_signals
 
-_OUTPUT_S: Final = 5  # for the output after SIGTERM
-_NEW_OBJECTS: Final = 100_000  # between two searches for garbage in a check; imports make many, and no garbage
+_OUTPUT_TIMEOUT_S: Final = 5  # how long the output may take after SIGTERM
+_GC_THRESHOLD: Final = 100_000  # new objects between two garbage collections; imports create many, but no garbage
 
 
 def main() -> int:
@@ -41,29 +41,33 @@ def main() -> int:
         handle_signals(signal.SIG_IGN)  # while the interpreter ends
         signal.alarm(0)
         gc.freeze()  # otherwise the interpreter searches all modules for garbage before it ends
-    except KeyboardInterrupt:  # a second one, while the first one was reported
+    except KeyboardInterrupt:  # a second Ctrl-C, while the first was being reported
         code = ExitCode.INTERRUPTED
-    except BaseException:  # noqa: BLE001, S110 (one that is raised while another one is reported)
+    except BaseException:  # noqa: BLE001, S110 (an error while another error was being reported)
         pass
     return int(code)
 
 
 def _prepare_check() -> None:
-    """Save CPU time at the start. Other commands start programs of the user, which would inherit the variable."""
+    """Make ``check`` start faster: limit OpenBLAS to one thread, and collect garbage less often.
+
+    Other commands do not get this, because the user's programs that they start would inherit the variable.
+    """
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # no checker uses BLAS, whose idle threads spin on each core
-    gc.set_threshold(_NEW_OBJECTS)
+    gc.set_threshold(_GC_THRESHOLD)
 
 
 def _run() -> ExitCode:
+    """Run the command in ``sys.argv``. Afterwards, ignore Ctrl-C and delay SIGTERM, so that the output is written."""
     try:
         return invoke(sys.argv[1:])
     finally:  # the verdict stands
         signal.signal(signal.SIGINT, lambda *_: None)  # SIG_IGN would print a traceback if a signal comes just before
-        signal.signal(signal.SIGTERM, lambda *_: signal.alarm(_OUTPUT_S))  # its output may have no reader
+        signal.signal(signal.SIGTERM, lambda *_: signal.alarm(_OUTPUT_TIMEOUT_S))  # its output may have no reader
 
 
 def invoke(arguments: list[str]) -> ExitCode:
-    """Run a command line in this process. Raises what goes wrong: see ``guarded``."""
+    """Run a command line in this process, and return its exit code. Exceptions propagate; ``guarded`` reports them."""
     if arguments == ["--version"]:  # for this alone, the parser would take longer than all the rest
         return show_version()
     from quorumquake.harness.cli import parser  # noqa: PLC0415 (it imports packages, which may be missing)
@@ -85,21 +89,22 @@ def guarded(program: Callable[[], ExitCode]) -> ExitCode:
         return program()
     except BaseException as error:  # noqa: BLE001 (also SystemExit, which could carry any code)
         sentence, code = describe(error)
-        _report(sentence, code)
+        _print_error(sentence, code)
         if code == ExitCode.INTERNAL:
             traceback.print_exc()
         return code
 
 
 def _show_warning(usual: Callable[..., None], message: Warning | str, category: type[Warning], *where: Any) -> None:
-    """Print a warning about a name that was replaced as a sentence, and all others as usual."""
+    """Print a FutureWarning, which announces a replaced name, as one sentence. Pass other warnings to ``usual``."""
     if category is FutureWarning:
-        _report(str(message), ExitCode.VALID)
+        _print_error(str(message), ExitCode.VALID)
     else:
         usual(message, category, *where)
 
 
-def _report(sentence: str, code: ExitCode) -> ExitCode:
+def _print_error(sentence: str, code: ExitCode) -> ExitCode:
+    """Print ``sentence`` to standard error, and return ``code``."""
     print(f"quorumquake: {without_commands(sentence)}", file=sys.stderr)  # noqa: T201
     return code
 
@@ -127,23 +132,28 @@ def _replace_standard_streams() -> tuple[_OutputStream, _OutputStream]:
     while (number := os.open(os.devnull, os.O_RDWR)) <= 2:
         pass
     os.close(number)
-    out, err = _OutputStream(1, "w", closefd=False), _OutputStream(2, "w", closefd=False)
-    sys.stdout, sys.stderr = _text(out, sys.stdout), _text(err, sys.stderr)
+    out = _OutputStream(1, "w", closefd=False)
+    err = _OutputStream(2, "w", closefd=False)
+    sys.stdout = _text_stream(out, sys.stdout)
+    sys.stderr = _text_stream(err, sys.stderr)
     return out, err
 
 
-def _text(stream: _OutputStream, before: TextIO | None) -> io.TextIOWrapper:
-    """A text stream like the one before, but without characters that cannot be printed: they are escaped."""
+def _text_stream(stream: _OutputStream, before: TextIO | None) -> io.TextIOWrapper:
+    """Wrap ``stream`` in a text stream with the encoding of ``before``. It escapes characters that it cannot encode."""
     encoding = getattr(before, "encoding", "utf-8")
     at_once = stream.isatty() or stream.fileno() == 2
     return io.TextIOWrapper(io.BufferedWriter(stream), encoding, "backslashreplace", line_buffering=at_once)
 
 
 def _flush(streams: tuple[_OutputStream, _OutputStream], code: ExitCode) -> ExitCode:
-    """Flush the output; return the exit code. A reader that closed the pipe does not change it, a full disk may."""
+    """Flush the output, and return ``code``, or the worse of it and ENVIRONMENT if standard output failed.
+
+    A pipe that its reader has closed does not count as a failure.
+    """
     sys.stdout.flush()
     sys.stderr.flush()
     failure = streams[0].failure
     if failure is None or isinstance(failure, BrokenPipeError):
         return code
-    return worst_code([code, _report(f"cannot write the result: {failure.strerror}", ExitCode.ENVIRONMENT)])
+    return worst_code([code, _print_error(f"cannot write the result: {failure.strerror}", ExitCode.ENVIRONMENT)])

@@ -1,45 +1,25 @@
-"""Turns rows of the table of options into options of click, and lists them by group in the help."""
+"""Turns rows of the table of options into options of click."""
 
 from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import click
 
+from quorumquake.harness.cli.help_layout import GroupedOption, heading_of
 from quorumquake.harness.config.option_types import FLAG, PAIRS
 from quorumquake.harness.config.options import Group, Option
 from quorumquake.harness.core.errors import ExitCode
 
-_NAME_WIDTH: Final = 23  # columns for an option in a grouped help; a longer one has its text on the next line
-
-
-class GroupedOption(click.Option):
-    """An option that knows its heading in the help."""
-
-    def __init__(self, *arguments: Any, group: Group, **settings: Any) -> None:
-        super().__init__(*arguments, **settings)
-        self.group = group
-
-
-class GroupedCommand(click.Command):
-    """A command with so many options that its help has a heading for each group."""
-
-    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the options of each group, with all texts in the same column."""
-        rows: dict[Group, list[tuple[str, str]]] = {group: [] for group in Group}
-        for parameter in self.get_params(ctx):
-            if isinstance(parameter, click.Option) and (row := parameter.get_help_record(ctx)):
-                rows[getattr(parameter, "group", Group.GENERAL)].append((row[0].ljust(_NAME_WIDTH), row[1]))
-        for group in filter(rows.get, Group):
-            with formatter.section(group):
-                formatter.write_dl(rows[group], col_max=_NAME_WIDTH)
-
 
 def takes(*tables: Mapping[str, Option]) -> Callable[[Callable[..., ExitCode]], Callable[..., ExitCode]]:
-    """Add the options in these tables to a command, whose argument ``typed`` maps names of given options to values."""
+    """Return a decorator that adds the options in ``tables`` to a command.
+
+    The command gets them in its argument ``typed``, which maps the name of each option that the user gave to its value.
+    """
     known = {name: option for table in tables for name, option in table.items()}
 
     def decorate(command: Callable[..., ExitCode]) -> Callable[..., ExitCode]:
@@ -64,7 +44,7 @@ def _click_option(option: Option) -> Callable[..., Any]:
     return click.option(
         f"--{option.name}",
         cls=GroupedOption,
-        group=option.group,
+        heading=heading_of(option),
         metavar=option.type.metavar or None,
         is_flag=option.type is FLAG,
         multiple=option.type is PAIRS,
@@ -75,6 +55,6 @@ def _click_option(option: Option) -> Callable[..., Any]:
 
 
 def path_option(name: str, help_: str, group: Group = Group.GENERAL, metavar: str = "FILE") -> Callable[..., Any]:
-    """Add an option whose value is a ``Path``, and which only the command line has."""
+    """Return a decorator that adds an option whose value is a ``Path``. TOML files have no key for such an option."""
     path = click.Path(path_type=Path)
-    return click.option(name, cls=GroupedOption, group=group, metavar=metavar, type=path, help=help_)
+    return click.option(name, cls=GroupedOption, heading=group, metavar=metavar, type=path, help=help_)

@@ -45,7 +45,7 @@ async def _up(cluster: DockerCluster) -> None:
 
 
 def status(name: str, typed: dict[str, Any]) -> ExitCode:
-    """Print the cluster with this name, or without one all clusters, with their nodes and the faults in force."""
+    """Print the nodes and the faults in force of the cluster ``name``, or of all clusters if ``name`` is empty."""
     engine = Engine()
     described = [asyncio.run(_status(engine, found)) for found in find_clusters(engine) if name in ("", found.name)]
     if name and not described:
@@ -73,7 +73,7 @@ async def _status(engine: Engine, found: FoundCluster) -> dict[str, Any]:
             "name": found.name,
             "state": _state(found),
             "nodes": {each.name: f"{each.host_port} {(await each.state()).status}" for each in cluster.servers},
-            "in force": await _in_force(cluster),
+            "in force": await _faults_in_force(cluster),
         }
     finally:
         await cluster.close()
@@ -85,7 +85,7 @@ def _state(found: FoundCluster) -> str:
     return "started by `cluster up`" if found.stays else "in use by a run"
 
 
-async def _in_force(cluster: DockerCluster) -> list[str]:
+async def _faults_in_force(cluster: DockerCluster) -> list[str]:
     try:
         await cluster.find_networks()
         return await cluster.residue()
@@ -94,7 +94,7 @@ async def _in_force(cluster: DockerCluster) -> list[str]:
 
 
 def heal(target: str) -> ExitCode:
-    """Remove all faults: those in the journal of a run, if one is named, and those that are found on the cluster."""
+    """Remove all faults from a kept cluster. ``target`` is its name, or a run folder whose journal is undone first."""
     name, folder = _cluster_and_run(target)
     cluster = DockerCluster.existing(name)
     cluster.lock()
@@ -108,7 +108,7 @@ def heal(target: str) -> ExitCode:
 
 
 def _cluster_and_run(target: str) -> tuple[str, RunFolder | None]:
-    """The name of the cluster, and the run folder if ``target`` is one."""
+    """Return the name of the kept cluster that ``target`` refers to, and the run folder if ``target`` is one."""
     if not Path(target).exists():
         choice = parse_cluster(target)
         return choice.place if choice.kept else target, None
@@ -126,13 +126,13 @@ async def _heal(cluster: DockerCluster, folder: RunFolder | None) -> list[str]:
         await cluster.find_networks()
         await cluster.faults.look()
         if folder is not None:
-            failures += await _undo(cluster, folder)
+            failures += await _undo_journal(cluster, folder)
         return failures + await cluster.heal()
     finally:
         await cluster.close()
 
 
-async def _undo(cluster: DockerCluster, folder: RunFolder) -> list[str]:
+async def _undo_journal(cluster: DockerCluster, folder: RunFolder) -> list[str]:
     entries = open_entries(folder.journal)
     if not entries:
         return []
@@ -149,13 +149,13 @@ async def _undo(cluster: DockerCluster, folder: RunFolder) -> list[str]:
 def logs(name: str, out: str) -> ExitCode:
     """Write the log of each node to a folder, and print the paths."""
     cluster = DockerCluster.existing(name)
-    asyncio.run(_save(cluster, Path(out)))
+    asyncio.run(_save_logs(cluster, Path(out)))
     for file in sorted(Path(out).glob("*.log")):
         show(str(file))
     return ExitCode.VALID
 
 
-async def _save(cluster: DockerCluster, folder: Path) -> None:
+async def _save_logs(cluster: DockerCluster, folder: Path) -> None:
     await cluster.save_logs(folder, whole=True)
     await cluster.close()
 
@@ -174,7 +174,7 @@ def down(name: str) -> ExitCode:
 
 
 def clean(everything: bool) -> ExitCode:
-    """Remove what crashed runs left behind, or all clusters."""
+    """Remove the clusters, disks and folders that crashed runs left behind; with ``everything``, all clusters."""
     engine = Engine()
     with_disks = clusters_with_disks(engine)  # first, because a new cluster has its network before its disks
     clusters = {found.name: found for found in find_clusters(engine)}

@@ -66,34 +66,49 @@ def run(
     scenario: Path | None,
     save_scenario: Path | None,
 ) -> ExitCode:
-    """Run a test and print its outcome, or print only the fault schedule. Run it many times with ``seeds``, ``repeat``.
+    """Run a test, print its outcome, and return the exit code.
+
+    Args:
+        workload: the name of the workload; None with ``scenario``.
+        typed: the options that the user gave on the command line, by name.
+        config: the TOML file with further options; None looks for one in the current folder.
+        dry_run: whether to print only the fault schedule.
+        seeds: run the test once with each of these seeds.
+        repeat: run the test this many times.
+        junit: where to write the outcomes of several runs as JUnit XML.
+        scenario: the scenario file to run instead of a workload.
+        save_scenario: where to save the run as a scenario.
 
     Raises:
         UsageError: the arguments do not go together.
     """
     file = read_file(config, Path.cwd())
-    form = {**file, **typed}.get("format")
+    output_format = {**file, **typed}.get("format")
     with without_engine(say) if dry_run else nullcontext():
         before = _scenario_or_workload(scenario, workload, typed, file)
         spec = before.spec
         if seeds or repeat:
             _refuse_together(typed, seeds=seeds, repeat=repeat, dry_run=dry_run, save_scenario=save_scenario)
-            _name_load(spec)
+            _announce_load(spec)
             _forecast_memory(spec)
-            return run_many(spec, seeds, repeat or 1, form, junit)
+            return run_many(spec, seeds, repeat or 1, output_format, junit)
         if junit:
             raise UsageError("--junit needs --seeds or --repeat")
         plan = plan_run(spec)
     if dry_run:
-        _name_skipped(plan)
-        _name_settings(plan)
+        _announce_skipped_faults(plan)
+        _announce_settings(plan)
         _forecast_memory(plan.spec)
         if save_scenario:
             write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
         command = spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"
-        show(as_json(plan.schedule) if form == "json" else f"# {command}\n{plan.schedule.describe() or 'no faults'}")
+        show(
+            as_json(plan.schedule)
+            if output_format == "json"
+            else f"# {command}\n{plan.schedule.describe() or 'no faults'}"
+        )
         return ExitCode.VALID
-    finished = _carry_out(plan, form)
+    finished = _run_and_print(plan, output_format)
     if save_scenario:
         write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule, finished.results))
         say(f"the scenario is in {save_scenario}")
@@ -105,7 +120,17 @@ def run(
 def _scenario_or_workload(
     scenario: Path | None, workload: str | None, typed: dict[str, Any], file: dict[str, Any]
 ) -> Scenario:
-    """Return the requested run. A scenario uses only the options ``OUT`` of ``file``, which do not affect the run."""
+    """Return the requested run, which is read from a scenario file or made from a workload and the options.
+
+    Args:
+        scenario: the scenario file, if the user named one.
+        workload: the workload, if the user named one.
+        typed: the options of the command line.
+        file: the options of the TOML file. A scenario uses only ``out`` from them.
+
+    Raises:
+        UsageError: the user named both a scenario and a workload, or neither.
+    """
     if workload is not None and scenario is not None:
         raise UsageError(f"omit the workload {workload}: the scenario has one")
     if scenario is not None:
@@ -115,23 +140,23 @@ def _scenario_or_workload(
     raise UsageError("name a WORKLOAD, or a file with --scenario; `quorumquake list workloads` lists them")
 
 
-def _name_skipped(plan: Plan) -> None:
-    """Name the faults that a real cluster cannot have here or in this time, unless a scenario has chosen them."""
+def _announce_skipped_faults(plan: Plan) -> None:
+    """Print the faults that the run leaves out, because a real cluster lacks them or the time limit is too short."""
     if (skipped := plan.selection.describe_skipped()) and not plan.spec.simulated and plan.spec.faults is None:
         say(f"faults that are not available here: {skipped}")
     if plan.spec.left_out:
         say(left_out_words(plan.spec.left_out))
 
 
-def _name_settings(plan: Plan) -> None:
+def _announce_settings(plan: Plan) -> None:
     for note in facilities_of(plan.cluster).notes():
         say(note)
     if settings := settings_of(plan.spec):
         say(f"settings of TiKV: {', '.join(settings)}")
-    _name_load(plan.spec)
+    _announce_load(plan.spec)
 
 
-def _name_load(spec: RunSpec) -> None:
+def _announce_load(spec: RunSpec) -> None:
     if spec.has_auto_rate:
         say(
             f"--rate auto: {count(spec.concurrency, 'client')} without pauses, up to {spec.rate:,g} operations a second"
@@ -144,7 +169,7 @@ def _forecast_memory(spec: RunSpec) -> None:
 
 
 def _refuse_together(typed: Mapping[str, Any], **given: Any) -> None:
-    """Raise a UsageError if options of many runs do not go together with others."""
+    """Raise a UsageError if more than one option in ``given`` is set, or if ``--seeds`` comes with ``--seed``."""
     names = [f"--{name.replace('_', '-')}" for name, value in given.items() if value]
     if "seed" in typed and given["seeds"]:
         names.append("--seed")
@@ -153,7 +178,7 @@ def _refuse_together(typed: Mapping[str, Any], **given: Any) -> None:
 
 
 def _compare_with_recorded(recorded: Recorded, finished: Finished, spec: RunSpec) -> None:
-    """Say whether a scenario had the same history as the run that it was made from."""
+    """Print whether a simulated scenario had the same history as the run that it was made from."""
     if not recorded.history or not spec.simulated:
         return
     if finished.results.history_sha256 == recorded.history:
@@ -165,14 +190,15 @@ def _compare_with_recorded(recorded: Recorded, finished: Finished, spec: RunSpec
         )
 
 
-def _carry_out(plan: Plan, form: str | None) -> Finished:
+def _run_and_print(plan: Plan, output_format: str | None) -> Finished:
+    """Announce a run, carry it out with a progress line, and print its outcome as text or JSON."""
     spec = plan.spec
     faults = f"faults: {', '.join(spec.nemesis)}" if spec.nemesis else "no faults"
     if kubernetes := facilities_of(plan.cluster).kubernetes:
         say(kubernetes.whereabouts())
     say(f"testing {spec.workload}{tested_cluster(spec.cluster)}{used_client(spec)}, seed {spec.seed}, {faults}")
-    _name_skipped(plan)
-    _name_settings(plan)
+    _announce_skipped_faults(plan)
+    _announce_settings(plan)
     _forecast_memory(spec)
     if judges_only_timestamps(plan.workload):
         name = type(plan.workload).__name__
@@ -181,7 +207,7 @@ def _carry_out(plan: Plan, form: str | None) -> Finished:
         finished = run_plan(plan, line)
     if finished.failure:
         say(finished.failure)
-    show(run_output(finished.results, finished.history, form, finished.folder).rstrip("\n"))
+    show(run_output(finished.results, finished.history, output_format, finished.folder).rstrip("\n"))
     if finished.results.valid is True and traits_of(plan.workload).has_transactions and (line := unused_modes(spec)):
         say(line)
     return finished
@@ -225,7 +251,7 @@ def report(target: str, typed: dict[str, Any]) -> ExitCode:
 
 
 def _report_epochs(folder: RunFolder) -> None:
-    """Write the reports on the first epochs with an anomaly, to which that on the run links."""
+    """Write a report for each of the first epochs that have an anomaly. The run's report links to them."""
     for number in invalid_epochs(read_results(folder))[:REPORTED]:
         epoch = EpochFolder(folder, number)
         if (checked := Checked.saved(epoch)) and (history := check_of(read_spec(folder)).load(epoch)):
@@ -233,7 +259,10 @@ def _report_epochs(folder: RunFolder) -> None:
 
 
 def replay(target: str, typed: dict[str, Any]) -> ExitCode:
-    """Repeat a run and compare the histories. If those of a simulated cluster differ, the result is unknown."""
+    """Repeat the run in the folder ``target``, compare the old and the new history, and return the exit code.
+
+    On the simulated cluster, different histories make the result at best unknown.
+    """
     before = RunFolder.open(Path(target))
     spec = dataclasses.replace(read_spec(before), out=typed.get("out", str(before.path.parent.parent)))
     spec = dataclasses.replace(spec, trace_url=typed.get("trace-url", spec.trace_url))
@@ -247,12 +276,12 @@ def replay(target: str, typed: dict[str, Any]) -> ExitCode:
     else:
         spec = dataclasses.replace(spec, accepted=renewed(spec.accepted))
     plan = plan_run(spec)
-    finished = _carry_out(plan, typed.get("format"))
-    return worst_code([finished.code, _compare(before, finished, spec)])
+    finished = _run_and_print(plan, typed.get("format"))
+    return worst_code([finished.code, _compare_histories(before, finished, spec)])
 
 
 def known(target: str) -> ExitCode:
-    """Print an entry for each anomaly of a run that no entry covers yet."""
+    """Print a draft entry for ``--known`` for each anomaly of the run ``target`` that is not yet accepted."""
     folder = RunFolder.open(Path(target))
     results = read_results(folder)
     if results.stage != "judged":
@@ -276,14 +305,15 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
     spec = dataclasses.replace(spec, known="", accepted=())  # the anomaly to look for may be a known one
     found = shrink_run(spec, say=say)
     plan = plan_run(dataclasses.replace(found.spec, out=typed.get("out", found.spec.out)))
-    finished = _carry_out(plan, typed.get("format"))
+    finished = _run_and_print(plan, typed.get("format"))
     if save_scenario:
         write_scenario(save_scenario, found)
     say(f"repeat it with: quorumquake run --scenario {save_scenario or finished.folder.scenario}")
     return finished.code
 
 
-def _compare(before: RunFolder, finished: Finished, spec: RunSpec) -> ExitCode:
+def _compare_histories(before: RunFolder, finished: Finished, spec: RunSpec) -> ExitCode:
+    """Print whether a replay has the history of the run ``before``. Return UNKNOWN if a simulated one differs."""
     old = sha256_of(before) if before.is_long else History.load(before.path).sha256()
     new = finished.results.history_sha256
     if old == new:
@@ -322,6 +352,7 @@ def list_(what: str, typed: dict[str, Any]) -> ExitCode:
 
 
 def _verdict_of(spec: Path) -> str:
+    """Return the verdict and the anomalies of the run to which this ``spec.json`` belongs, as one line."""
     results = read_results(RunFolder(spec.parent))
     if results.stage != "judged":
         return "not judged"

@@ -42,7 +42,7 @@ _REQUIRED: Final = (  # click and msgspec are imported by now
 )
 _ENOUGH_DISK: Final = 200_000_000  # bytes
 _ENOUGH_FOR_DOCKER: Final = 2_000_000_000
-_MEANS: Final = "fault: "  # begins the subject of a means by which faults are injected; only JSON has these
+_MECHANISM_PREFIX: Final = "fault: "  # marks the diagnosis of a way to inject faults, which only JSON shows
 _POSSIBLE: Final = "can be injected into a cluster in Docker"
 
 
@@ -67,7 +67,7 @@ def doctor(typed: dict[str, Any]) -> ExitCode:
         # The first release had "says" in place of "text".
         show(as_json([{**msgspec.to_builtins(each), "says": each.text} for each in findings]))
     else:
-        findings = [finding for finding in findings if not finding.subject.startswith(_MEANS)]
+        findings = [finding for finding in findings if not finding.subject.startswith(_MECHANISM_PREFIX)]
         width = max(len(finding.subject) for finding in findings)
         for finding in findings:
             mark = "WRONG" if finding.state == "wrong" else finding.state
@@ -82,7 +82,7 @@ def _examine_hosts(path: Path) -> list[Diagnosis]:
 
 
 def examine() -> list[Diagnosis]:
-    """Examine everything. This function never raises an error."""
+    """Examine Python, libraries, clients, Docker, Chromium and the current folder. An error becomes a diagnosis."""
     findings: list[Diagnosis] = []
     clients = (_client_go, _tikv_client, _sql)
     for examination in (_python, _libraries, *clients, _docker, _chromium, _current_folder):
@@ -119,16 +119,16 @@ def _libraries() -> Iterator[Diagnosis]:
 def _tikv_client() -> Iterator[Diagnosis]:
     from quorumquake.cluster.tikv.clients.tikv_client import PINNED, client_version  # noqa: PLC0415
 
-    version, remedy = client_version(), install_hint(f"tikv-client=={PINNED}")
+    version = client_version()
+    remedy = install_hint(f"tikv-client=={PINNED}")
     if version == PINNED:
-        state, text = "ok", f"{version}: --client tikv-client can be used, without TLS and keyspaces"
+        yield Diagnosis("tikv-client", "ok", f"{version}: --client tikv-client can be used, without TLS and keyspaces")
     elif version:
-        state, text = "missing", f"{version} is not supported; {remedy}"
+        yield Diagnosis("tikv-client", "missing", f"{version} is not supported; {remedy}")
     elif sys.version_info[:2] == (3, 11) and platform.machine() in ("x86_64", "AMD64"):
-        state, text = "missing", f"not installed; for --client tikv-client, {remedy}"
+        yield Diagnosis("tikv-client", "missing", f"not installed; for --client tikv-client, {remedy}")
     else:
-        state, text = "missing", "not available for this Python: it needs CPython 3.11 on x86_64"
-    yield Diagnosis("tikv-client", state, text)
+        yield Diagnosis("tikv-client", "missing", "not available for this Python: it needs CPython 3.11 on x86_64")
 
 
 def _client_go() -> Iterator[Diagnosis]:
@@ -154,14 +154,14 @@ def _sql() -> Iterator[Diagnosis]:
 
 
 def _docker() -> Iterator[Diagnosis]:
-    """Try the faults that need special rights on objects that are created for this purpose."""
+    """Yield diagnoses of the Docker engine, of its disk, and of the faults that can be injected there."""
     from quorumquake.cluster.hosts.docker import engine, helper, locality, remote  # noqa: PLC0415
 
     try:
         with contextlib.closing(engine.Engine()) as docker:
-            is_near = locality.shares_machine(docker)
-            faults = helper.local_capabilities() if is_near else remote.remote_capabilities(docker)
-            disk = _docker_disk(docker, is_near=is_near)
+            is_local = locality.shares_machine(docker)
+            faults = helper.local_capabilities() if is_local else remote.remote_capabilities(docker)
+            disk = _docker_disk(docker, is_local=is_local)
     except remote.NoHelpers as failure:
         yield Diagnosis("docker", "missing", f"the engine is remote, so it needs helper containers, but {failure}")
         return
@@ -169,23 +169,28 @@ def _docker() -> Iterator[Diagnosis]:
         yield Diagnosis("docker", "missing", str(failure))
         faults = helper.local_capabilities()
     else:
-        how = "" if is_near else " through a tunnel, with client-go; it shares no network with this machine"
+        how = "" if is_local else " through a tunnel, with client-go; it shares no network with this machine"
         yield Diagnosis("docker", "ok", f"engine {docker.version}: --cluster docker can be used{how}")
         yield disk
     for names, capability in faults:
         text = _POSSIBLE if capability.available else capability.reason
-        yield Diagnosis(_MEANS + names, "ok" if capability.available else "missing", text)
+        yield Diagnosis(_MECHANISM_PREFIX + names, "ok" if capability.available else "missing", text)
     yield from _nemeses(dict(faults))
 
 
-def _docker_disk(engine: Engine, *, is_near: bool) -> Diagnosis:
+def _docker_disk(engine: Engine, *, is_local: bool) -> Diagnosis:
     """Measure the disk on which the stores will keep their data."""
     from quorumquake.cluster.hosts.docker import remote  # noqa: PLC0415
     from quorumquake.cluster.tikv.disk_size import is_low_space  # noqa: PLC0415
 
-    subject, folder = "docker's disk", engine.info.get("DockerRootDir", "")
+    subject = "docker's disk"
+    folder = engine.info.get("DockerRootDir", "")
     try:
-        free, size = ((usage := shutil.disk_usage(folder)).free, usage.total) if is_near else remote.disk_space(engine)
+        if is_local:
+            usage = shutil.disk_usage(folder)
+            free, size = usage.free, usage.total
+        else:
+            free, size = remote.disk_space(engine)
     except (OSError, EnvironmentFailure) as error:
         return Diagnosis(subject, "missing", f"{folder} cannot be measured: {error}")
     text = f"{folder}, {free / 1e9:.1f} of {size / 1e9:.1f} GB free"
@@ -195,14 +200,17 @@ def _docker_disk(engine: Engine, *, is_near: bool) -> Diagnosis:
     return Diagnosis(subject, "ok", text + advice)
 
 
-def _nemeses(means: Mapping[str, Capability]) -> Iterator[Diagnosis]:
-    """Say which names of ``--nemesis`` work with these means. Those that only concern the clients need none."""
+def _nemeses(mechanisms: Mapping[str, Capability]) -> Iterator[Diagnosis]:
+    """Yield for each name of ``--nemesis`` whether it works in Docker, given the available ways to inject faults.
+
+    Nemeses that act only on the clients are left out.
+    """
     from quorumquake.cluster.api import FAULT_ABILITIES, INJECTIONS  # noqa: PLC0415
     from quorumquake.nemesis.registry import NEMESES, select, why_unavailable  # noqa: PLC0415
 
-    found = dict.fromkeys(INJECTIONS, means["kill, stop, pause"]) | dict(means)
-    found |= dict.fromkeys(FAULT_ABILITIES["clocks"], means["clock"])
-    found |= dict.fromkeys(FAULT_ABILITIES["disks"], means["disks"])
+    found = dict.fromkeys(INJECTIONS, mechanisms["kill, stop, pause"]) | dict(mechanisms)
+    found |= dict.fromkeys(FAULT_ABILITIES["clocks"], mechanisms["clock"])
+    found |= dict.fromkeys(FAULT_ABILITIES["disks"], mechanisms["disks"])
     for name, nemesis in NEMESES.items():
         if all(need in found for fault in nemesis.faults for need in fault.needs):
             if reason := why_unavailable(name, found):

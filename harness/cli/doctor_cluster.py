@@ -17,7 +17,7 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 
 
 def try_cluster(typed: Mapping[str, Any]) -> tuple[bool, str]:
-    """Return whether a run could use the cluster, and what was found.
+    """Read one key from the cluster that the options name. Return whether that worked, and a sentence about it.
 
     Raises:
         UsageError: the URL or a file is wrong.

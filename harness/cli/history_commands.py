@@ -53,7 +53,7 @@ from quorumquake.reports.terminal import file_text, results_json
 Options = TypeVar("Options", bound=HistoryOptions)
 
 
-class _Message(msgspec.Struct):
+class _CheckMessage(msgspec.Struct):
     """A message from the child process: intermediate results, or the outcome.
 
     Attributes:
@@ -70,7 +70,7 @@ class _Message(msgspec.Struct):
 
 
 def history_options(table: type[Options], typed: dict[str, Any]) -> Options:
-    """Convert the typed options; raise a UsageError for an unknown model or kind."""
+    """Build an instance of ``table`` from the command line's options; raise UsageError for an unknown model or kind."""
     options = table(**fields_of(options_of(table), typed))
     require_known(options.model)
     if options.kind is not None:
@@ -79,7 +79,7 @@ def history_options(table: type[Options], typed: dict[str, Any]) -> Options:
 
 
 def check(targets: Sequence[str], typed: dict[str, Any]) -> ExitCode:
-    """Judge the targets one after the other; return the worst exit code. An interruption ends it."""
+    """Check each run or history in turn, print its verdict, and return the worst exit code. Ctrl-C skips the rest."""
     options = history_options(CheckOptions, typed)
     codes: list[ExitCode] = []
     with interrupt_on(signal.SIGTERM):
@@ -98,15 +98,19 @@ def check(targets: Sequence[str], typed: dict[str, Any]) -> ExitCode:
     return worst_code(codes)
 
 
-def _check_limited(target: str, options: CheckOptions) -> tuple[_Message, Ended]:
-    """Judge one target in a child process. If that does not finish, its last results count."""
-    started, cpu = time.monotonic(), _cpu_of_children()
+def _check_limited(target: str, options: CheckOptions) -> tuple[_CheckMessage, Ended]:
+    """Check one run or history in a child process with limits. Return the outcome, and how the child ended.
+
+    If the child does not finish, the outcome is made from its last intermediate results.
+    """
+    started = time.monotonic()
+    cpu = _cpu_of_children()
     run = long_run_at(Path(target))
     limits = Limits(options.check_timeout_s * (len(epochs_of(run)) if run else 1), options.check_memory)
     child = run_limited(
         limits, lambda send: _check(target, options, lambda message: send(msgspec.json.encode(message)))
     )
-    messages = [msgspec.json.decode(report, type=_Message) for report in child.reports]
+    messages = [msgspec.json.decode(report, type=_CheckMessage) for report in child.reports]
     for message in messages:
         if message.code >= 0:
             return message, child.ended
@@ -116,7 +120,7 @@ def _check_limited(target: str, options: CheckOptions) -> tuple[_Message, Ended]
     results.warnings.append(_why_unfinished(child.ended, limits, time.monotonic() - started))
     results.exit_code = int(exit_code(results.valid, interrupted=results.interrupted))
     text = results_json(results, target) if options.format == "json" else file_text(target, results)
-    return _Message(output=text, code=results.exit_code), child.ended
+    return _CheckMessage(output=text, code=results.exit_code), child.ended
 
 
 def _cpu_of_children() -> float:
@@ -139,20 +143,23 @@ def _why_unfinished(ended: Ended, limits: Limits, seconds: float) -> str:
     return f"The check was {reasons[ended]}. The verdict is about what was known by then."
 
 
-def _check(target: str, options: CheckOptions, send: Callable[[_Message], None]) -> None:
-    """Judge one target in this process, and send the outcome, whatever happens."""
+def _check(target: str, options: CheckOptions, send: Callable[[_CheckMessage], None]) -> None:
+    """Check one run or history in this process. Send intermediate results, and then the outcome or the error.
+
+    After a MemoryError, nothing more is sent.
+    """
     try:
-        send(_outcome(target, options, lambda results: send(_Message(results=results))))
+        send(_outcome(target, options, lambda results: send(_CheckMessage(results=results))))
     except MemoryError:
         return  # the parent process reports it
     except Exception as error:  # noqa: BLE001 (the parent process prints it)
         sentence, code = describe(error)
         details = f"\n{traceback.format_exc()}" if code == ExitCode.INTERNAL else ""
         text = results_json(Results(exit_code=int(code)), target, error=sentence) if options.format == "json" else ""
-        send(_Message(output=text, error=f"quorumquake: {sentence}{details}", code=int(code)))
+        send(_CheckMessage(output=text, error=f"quorumquake: {sentence}{details}", code=int(code)))
 
 
-def _outcome(target: str, options: CheckOptions, report: Report) -> _Message:
+def _outcome(target: str, options: CheckOptions, report: Report) -> _CheckMessage:
     path = Path(target)
     if not path.exists():
         raise UsageError(f"there is no run or history at {target}")
@@ -164,22 +171,29 @@ def _outcome(target: str, options: CheckOptions, report: Report) -> _Message:
     return _outcome_of_file(target, options, results, history)
 
 
-def _outcome_of_file(target: str, options: CheckOptions, results: Results, history: History) -> _Message:
+def _outcome_of_file(target: str, options: CheckOptions, results: Results, history: History) -> _CheckMessage:
     if options.format == "json":
-        return _Message(output=results_json(results, target), code=results.exit_code)
+        return _CheckMessage(output=results_json(results, target), code=results.exit_code)
     found = outcomes(history)
     counts = (found["ok"], found["fail"], found["info"])
-    return _Message(output=file_text(target, results, counts), code=results.exit_code)
+    return _CheckMessage(output=file_text(target, results, counts), code=results.exit_code)
 
 
-def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Message:
-    own: dict[str, object] = {"--kind": options.kind, "--key-order": options.key_order, "--total": options.total}
-    own |= {"--initial": options.initial, "--columns": options.columns}
-    for name, value in {**own, "--order": options.order, "--ignore-fields": options.ignore_fields}.items():
+def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _CheckMessage:
+    only_for_files: dict[str, object] = {
+        "--kind": options.kind,
+        "--key-order": options.key_order,
+        "--total": options.total,
+        "--initial": options.initial,
+        "--columns": options.columns,
+        "--order": options.order,
+        "--ignore-fields": options.ignore_fields,
+    }
+    for name, value in only_for_files.items():
         if value not in (None, ()):
             raise UsageError(f"{name} is for a history without a run folder, and {target} is a run folder")
     from quorumquake.harness.check.stored_run import read_results  # noqa: PLC0415 (only needed for runs, and slow)
-    from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output  # noqa: PLC0415 (the same)
+    from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output  # noqa: PLC0415 (slow)
 
     known = None if options.known is None else _read_known(options)
     if epoch := EpochFolder.at(Path(target)):
@@ -191,14 +205,14 @@ def _outcome_of_run(target: str, options: CheckOptions, report: Report) -> _Mess
     results, history = check_again(folder, options, before.interrupted, report, known)
     results.failure = before.failure  # the history does not show it
     error = results.failure if results.failure.startswith((ENDED_EARLY, GAVE_UP, NOT_UNDONE)) else ""
-    if error:  # valid says less than the user has asked
+    if error:  # the run was incomplete, so even a valid history must not give exit code 0
         results.exit_code = int(worst_code([ExitCode(results.exit_code), ExitCode.ENVIRONMENT]))
     try:
         folder.write_json(folder.results, results)
     except EnvironmentFailure as failure:  # the folder may be read-only; the verdict is still printed
         error = str(failure)
     output = run_output(results, history, options.format, folder, target)
-    return _Message(output=output, error=error, code=results.exit_code)
+    return _CheckMessage(output=output, error=error, code=results.exit_code)
 
 
 def _read_known(options: CheckOptions) -> Sequence[KnownAnomaly]:
@@ -213,7 +227,15 @@ def check_file(
     *,
     sha256: bool = True,
 ) -> tuple[Results, History]:
-    """Judge a history without a run folder: for ``check`` with its options, otherwise for a report."""
+    """Check a history that has no run folder, and warn first if that needs much memory.
+
+    Args:
+        path: the history.
+        options: how to read and judge it. Unless they are ``CheckOptions``, the warning includes a report's memory.
+        report: receives intermediate results.
+        known: the anomalies that the user accepts.
+        sha256: whether the results get the hash of the history.
+    """
     return judge_file(
         path,
         options.kind,
@@ -228,36 +250,36 @@ def check_file(
         report=report,
         known=known,
         sha256=sha256,
-        opened=lambda source: _announce(path, need_of_file(source, options.kind, options.columns), options),
+        opened=lambda source: _warn_about_memory(path, need_of_file(source, options.kind, options.columns), options),
     )
 
 
 def announce_run(folder: RunFolder, options: CheckOptions | None = None) -> None:
-    """Say how much memory the check of a run needs, if that is notable; without options, its report."""
+    """Print a warning if the check of a run needs much memory. Without ``options``, estimate its report instead."""
     from quorumquake.harness.check.stored_run import read_spec  # noqa: PLC0415 (as in _outcome_of_run)
 
     if folder.history.is_file():
-        _announce(folder.path, need_of_run(Source.open(folder.history), read_spec(folder).workload), options)
+        _warn_about_memory(folder.path, need_of_run(Source.open(folder.history), read_spec(folder).workload), options)
 
 
-def _announce(path: Path, need: float, options: HistoryOptions | None) -> None:
+def _warn_about_memory(path: Path, need: float, options: HistoryOptions | None) -> None:
     if isinstance(options, CheckOptions):
         sentence = notice(f"the check of {path}", need, options.check_memory)
     else:
-        sentence = notice(f"the report on {path}", need and need + REPORT)
+        sentence = notice(f"the report on {path}", need + REPORT if need else 0)
     if sentence:
         say(harmless(sentence))
 
 
 def in_run_folder(path: Path) -> bool:
-    """Whether it is a run folder, or the history in one."""
+    """Whether ``path`` is a run folder, or the history in one."""
     if path.is_dir():
         return (path / SPEC).exists()
     return is_in_run(path)
 
 
 def is_bare_history(path: Path) -> bool:
-    """Whether it is a history without a run folder: a file, or a folder of Jepsen."""
+    """Whether ``path`` is a history without a run folder: a file, or a folder of Jepsen."""
     return path.exists() and not in_run_folder(path) and not history_file(path).is_dir()
 
 

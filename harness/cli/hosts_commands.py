@@ -22,13 +22,19 @@ from quorumquake.cluster.tikv.scoped_pd import ScopedPdApi
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.reports.console import say, show
 
-Finding = tuple[str, Literal["ok", "missing", "wrong"], str]
+NodeFinding = tuple[str, Literal["ok", "missing", "wrong"], str]
 
 _COMPOSE: Final = "com.docker.compose."
 
 
 def draft(url: str, ssh: str | None, compose: str | None, typed: dict[str, Any]) -> ExitCode:
-    """Print a hosts file for the cluster at ``url``, or without one for all containers of a project.
+    """Print a hosts file for a running cluster.
+
+    Args:
+        url: the address of PD, which lists the nodes. If it is empty, the nodes are all containers of ``compose``.
+        ssh: the user who logs in to the nodes, if they are hosts.
+        compose: the Docker Compose project, if the nodes are containers.
+        typed: the options for TLS.
 
     Raises:
         UsageError: the arguments do not go together.
@@ -67,11 +73,13 @@ async def _ask_pd(url: str, access: Access) -> tuple[int, list[NodeEntry]]:
 
 
 def _by_ssh(server: NodeEntry, reach: str) -> NodeEntry:
+    """Return the entry of ``server`` with the SSH URL ``reach``, and with its host name resolved to an address."""
     try:
         address = socket.gethostbyname(server.address)
     except OSError:
         raise EnvironmentFailure(f"PD lists {server.address}, for which this machine finds no IPv4 address") from None
-    return replace(server, reach=reach, address=address, advertised=server.address * (address != server.address))
+    advertised = "" if address == server.address else server.address
+    return replace(server, reach=reach, address=address, advertised=advertised)
 
 
 def _containers_of(project: str) -> list[dict[str, Any]]:
@@ -94,18 +102,22 @@ def _addresses(container: dict[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def _in_containers(servers: Sequence[NodeEntry], containers: Sequence[dict[str, Any]]) -> Iterator[NodeEntry]:
+    """Yield an entry with the container of each server that PD lists. Name and skip servers without a container."""
     places = {name: (each["Name"][1:], address) for each in containers for name, address in _addresses(each) if address}
     for server in servers:
         if server.address not in places:
             say(f"left out: the {server.role} at {server.address}, which is no container's own address or name")
             continue
         container, address = places[server.address]
-        advertised = server.address * (address != server.address)
+        advertised = "" if address == server.address else server.address
         yield NodeEntry(server.role, address, server.ports, DOCKER, container=container, advertised=advertised)
 
 
 def _services(containers: Sequence[dict[str, Any]]) -> Iterator[NodeEntry]:
-    """The role is the name of the service without its number, and the ports are those that it exposes."""
+    """Yield a node for each Compose container that has an address and exposes a TCP port, and name the others.
+
+    A node's role is the name of its service without the trailing number.
+    """
     for each in containers:
         exposed = (port.partition("/") for port in each["Config"].get("ExposedPorts") or ())
         ports = tuple(sorted(int(port) for port, _, protocol in exposed if protocol == "tcp"))
@@ -118,19 +130,18 @@ def _services(containers: Sequence[dict[str, Any]]) -> Iterator[NodeEntry]:
             say(f"left out: {service}, which {'has no address of its own' if ports else 'exposes no port'}")
 
 
-def examine_nodes(path: Path) -> list[Finding]:
-    """Return for each node what works and what is missing. It injects no fault.
+def examine_nodes(path: Path) -> list[NodeFinding]:
+    """Return for each node of a hosts file which faults work and what is missing, without injecting a fault.
 
     Raises:
         UsageError: the file is wrong.
     """
     nodes = Inventory(read_hosts(path), path)
 
-    async def examine() -> list[Finding]:
+    async def examine() -> list[NodeFinding]:
         try:
-            return [
-                found for each in await asyncio.gather(*(_examine(nodes, n) for n in nodes.hosts)) for found in each
-            ]
+            by_node = await asyncio.gather(*(_examine(nodes, name) for name in nodes.hosts))
+            return [finding for of_node in by_node for finding in of_node]
         finally:
             await nodes.close()
 
@@ -141,10 +152,12 @@ def examine_nodes(path: Path) -> list[Finding]:
     return findings
 
 
-async def _examine(nodes: Inventory, name: str) -> list[Finding]:
-    entry, file = nodes.file.nodes[name], nodes.file
+async def _examine(nodes: Inventory, name: str) -> list[NodeFinding]:
+    file = nodes.file
+    entry = file.nodes[name]
     try:
-        status, residue = (await nodes.servers[name].state()).status, await nodes.residue(name)
+        status = (await nodes.servers[name].state()).status
+        residue = await nodes.residue(name)
         nodes.hosts[name].require_usable()
         if status != "running" or residue:
             return [(name, "wrong", f"it has {residue}" if residue else f"{entry.unit or entry.container} is {status}")]
@@ -157,7 +170,7 @@ async def _examine(nodes: Inventory, name: str) -> list[Finding]:
         shared = "all nodes share one address" if len(hit) == len(file.nodes) > 1 else ""
         by_reason.setdefault(reason or shared or file.why_not(hit), []).append(need.replace("degrade", "network"))
     how = " (by helper containers; to kill, stop or pause, they get the engine's socket)" if entry.container else ""
-    findings: list[Finding] = [
+    findings: list[NodeFinding] = [
         (name, "missing", f"{', '.join(faults)}: {reason}") if reason else (name, "ok", f"{', '.join(faults)}{how}")
         for reason, faults in by_reason.items()
     ]
@@ -169,7 +182,7 @@ async def _examine(nodes: Inventory, name: str) -> list[Finding]:
 
 
 def heal(path: Path) -> ExitCode:
-    """Remove our faults from the nodes of a hosts file, and run ``stop`` of the own faults without a node.
+    """Remove our faults from the nodes of a hosts file, and run ``stop`` of each user-defined fault without a node.
 
     Raises:
         UsageError: the file is wrong.

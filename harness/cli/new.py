@@ -53,7 +53,7 @@ The last one needs pytest: {install_hint("pytest")}"""
 
 
 def new_k8s(namespace: str, nemeses: Sequence[str] | None, folder: Path) -> str:
-    """Write the rights for these nemeses, or for all, to ``folder``; return the next steps.
+    """Write a YAML file with the Kubernetes roles for ``nemeses`` (None: all) to ``folder``; return the next steps.
 
     Raises:
         UsageError: a name is wrong, or the file exists.
@@ -82,7 +82,7 @@ def new_examples(folder: Path) -> str:
     """Copy the examples to ``examples`` in ``folder``; return the next steps.
 
     Raises:
-        UsageError: that name is taken.
+        UsageError: ``examples`` exists already.
     """
     target = folder / _EXAMPLES.name
     try:

@@ -12,7 +12,8 @@ from typing import Any, Final
 import click
 
 from quorumquake.harness.cli import show_version
-from quorumquake.harness.cli.click_options import GroupedCommand, GroupedOption, path_option, takes
+from quorumquake.harness.cli.click_options import path_option, takes
+from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
 from quorumquake.harness.config.option_types import DATABASE, SEEDS, text, whole_number
 from quorumquake.harness.config.options import (
     ACCESS,
@@ -39,10 +40,12 @@ from quorumquake.harness.core.errors import ExitCode, UsageError
 _DRAWN: Final = ("locks", "commit", "read-from", "staleness", "concurrency", "nodes", "latency")
 # The options of a run that `explore` takes; it varies the others, and those of _DRAWN that are not given.
 VARIED: Final = ("nemesis", *_DRAWN, "bug", "workload-opt", "seed", "out")
-DEFAULT_NAME: Final = "default"  # of a cluster that stays
+DEFAULT_NAME: Final = "default"  # the name of a kept cluster, unless the user gives one
 
 _TRACES_OF_RUN: Final = {"trace-url": RUN["trace-url"].with_default("that of the run")}
-_TRIED: Final = {"cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to try.")}
+_DOCTOR_CLUSTER: Final = {
+    "cluster": replace(RUN["cluster"], default=None, type=text("pd://HOST:PORT"), help="Cluster to connect to.")
+}
 _CONFIG = path_option("--config", "TOML file with options.")
 _JUNIT = path_option("--junit", "Write the outcomes as JUnit XML.", Group.OUTPUT)
 
@@ -59,7 +62,12 @@ def _show_version(context: click.Context, parameter: click.Parameter, value: boo
         context.exit()
 
 
-@click.group(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110})
+@click.group(
+    cls=MainCommand,
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
+    epilog="`quorumquake COMMAND -h` explains a command.\n\n"
+    "Exit codes: 0 valid, 1 anomaly, 2 usage, 3 unknown, 4 environment, 5 internal error, 130 interrupted.",
+)
 @click.option(
     "--version",
     is_flag=True,
@@ -71,16 +79,20 @@ def _show_version(context: click.Context, parameter: click.Parameter, value: boo
 def cli() -> None:
     """Test whether TiKV keeps its consistency promises while nodes crash, networks fail and clocks jump.
 
-    Exit codes: 0 valid, 1 anomaly, 2 usage, 3 unknown, 4 environment, 5 internal error, 130 interrupted.
-    """
+    \b
+    Try the simulated cluster, catch a planted bug, then test a real TiKV:
+      quorumquake run bank --seed 7
+      quorumquake run bank --bug minority-leader --seed 1
+      quorumquake run bank --cluster docker --deep --time-limit 3m
+    """  # noqa: D301 (click does not wrap the lines after the backspace)
 
 
-@cli.command(cls=GroupedCommand)
+@cli.command(cls=RunCommand)
 @click.argument("workload", required=False)
 @takes(RUN, SERVERS, OUTPUT)
 @_CONFIG
 @click.option(
-    "--dry-run", cls=GroupedOption, group=Group.OUTPUT, is_flag=True, help="Print the fault schedule and stop."
+    "--dry-run", cls=GroupedOption, heading=Group.OUTPUT, is_flag=True, help="Print the fault schedule and stop."
 )
 @click.option(
     "--seeds",
@@ -92,15 +104,16 @@ def cli() -> None:
     "--repeat",
     metavar="N",
     callback=lambda _context, _parameter, value: value and whole_number(1, 10_000).read(value, "--repeat"),
-    help="Run so many times, and count the anomalies. A simulated network has another timing each time.",
+    help="Run N times, and count the anomalies. The simulated network has different delays each time.",
 )
 @_JUNIT
-@path_option("--scenario", "Run this scenario, not WORKLOAD.")
-@path_option("--save-scenario", "Write the run to a file to edit and run.", Group.OUTPUT)
+@path_option("--scenario", "Run this scenario file instead of a WORKLOAD.")
+@path_option("--save-scenario", "Save the run as a scenario, which you can edit and run again.", Group.OUTPUT)
 def run(**given: Any) -> ExitCode:
     """Test a cluster under faults.
 
-    Runs WORKLOAD, injects faults, checks the history and writes a report.
+    Runs WORKLOAD, injects faults, checks the history and writes a report. Begin with bank;
+    `quorumquake list workloads` names the others.
 
     \b
     Examples:
@@ -133,7 +146,9 @@ def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
     {
         "cluster": replace(RUN["cluster"], help="The cluster: in Docker, or running at pd://. [default: docker]"),
         "time-limit": replace(RUN["time-limit"], help="Time after which no program is drawn. [default: 10m]"),
-        "concurrency": replace(RUN["concurrency"], type=whole_number(1, 64), help="Programs at a time. [default: 6]"),
+        "concurrency": replace(
+            RUN["concurrency"], type=whole_number(1, 64), help="Number of concurrent programs. [default: 6]"
+        ),
         "client-anomalies": replace(RUN["client-anomalies"], help="Verdict if client-go gave a wrong answer."),
     },
     {name: RUN[name] for name in ("seed", "known", "out")},
@@ -158,7 +173,7 @@ def fuzz(file: Path | None, typed: dict[str, Any], junit: Path | None) -> ExitCo
 def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     """Run everything that a release must pass.
 
-    FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see docs/how-to/ci.md.
+    FILE is a TOML file with workloads, faults, versions, seeds, limits and a budget; see 'Gate files' in the manual.
     """
     return _load("campaigns.gate").run_gate(file, typed, junit)
 
@@ -167,7 +182,7 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
 @click.argument("a")
 @click.argument("b")
 @takes(KNOWN, OUTPUT)
-@click.option("--upgrade", metavar="RUNS", help="Runs that upgraded a cluster from A to B: add what they showed.")
+@click.option("--upgrade", metavar="RUNS", help="Also report on these runs, which upgraded a cluster from A to B.")
 @path_option("--out", "Write the comparison as an HTML page.")
 def compare(a: str, b: str, typed: dict[str, Any], upgrade: str | None, out: Path | None) -> ExitCode:
     """Compare the runs of two releases.
@@ -205,7 +220,7 @@ def guarantees(typed: dict[str, Any]) -> ExitCode:
 @click.argument("url", callback=lambda _context, _parameter, value: DATABASE.read(value, "URL"))
 @takes(ISOLATION, {name: RUN[name] for name in ("reader", "concurrency", "seed", "out")})
 def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
-    """Show what each isolation level of an SQL database gives.
+    """Test each isolation level of an SQL database.
 
     URL is postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE. The test writes only to the tables
     quorumquake_kv and quorumquake_predicates, which it creates. The exit code is 1 if a level gives less than it
@@ -218,7 +233,7 @@ def isolation(url: str, typed: dict[str, Any]) -> ExitCode:
 @click.argument("targets", metavar="RUN_OR_HISTORY...", nargs=-1, required=True)
 @takes(CHECK)
 def check(**given: Any) -> ExitCode:
-    """Check the histories of runs or other tools.
+    """Check the history of a run, or one from another tool.
 
     Takes run folders, and files from this harness, Jepsen (EDN), Porcupine or a spreadsheet (CSV), also compressed
     (.gz). Each gets a verdict. The exit code is that of the worst.
@@ -231,9 +246,9 @@ def check(**given: Any) -> ExitCode:
 @click.argument("target", metavar="FILE")
 @takes(OF_TABLES)
 def convert(**options: Any) -> ExitCode:
-    """Write a history in another format.
+    """Convert a history to JSON lines or to Jepsen's EDN.
 
-    The suffix of FILE says which: .jsonl or .edn, also .gz. "-" is standard output.
+    The suffix of FILE chooses the format: .jsonl or .edn, also .gz. "-" is standard output.
     """
     return _load("cli.history_commands").convert(**options)
 
@@ -276,8 +291,8 @@ def known(**options: Any) -> ExitCode:
 
 @cli.command()
 @click.argument("target", metavar="RUN_OR_SCENARIO", type=click.Path(path_type=Path))
-@takes({"out": RUN["out"].with_default("that of the run; for a scenario runs")}, _TRACES_OF_RUN, OUTPUT)
-@path_option("--save-scenario", "Write the result to a file.")
+@takes({"out": RUN["out"].with_default("that of the run, or runs/ for a scenario")}, _TRACES_OF_RUN, OUTPUT)
+@path_option("--save-scenario", "Save the shortest run as a scenario.")
 def shrink(**given: Any) -> ExitCode:
     """Find the shortest run that still has the anomaly.
 
@@ -291,9 +306,9 @@ def shrink(**given: Any) -> ExitCode:
 @click.argument("bugs", nargs=-1)
 @takes(OUTPUT)
 @path_option("--scenarios", "Write the shortest run with each bug to DIR.", metavar="DIR")
-@path_option("--table", "Update the table in a Markdown file.")
+@path_option("--table", "Update the table of found bugs in this Markdown file.")
 def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | None, table: Path | None) -> ExitCode:
-    """Find the planted bugs, to show that the checkers can.
+    """Verify that the checkers find the planted bugs.
 
     BUGS are names from `quorumquake list bugs`; without a name, all of them are tested.
     """
@@ -302,12 +317,13 @@ def selftest(bugs: tuple[str, ...], typed: dict[str, Any], scenarios: Path | Non
 
 @cli.command()
 @click.option("--runs", metavar="N", type=click.IntRange(1), default=100, show_default=True, help="Number of runs.")
-@path_option("--tally", "Add up the runs of each commit here.")
+@path_option("--tally", "Count the runs of each commit in this JSON file.")
 @takes(OUTPUT)
 def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
-    """Test the simulated cluster without a bug: no run may have an anomaly.
+    """Search for false alarms on the simulated cluster.
 
-    Runs all workloads but http and placement with all faults and modes, each time with other options.
+    Runs all workloads but http and placement with all faults and modes, each time with other options. The cluster has
+    no bug, so no run may have an anomaly.
     """
     return _load("campaigns.soak").soak(runs, tally, typed.get("format"))
 
@@ -320,7 +336,7 @@ def soak(runs: int, tally: Path | None, typed: dict[str, Any]) -> ExitCode:
 )
 @takes(OUT, OUTPUT)
 def list_(**options: Any) -> ExitCode:
-    """List workloads, faults, bugs, kinds of histories, anomalies and runs.
+    """List workloads, faults, planted bugs, anomalies and more.
 
     `quorumquake list faults` and `quorumquake list nemeses` both print the names that --nemesis takes.
     """
@@ -329,15 +345,15 @@ def list_(**options: Any) -> ExitCode:
 
 @cli.group()
 def new() -> None:
-    """Write files to begin with."""
+    """Create a workload, the examples, or roles for Kubernetes."""
 
 
 @new.command("workload")
 @click.argument("name")
 def new_workload(name: str) -> ExitCode:
-    """Write an example of a workload and its test to this folder.
+    """Write an example workload and its test to this folder.
 
-    NAME is that of the workload, such as ticket-sales.
+    NAME names the workload, such as ticket-sales.
     """
     click.echo(_load("cli.new").new_workload(name, Path.cwd()))
     return ExitCode.VALID
@@ -345,22 +361,25 @@ def new_workload(name: str) -> ExitCode:
 
 @new.command("k8s")
 @click.argument("namespace")
-@takes({"nemesis": replace(RUN["nemesis"], help="The faults that runs may inject. [default: all of Kubernetes]")})
+@takes({"nemesis": replace(RUN["nemesis"], help="The faults that runs may inject. [default: all that work there]")})
 def new_k8s(namespace: str, typed: dict[str, Any]) -> ExitCode:
-    """Write the least rights for runs in a namespace of Kubernetes to this folder."""
+    """Write the Kubernetes roles that runs in NAMESPACE need.
+
+    The YAML file goes to this folder, and grants only the rights for the chosen faults.
+    """
     click.echo(_load("cli.new").new_k8s(namespace, typed.get("nemesis"), Path.cwd()))
     return ExitCode.VALID
 
 
 @new.command("examples")
 def new_examples() -> ExitCode:
-    """Copy the examples of the documentation to examples/ in this folder."""
+    """Copy the manual's examples to examples/ in this folder."""
     click.echo(_load("cli.new").new_examples(Path.cwd()))
     return ExitCode.VALID
 
 
 @cli.command()
-@takes(_TRIED, ACCESS, HOSTS, OUTPUT)
+@takes(_DOCTOR_CLUSTER, ACCESS, HOSTS, OUTPUT)
 def doctor(**options: Any) -> ExitCode:
     """Examine what works on this machine.
 
@@ -373,10 +392,10 @@ def doctor(**options: Any) -> ExitCode:
 @cli.command()
 @click.argument("url", metavar="[pd://HOST:PORT]", default="")
 @click.option("--ssh", metavar="USER", help="The nodes are hosts with TiUP's units; log in as this user.")
-@click.option("--compose", metavar="PROJECT", help="The nodes are the containers of this project.")
+@click.option("--compose", metavar="PROJECT", help="The nodes are the containers of this Docker Compose project.")
 @takes({name: RUN[name] for name in ("cacert", "cert", "key")})
 def hosts(**options: Any) -> ExitCode:
-    """Draft the file for --hosts from a running cluster, and print it."""
+    """Print a draft of the file for --hosts from a running cluster."""
     return _load("cli.hosts_commands").draft(**options)
 
 
@@ -398,7 +417,7 @@ def up(**options: Any) -> ExitCode:
 @click.argument("name", metavar="[NAME]", default="")
 @takes(OUTPUT)
 def status(**options: Any) -> ExitCode:
-    """List one cluster or all, with their nodes and the faults in force."""
+    """List clusters with their nodes and the faults in force."""
     return _load("cli.cluster_commands").status(**options)
 
 
@@ -406,7 +425,10 @@ def status(**options: Any) -> ExitCode:
 @click.argument("target", metavar="[NAME|RUN]", default=DEFAULT_NAME)
 @takes(HOSTS)
 def heal(target: str, typed: dict[str, Any]) -> ExitCode:
-    """Remove all faults from a cluster, from the cluster of a run, or from the nodes of a hosts file."""
+    """Remove all faults from a cluster.
+
+    Name a kept cluster or one of its runs, or give --hosts to heal the nodes of a hosts file.
+    """
     if not typed.get("hosts"):
         return _load("cli.cluster_commands").heal(target)
     if target != DEFAULT_NAME:

@@ -36,7 +36,15 @@ def check_again(
     report: Report = ignore,
     known: Sequence[KnownAnomaly] | None = None,
 ) -> tuple[Results, History]:
-    """Check a run; without options, without a time limit. Save the outcome of each epoch, and show the progress."""
+    """Check a stored run. For a long run, save the outcome of each epoch and print the progress.
+
+    Args:
+        folder: the run.
+        options: the models to check and the time limit; None checks the run's own models without a limit.
+        interrupted: whether the run was interrupted.
+        report: receives intermediate results.
+        known: the anomalies that the user accepts; None keeps the run's own list.
+    """
     next_line = time.monotonic() + _PROGRESS_S
 
     def on_epoch(epoch: EpochFolder, checked: Checked) -> None:
@@ -47,7 +55,8 @@ def check_again(
             next_line = time.monotonic() + _PROGRESS_S
             say(f"{epoch.number + 1:,} of {count(len(epochs_of(folder)), 'epoch')} judged")
 
-    models, deadline = (options.model, search_deadline(options)) if options else ((), math.inf)
+    models = options.model if options else ()
+    deadline = search_deadline(options) if options else math.inf
     check = check_of(read_spec(folder), models, deadline, known)
     return check_run(check, folder, interrupted=interrupted, report=report, on_epoch=on_epoch)
 
@@ -55,7 +64,7 @@ def check_again(
 def check_one_epoch(
     epoch: EpochFolder, options: HistoryOptions, known: Sequence[KnownAnomaly] | None = None
 ) -> tuple[Results, History]:
-    """Check one epoch of a long run by itself. Raises UsageError."""
+    """Check one epoch of a long run by itself. Raise a UsageError if the epoch has no operations."""
     check = check_of(read_spec(epoch.run), options.model, search_deadline(options), known=known)
     history = check.load(epoch)
     if history is None:
@@ -63,10 +72,12 @@ def check_one_epoch(
     return check.diagnose(check.history(history, epoch.run, is_whole=False), history, epoch.run), history
 
 
-def run_output(results: Results, history: History, form: str | None, folder: RunFolder, target: str = "") -> str:
+def run_output(
+    results: Results, history: History, output_format: str | None, folder: RunFolder, target: str = ""
+) -> str:
     """The outcome of a run as text or JSON. ``target`` is the path that the user gave, if any."""
     report = folder.report if folder.report.exists() else None
-    if form == "json":
+    if output_format == "json":
         return results_json(results, target, run=folder.path, report=report)
     seen = overview(history, read_spec(folder).concurrency)
     return run_text(results, seen, leaders=read_leaders(folder.leaders), report=report, run=folder.path)
