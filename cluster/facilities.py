@@ -109,7 +109,7 @@ class ClientProcesses(Protocol):
     """The operating-system processes in which the workload's clients run."""
 
     async def kill(self) -> Evidence:
-        """Kill one of them (SIGKILL) while it is busy, and start a replacement."""
+        """Kill one client process (SIGKILL) while it is busy, and start a replacement."""
         ...
 
     async def next_commit(self) -> object:
@@ -130,7 +130,7 @@ class Upgrades(Protocol):
 
 
 class Prunes(Protocol):
-    """See ``cluster.sim.cluster.Pruner``."""
+    """Frees the memory of a simulated cluster during a long run."""
 
     def prune_versions(self, reach_ms: int) -> bool:
         """Remove old versions; return False if that is not possible now."""
@@ -161,7 +161,7 @@ class UserHosts(Protocol):
         ...
 
     async def require_calm(self, targets: Collection[str]) -> None:
-        """Raise an EnvironmentFailure unless all servers run, and these can bear another fault."""
+        """Raise an EnvironmentFailure unless all servers run, and the ``targets`` can bear another fault."""
         ...
 
 
@@ -173,5 +173,5 @@ class InKubernetes(Protocol):
     secret: tuple[str, str] | None
 
     def whereabouts(self) -> str:
-        """Return the line that says what the run will touch."""
+        """Return a line with the context, the namespace and the pods that the run will touch."""
         ...

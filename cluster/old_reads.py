@@ -40,7 +40,7 @@ class SafePointWatch:
         self.highest = 0
 
     async def current(self) -> int | None:
-        """Return the answer to a question that is sent after this call; None if there is none in time."""
+        """Return the safe point from a request to PD that starts after this call; None if no answer comes in time."""
         if self._next is None:
             self._next = asyncio.create_task(self._question())
             self._tasks.add(self._next)
@@ -73,8 +73,10 @@ class GuardedStore(Layer):
             self.read_replica = self._read_replica
 
     def end_operation(self) -> dict[str, int]:
-        """Return the keys that the completion of the current operation gets."""
-        notes, self._notes, self._first_ts = self._notes, {}, None
+        """Return the notes on the safe point for the current operation's completion, and reset them."""
+        notes = self._notes
+        self._notes = {}
+        self._first_ts = None
         return notes
 
     async def current_timestamp(self) -> int:
@@ -107,7 +109,10 @@ class GuardedStore(Layer):
         return found
 
     async def _confirm(self, ts: int) -> None:
-        """Ask for the safe point, and note the answer. An operation waits only once for a PD that does not answer."""
+        """Fetch and note the safe point after a read, and raise ``BelowSafePoint`` if ``ts`` is below it.
+
+        If PD does not answer, ``ts`` is noted as unconfirmed, and this operation does not ask again.
+        """
         answer = None if UNCONFIRMED_TS in self._notes else await self._watch.current()
         if answer is not None:
             self._notes[SAFE_POINT] = answer

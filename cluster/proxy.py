@@ -90,7 +90,7 @@ class Proxy:
     Attributes:
         requests: the direction from the clients to the servers.
         replies: the way back.
-        routes: those that have a name.
+        routes: the routes that have a name, by that name.
         turn: held by the fault that controls the proxy.
     """
 

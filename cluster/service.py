@@ -51,7 +51,7 @@ class Request(msgspec.Struct, frozen=True):
 
 
 def _header(value: str) -> bytes:
-    """Encode the value of a header as services decode it, if they can."""
+    """Encode the value of a header in Latin-1, as services expect, or in UTF-8 if Latin-1 lacks a character."""
     try:
         return value.encode("latin-1")
     except UnicodeEncodeError:
@@ -143,8 +143,10 @@ class ServiceCluster:
     pd_addresses: tuple[str, ...] = ()  # the clients send HTTP requests, which needs no processes of their own
 
     def __init__(self, target: str, service: Service, cluster: Cluster) -> None:
-        self.name, self.deterministic = cluster.name, cluster.deterministic
-        self.clock, self.faults = cluster.clock, cluster.faults
+        self.name = cluster.name
+        self.deterministic = cluster.deterministic
+        self.clock = cluster.clock
+        self.faults = cluster.faults
         self.service = service
         self._target = target
         self._cluster = cluster
@@ -163,12 +165,12 @@ class ServiceCluster:
         return await self._cluster.find_exits(origin_ns)
 
     def facilities(self) -> Facilities:
-        """Add the service. The proxy is the one before it."""
+        """Return the cluster's facilities, plus the service and the proxy in front of the service."""
         service = cast("ClientProcesses", self.service)  # only a service behind a proxy has ``next_commit``
         return msgspec.structs.replace(facilities_of(self._cluster), service=service, proxy=self.service.proxy)
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Return those of the cluster, and whether the service can be killed."""
+        """Return the cluster's capabilities, with faults of the service in place of faults of the client library."""
         reason = "quorumquake does not kill a service that it did not start"
         of_clients = (HURRY_COMMITS, DISTURB_REQUESTS)
         return {
@@ -252,11 +254,11 @@ class RemoteService:
         return RemoteConnection(self._url, self._clock, self._tls, self._detour, self._writing.set)
 
     async def kill(self) -> Evidence:
-        """Refuse: ``can_be_killed`` is False."""
+        """Raise NotImplementedError: the harness never kills a service that it did not start."""
         raise NotImplementedError
 
     def log(self) -> str:
-        """Return nothing."""
+        """Return an empty text: the harness cannot see the log of a remote service."""
         return ""
 
 

@@ -74,7 +74,7 @@ _OTHER_IMAGES: Final = "choose others with --pd-image, --kv-image and --version"
 
 
 class DockerCluster(TikvCluster):
-    """One cluster. Create it by ``new`` or ``existing``. It adds skewed clocks, new stores and upgrades.
+    """A TiKV cluster in Docker, with clock faults, new stores and upgrades. Create it by ``new`` or ``existing``.
 
     Args:
         engine: the Docker engine.
@@ -139,7 +139,7 @@ class DockerCluster(TikvCluster):
         self._created = False  # whether this object created it: another cluster with the same name must not be removed
 
     def set_up_for(self, needs: RunNeeds) -> None:
-        """Let new stores have what a run needs."""
+        """Choose the configuration of new stores so that it meets the needs of a run."""
         self.setup = StoreSetup(self.layout.options, needs, self._find_limits)
 
     async def _diagnose(self, node: str) -> str:
@@ -183,7 +183,7 @@ class DockerCluster(TikvCluster):
 
     @staticmethod
     def on(engine: Engine, *arguments: Any) -> DockerCluster:
-        """The same as the class, but it finds out whether the engine shares this machine."""
+        """Construct a ``DockerCluster``, after detecting whether the engine's containers run on this machine."""
         return DockerCluster(engine, *arguments, shares_machine=locality.shares_machine(engine))
 
     @staticmethod
@@ -205,7 +205,7 @@ class DockerCluster(TikvCluster):
 
     @staticmethod
     def existing(name: str, client: str = library.DEFAULT) -> DockerCluster:
-        """A cluster that was created before.
+        """Find the kept cluster with this name in the Docker engine.
 
         Raises:
             EnvironmentFailure: no engine answers.
@@ -230,11 +230,14 @@ class DockerCluster(TikvCluster):
         return self.zoned.locate(super().nodes) if self.zoned else super().nodes
 
     def reachable(self) -> list[Host]:
-        """Leave out a store whose containers are just being created."""
+        """Return the hosts that have a network; a store whose containers are just being created has none."""
         return [host for host in self.hosts.values() if host.network]
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
-        """Run the coroutine, and leave nothing of a cluster for one run."""
+        """Run the coroutine.
+
+        Afterwards, remove the cluster if it was created for this run, even after an interruption.
+        """
         try:
             return super().run(main)
         finally:
@@ -244,7 +247,7 @@ class DockerCluster(TikvCluster):
                 self._engine.close()
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Placement needs enough stores, and a drift of clocks a short lease."""
+        """Return which faults and features this cluster supports, and the reason for each one that it lacks."""
         found = dict(super().capabilities()) | disk_capabilities(self._why_no_disks())
         found[SET_FAILPOINTS] = Capability(available=True)  # only a running store can say more
         found[AIM_AT_CHANGES] = Capability(available=True)
@@ -259,7 +262,7 @@ class DockerCluster(TikvCluster):
         return remote.possible_faults(self._engine, found) if self._remote else found
 
     def facilities(self) -> Facilities:
-        """Add the upgrades, and the notes on the configuration of new servers."""
+        """Return the facilities of any TiKV cluster, plus upgrades and notes on the configuration of new servers."""
         notes = tuple if self._origin == "existing" else self.setup.notes
         return msgspec.structs.replace(super().facilities(), upgrades=self.upgrades, notes=notes)
 
@@ -293,7 +296,8 @@ class DockerCluster(TikvCluster):
             self.facts |= await self.zoned.begin(on_step)
 
     async def _create(self, on_step: OnStep) -> None:
-        layout, count = self.layout, len(self.hosts)
+        layout = self.layout
+        count = len(self.hosts)
         require = self._remote.require_memory if self._remote else require_memory
         require(count * MEMORY_PER_NODE_MB, f"{count} nodes", "choose fewer with --pd and --kv")
         on_step("looking for the images, and pulling missing ones")
@@ -312,7 +316,8 @@ class DockerCluster(TikvCluster):
         await asyncio.gather(*(self._create_host(host) for host in self.hosts.values()))
 
     def _create_network(self) -> None:
-        name, options = self.layout.name, self.layout.options
+        name = self.layout.name
+        options = self.layout.options
         stays = self._origin == "to stay"
         owner = LOCK_HOLDER if self._remote else own_identity()
         create_network(self._engine, name, options.subnet, msgspec.json.encode(options), owner, stays=stays)
@@ -376,18 +381,19 @@ class DockerCluster(TikvCluster):
             await self._remote.connect()
 
     async def residue(self, least_ms: float = TRUE_MS) -> list[str]:
-        """Add the rules that delay packets, and failpoints."""
+        """Describe the faults that are still in force on the nodes, including packet delays and failpoints."""
         found = await super().residue(least_ms) + (await self.delays.residue() if self.shares_machine else [])
         return found + await self.failpoints.residue()
 
     async def heal(self) -> list[str]:
-        """Also remove the rules that delay packets, and failpoints."""
+        """Undo all faults on the nodes, including packet delays and failpoints; return what could not be undone."""
         failures = (await self.delays.clear() if self.shares_machine else []) + await super().heal()
         return failures + await self.failpoints.clear()
 
     async def add_host(self, node: str) -> None:
         """Create the containers of a new store."""
-        spec, first = self.layout.new_store(node), self.layout.image("tikv")
+        spec = self.layout.new_store(node)
+        first = self.layout.image("tikv")
         images = [host.image for host in self.hosts.values() if host.role == "tikv"]
         host = self._host(spec, first if first in images else images[0])  # PD refuses one older than all others
         self.hosts[node] = host
@@ -436,7 +442,8 @@ class DockerCluster(TikvCluster):
 
     def describe(self) -> dict[str, Any]:
         """Images, versions and addresses, for the report."""
-        options, common = self.layout.options, super().describe()
+        options = self.layout.options
+        common = super().describe()
         kv_config = ", ".join((options.kv_config or "small", *options.kv_layers))
         return {
             "kind": self.name,
@@ -452,7 +459,7 @@ class DockerCluster(TikvCluster):
 
 
 class _Membership:
-    """Implements ``cluster.api.Membership``."""
+    """Adds stores to a cluster in Docker, and removes them. Implements ``cluster.api.Membership``."""
 
     def __init__(self, cluster: DockerCluster) -> None:
         self._cluster = cluster

@@ -78,30 +78,31 @@ class KubernetesCluster(ClusterWithHosts):
         return self._pod_nodes
 
     def facilities(self) -> Facilities:
-        """Add where the Job must run."""
+        """Return the facilities of a cluster with hosts, plus the place in Kubernetes where the Job must run."""
         return replace(super().facilities(), kubernetes=self)
 
     def whereabouts(self) -> str:
-        """Return the line that says what the run will touch."""
+        """Return a line with the context, the namespace and the pods that the run will touch."""
         context = self.space.context or "of this pod"
         return f"context {context}, namespace {self.space.name}, pods {', '.join(pod.name for pod in self.pods)}"
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
-        """Also make sure that the Job has the rights for its faults."""
+        """Verify that the Job has the rights for its faults and that all servers run, then connect to the cluster."""
         await require_rights(self.space, rights_of_job(self._needs), f"the service account {NAME}")
         await self.inventory.require_running()
         await super().start(split_keys, on_step)
 
     async def occupy(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
-        """Also begin to watch how long nodes are down."""
+        """Reserve the nodes and the regions of the run, and begin to watch how long nodes are down."""
         await super().occupy(split_keys, on_step)
         self._guard = asyncio.create_task(self._watch_health(), name="health watch")
 
     async def _verify_identity(self) -> None:
-        """Labels can be shared by mistake, so PD must know each pod. Take its names, which may have a domain."""
+        """Verify that PD knows each pod, and adopt the addresses that PD has. Refuse faults with under 3 replicas."""
         assert self._api is not None
         try:
-            servers, replicas = await self._api.servers(), await self._api.replicas()
+            servers = await self._api.servers()
+            replicas = await self._api.replicas()
         except PdError as error:
             raise EnvironmentFailure(f"PD does not answer: {error}") from None
         nodes: Any = self.hosts_file.nodes
@@ -115,9 +116,10 @@ class KubernetesCluster(ClusterWithHosts):
             raise UsageError(f"with max-replicas = {replicas}, one store is the majority of a region: use no faults")
 
     async def require_calm(self, targets: Collection[str]) -> None:
-        """Also spare a member of PD that has had many outages."""
-        for reason in filter(None, (self._down_times.why_spared(name, time.monotonic()) for name in targets)):
-            raise EnvironmentFailure(reason)
+        """Raise an EnvironmentFailure if a server is down, or a target is a PD member that needs to recover."""
+        for name in targets:
+            if reason := self._down_times.why_spared(name, time.monotonic()):
+                raise EnvironmentFailure(reason)
         await super().require_calm(targets)
 
     async def _watch_health(self) -> None:
@@ -139,7 +141,7 @@ class KubernetesCluster(ClusterWithHosts):
         return [*down, PD]
 
     async def stop(self) -> None:
-        """Also disconnect from Kubernetes."""
+        """Stop the watch on health, release the nodes, and disconnect from the cluster and from Kubernetes."""
         if self._guard is not None:
             self._guard.cancel()
         try:
@@ -148,12 +150,15 @@ class KubernetesCluster(ClusterWithHosts):
             await self.space.close()
 
     def describe(self) -> dict[str, Any]:
-        """Add the images of the servers."""
+        """Return the description of the cluster for the report, with the image of each pod."""
         return super().describe() | {"images": {pod.name: pod.container["image"] for pod in self.pods}}
 
 
 async def _find_pods(space: Namespace, name: str) -> list[Pod]:
-    """The label ``instance`` of Operator v1 can differ from the cluster's name, and several clusters can share it."""
+    """Return the PD and TiKV pods of the cluster ``name``, by the labels of TiDB Operator v1 or v2.
+
+    The label ``instance`` of v1 can differ from the cluster's name, and several clusters can share it.
+    """
 
     async def find(labels: str, more: str = "") -> list[Pod]:
         found = []
@@ -186,7 +191,10 @@ def _name_in_v1(pod: Pod) -> str:
 
 
 def _entry_of(pod: Pod) -> NodeEntry:
-    """Operator v1 calls TiKV's port ``server``. For PD, that is the name of the port for its peers."""
+    """Describe a pod as a node of a hosts file, with the port for clients first.
+
+    Operator v1 calls TiKV's port ``server``. For PD, that is the name of the port for its peers.
+    """
     spec: Mapping[str, Any] = pod.raw["spec"]
     ports = sorted(
         pod.container.get("ports", ()), key=lambda port: [port.get("name") != n for n in ("client", "server")]
@@ -194,7 +202,8 @@ def _entry_of(pod: Pod) -> NodeEntry:
     if not ports or not spec.get("subdomain") or "podIP" not in pod.raw["status"]:
         raise EnvironmentFailure(f"the cluster is degraded: the pod {pod.name} has no address, name or port")
     host = f"{spec.get('hostname', pod.name)}.{spec['subdomain']}.{pod.raw['metadata']['namespace']}"
-    host += ".svc" * (_V1 in pod.selector)
+    if _V1 in pod.selector:
+        host += ".svc"
     numbers = tuple(port["containerPort"] for port in ports)
     return NodeEntry(pod.role, pod.raw["status"]["podIP"], numbers, "", container=pod.name, advertised=host)
 

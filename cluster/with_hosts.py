@@ -33,7 +33,7 @@ class _RestartedByOthers(TikvProfile):
     """PD and TiKV, which systemd or an engine starts again."""
 
     def has_served(self, log: Sequence[str]) -> bool:
-        """The log of an exit may go on into the next start, so it proves nothing."""
+        """Return False: the log of an exit may run into the next start, so it cannot prove that a server served."""
         del log
         return False
 
@@ -50,17 +50,24 @@ class ClusterWithHosts:
             raise UsageError(
                 f"{path} has the id of a TiKV cluster: add --cluster pd://HOST:PORT, so that it is checked"
             )
-        self._cluster, self.hosts_file, self._path = cluster, file, path
-        self.name, self.deterministic = cluster.name, cluster.deterministic
-        self.clock, self.pd_addresses = cluster.clock, cluster.pd_addresses
+        self._cluster = cluster
+        self.hosts_file = file
+        self._path = path
+        self.name = cluster.name
+        self.deterministic = cluster.deterministic
+        self.clock = cluster.clock
+        self.pd_addresses = cluster.pd_addresses
         self.alarm = ""
         self.nodes = tuple(Node(name, node.role) for name, node in file.nodes.items())
         self._api = ScopedPdApi(cluster.pd_addresses, cluster.access, file) if cluster.pd_addresses else None
-        profile, self._pd, self.meter = None, None, None
+        profile = None
+        self._pd = None
+        self.meter = None
         if self._api is not None:
             open_api = partial(PdApi, cluster.pd_addresses, access=cluster.access)
             self.meter = StoreMeter(open_api, self._api.name_at, every_s=0)
-            profile, self._pd = _RestartedByOthers(self._api, self.meter), PdFaults(self._api, self._api.name_at)
+            profile = _RestartedByOthers(self._api, self.meter)
+            self._pd = PdFaults(self._api, self._api.name_at)
         self.inventory = self._inventory_of(file, profile)
         self.faults = CombinedFaults(self.inventory.servers, self.inventory.networks, self._pd)
         self._needs: Collection[str] = ()
@@ -77,7 +84,7 @@ class ClusterWithHosts:
         return self._cluster.store(client)
 
     def facilities(self) -> Facilities:
-        """Add the hosts, and a meter that names the stores as the file does."""
+        """Return the wrapped cluster's facilities, plus the hosts and a meter that names stores as the file does."""
         return replace(self._cluster.facilities(), meter=self.meter, hosts=self)
 
     def expect(self, needs: Collection[str], keys: tuple[bytes, bytes]) -> None:
@@ -87,7 +94,10 @@ class ClusterWithHosts:
             self._api.keys = keys
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Nothing else of the cluster changes: no garbage collection, labels, rules, schedulers, stores or clocks."""
+        """Return the wrapped cluster's capabilities, plus the faults of servers, networks and regions that work here.
+
+        Nothing else of the cluster may change: no garbage collection, labels, rules, schedulers, stores or clocks.
+        """
         nodes = self.hosts_file.nodes.values()
         found = {**self._cluster.capabilities(), OWN_FAULT: Capability(available=True)}
         found |= dict.fromkeys(ASPECTS, Capability(False, "it would replace the node's queueing discipline"))
@@ -160,7 +170,7 @@ class ClusterWithHosts:
             await self._cluster.stop()
 
     def describe(self) -> dict[str, Any]:
-        """Add the addresses of the nodes, but neither how they are reached nor any command."""
+        """Describe the cluster for the report, with the nodes' addresses but without ways of access or commands."""
         described = {name: value for name, value in self._cluster.describe().items() if name != "note"}
         described["nodes"] = {server.name: server.host_port for server in self.inventory.servers}
         nodes = self.hosts_file.nodes.items()

@@ -65,7 +65,7 @@ class AddedFaults(NamedTuple):
     workload_options: Mapping[str, Any] = {}  # that suit these faults; they apply only if the user sets none of them
 
 
-class Stop(enum.Enum):
+class StopMode(enum.Enum):
     """How a run ends when a feature calls ``Run.stop``."""
 
     ENOUGH = enum.auto()  # at once, because the run has shown enough; the reason becomes its first warning
@@ -80,7 +80,7 @@ class RunState:
     joined: Sequence[Feature] = ()
     nemesis: NemesisClient | None = None
     warnings: list[str] = field(default_factory=list)
-    stops: dict[Stop, str] = field(default_factory=dict)  # the first reason for each way to stop
+    stops: dict[StopMode, str] = field(default_factory=dict)  # the first reason for each way to stop
 
 
 @dataclass(frozen=True)
@@ -111,11 +111,11 @@ class Run:
         for feature in self._state.joined:
             feature.on_anomaly(anomaly)
 
-    def stop(self, how: Stop, reason: str) -> None:
+    def stop(self, how: StopMode, reason: str) -> None:
         """End the run early. Of several calls with the same ``how``, the first reason counts."""
         self._state.stops.setdefault(how, reason)
 
-    def is_stopping(self, how: Stop) -> bool:
+    def is_stopping(self, how: StopMode) -> bool:
         """Return whether a feature has called ``stop`` with this way to end."""
         return how in self._state.stops
 
@@ -147,7 +147,8 @@ class Feature:
     run: Run
 
     def __init__(self, spec: RunSpec, settings: Settings) -> None:
-        self.spec, self.settings = spec, settings
+        self.spec = spec
+        self.settings = settings
 
     # The plan.
 
@@ -158,12 +159,12 @@ class Feature:
 
     @staticmethod
     def defaults(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the options that a run has unless the user gives others. It is asked for every run."""
+        """Return this feature's defaults for options that are not in ``given``. Runs even if ``applies`` is false."""
         return {}
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
-        """Return the faults to add if the user names none. It is asked for every such run."""
+        """Return the faults to add if the user names none. This hook runs whether or not ``applies`` is true."""
         return AddedFaults()
 
     @staticmethod
@@ -172,7 +173,7 @@ class Feature:
         return ()
 
     def refuse(self, workload: Workload) -> None:
-        """Raise a UsageError if the options do not fit. This must ask no server."""
+        """Raise a UsageError if the options or the workload do not work with this feature. Must contact no server."""
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
         """Return the schedule of faults, with the changes of this feature."""
@@ -212,10 +213,6 @@ class Feature:
     def client_context(self, process: int) -> Any:
         """Return a JSON value for the wrapped store of a process that begins an operation; see ``wrap_store``."""
 
-    def hand_over(self, process: int) -> Any:
-        """Call ``client_context``."""
-        return self.client_context(process)
-
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
         """Return the operations of a phase. A later feature wraps what the earlier ones have returned."""
         return generator
@@ -250,16 +247,16 @@ class Feature:
     # The check and the report.
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        """Return the checkers of a case."""
+        """Return the list of checkers for a history, with this feature's additions and removals."""
         return checkers
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        """Return the results of a case. Their verdicts are merged afterwards."""
+        """Return the results of a check with this feature's changes. The verdicts are merged afterwards."""
         return results
 
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
-        """Return parts of the report. It is asked for every run, since the spec may be missing."""
+        """Return this feature's sections of the HTML report. Runs for every report, since the spec may be missing."""
         return []
 
 
@@ -267,7 +264,8 @@ class Features:
     """The features of one run, made of those in ``catalogue`` that apply to it."""
 
     def __init__(self, spec: RunSpec, catalogue: Sequence[type[Feature]]) -> None:
-        self.spec, self.catalogue = spec, catalogue
+        self.spec = spec
+        self.catalogue = catalogue
         self.settings = Settings(why_no_epochs(spec))
         self.each = [feature(spec, self.settings) for feature in catalogue if feature.applies(spec)]
 
@@ -288,7 +286,7 @@ class Features:
         return [feature for feature in self.each if feature.join()]
 
     def having(self, hook: Callable[..., Any]) -> list[Feature]:
-        """Return those that override a method of ``Feature``."""
+        """Return the features of the run that override ``hook``, a method of ``Feature``."""
         return [each for each in self.each if getattr(type(each), hook.__name__) is not hook]
 
 
@@ -303,7 +301,7 @@ def sections_of(classes: Sequence[type[Feature]]) -> Callable[[Results, RunFolde
 
 
 def wrapped_store(features: Sequence[Feature], store: Store, context: Callable[[int], Any] = lambda _: None) -> Store:
-    """Let the features wrap a store. ``context`` takes the position of one, and returns what it has context over."""
+    """Let each feature wrap a store. ``context`` takes a feature's position, and returns its ``client_context``."""
     for position, feature in enumerate(features):
         store = feature.wrap_store(store, lambda position=position: context(position))
     return store

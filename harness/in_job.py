@@ -17,7 +17,7 @@ import msgspec
 from quorumquake.cluster.hosts.pods.job import ARCHIVE, ENDED, ORDER, WORK
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe
 from quorumquake.harness.history.run_folder import RunFolder
-from quorumquake.harness.run.kubernetes import FAILURE, Order
+from quorumquake.harness.run.kubernetes import FAILURE, JobOrder
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here
 from quorumquake.harness.system.signals import handle_signals
@@ -35,7 +35,7 @@ def main() -> None:
     try:
         handle_signals(signal.default_int_handler)
         _require_release(given["version"])
-        spec = msgspec.convert(given, Order).spec
+        spec = msgspec.convert(given, JobOrder).spec
         plan = plan_run(spec)
         handle_signals(lambda *_: None)  # the run handles them while it has operations, and a verdict must not be lost
         with closing(LiveLine(spec.time_limit_ns)) as line:

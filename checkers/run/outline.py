@@ -21,33 +21,38 @@ from quorumquake.checkers.run.coverage import Coverage, Shown
 from quorumquake.checkers.run.reads import Reads, find_reads
 from quorumquake.checkers.run.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
 from quorumquake.harness.core.arrays import Longs, Mask
+from quorumquake.harness.core.interfaces import RowEncoder
 from quorumquake.harness.core.op import AT, PART, READBACK, Op
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history.columns import INFO_CODE, INVOKE_CODE, NEMESIS_CODE, OK_CODE
+from quorumquake.harness.history.epoch_folder import open_history, sha256_of
 from quorumquake.harness.history.faults import faults_of
+from quorumquake.harness.history.format import JsonLines
 from quorumquake.harness.history.history import History
+from quorumquake.harness.history.reader import read
+from quorumquake.harness.history.run_folder import RunFolder
 
 _STEP: Final = math.log(1.02)  # between two buckets of latencies
 
 Histogram = dict[int, int]
 
 
-class Summary(msgspec.Struct):
+class EpochSummary(msgspec.Struct):
     """An epoch in brief; ``summary.json``.
 
     Attributes:
-        sha256: of its history.
+        sha256: the digest of the epoch's history.
         shown: what its clients did.
         is_closed: whether all its closing reads succeeded.
         entries: the number of entries of clients.
         last_at: the index of the last of them in the whole run.
-        end_ns: its time.
+        end_ns: the time of that last entry.
         counts: the number of operations by their name and outcome.
-        latencies: likewise, of those that were completed.
+        latencies: histograms of the completed operations, by their name and outcome.
         errors: see ``checkers.run.stats``.
         longest_gap: the two successes that are furthest apart while it was the current epoch.
         kept: of some operations the time of the invocation and of the completion (-1: none), the outcome, the process.
-        reads: those of each way, if the run compares them; None in the files of older versions.
+        reads: the statistics of each way to read, if the run compares them; None in the files of older versions.
     """
 
     sha256: str
@@ -66,7 +71,9 @@ class Summary(msgspec.Struct):
 
 def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
     """Return the closing reads of an epoch that succeeded, each with its invocation, and how many there should be."""
-    calls, found, parts = calls_of(history), {}, 0
+    calls = calls_of(history)
+    found = {}
+    parts = 0
     calls = calls.where(clients_work(history)[calls.invoked])
     for invoked, completed, outcome in zip(*(column[::-1] for column in calls), strict=True):
         op = history.op(int(invoked))
@@ -78,10 +85,18 @@ def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
     return found, parts
 
 
-def summarise(history: History, shown: Shown, threads: int, zones: str) -> Summary:
-    """Summarise the history of an epoch. ``zones`` is the option; see ``compared_reads``."""
+def summarise(history: History, shown: Shown, threads: int, zones: str) -> EpochSummary:
+    """Summarise the history of an epoch.
+
+    Args:
+        history: the history of the epoch.
+        shown: what the checker of coverage has measured in this history.
+        threads: the number of concurrent clients.
+        zones: the value of ``--zones``. With zones, the summary always compares the ways to read.
+    """
     calls = calls_of(history)
-    begun, ended = history.time[calls.invoked], np.where(calls.completed < 0, -1, history.time[calls.completed])
+    begun = history.time[calls.invoked]
+    ended = np.where(calls.completed < 0, -1, history.time[calls.completed])
     counts: dict[str, dict[str, int]] = {}
     latencies: dict[str, dict[str, Histogram]] = {}
     for code in np.unique(history.f[calls.invoked]).tolist():
@@ -91,14 +106,16 @@ def summarise(history: History, shown: Shown, threads: int, zones: str) -> Summa
             name: _histogram((ended - begun)[mask & (ended >= 0)]) for name, mask in masks.items()
         }
     work = clients_work(history)[calls.invoked]
-    calls, begun, ended = calls.where(work), begun[work], ended[work]
+    calls = calls.where(work)
+    begun = begun[work]
+    ended = ended[work]
     table = np.column_stack((begun, ended, calls.outcome, history.process[calls.invoked])).astype(np.int64)
     own = np.flatnonzero(history.process >= 0)
     last = history.op(int(own[-1]) if len(own) else history.n - 1)
     closing, parts = closing_reads(history)
     successes = np.sort(ended[(calls.outcome == OK_CODE) & (ended <= _last_start(history, calls))])
     widest = int(np.argmax(np.diff(successes))) if len(successes) > 1 else None
-    return Summary(
+    return EpochSummary(
         history.sha256(),
         shown,
         is_closed=0 < parts == len(closing),
@@ -126,7 +143,7 @@ def _histogram(took: Longs) -> Histogram:
 
 
 def _rounded(ns: int) -> int:
-    """Return the time of the nearest bucket. So a run of any length has only about 1,000 different times."""
+    """Round a duration to the nearest histogram bucket, so that any run has only about 1,000 different durations."""
     return round(math.exp(round(math.log(ns) / _STEP) * _STEP)) if ns > 0 else 0
 
 
@@ -158,7 +175,7 @@ def _needed(history: History, table: Longs, threads: int) -> Mask:
 
 
 class EpochRow(NamedTuple):
-    """An epoch in a line. ``begin_ns`` and ``end_ns`` are those of its load; latencies are those of successes."""
+    """One row in the table of epochs: when the load ran, the counts of outcomes, and the latencies of successes."""
 
     number: int
     begin_ns: int
@@ -179,7 +196,7 @@ class Outline:
         rows: the epochs.
         entries: the number of entries in all histories, without copies.
         last_at: the highest index that an entry has in the whole run.
-        reads: those of each way; None if a summary lacks them, because a part would pass for the whole.
+        reads: the statistics of each way to read; None if a summary lacks them, since a part would mislead.
     """
 
     def __init__(self, common: History | None) -> None:
@@ -196,11 +213,12 @@ class Outline:
         self.longest_gap = (0, 0)
         self.reads: dict[str, Reads] | None = {}
 
-    def add(self, number: int, summary: Summary) -> None:
+    def add(self, number: int, summary: EpochSummary) -> None:
         """Add the next epoch."""
         self.shown += summary.shown
         self.entries += summary.entries
-        self.last_at, self._end_ns = max(self.last_at, summary.last_at), max(self._end_ns, summary.end_ns)
+        self.last_at = max(self.last_at, summary.last_at)
+        self._end_ns = max(self._end_ns, summary.end_ns)
         self.longest_gap = max(self.longest_gap, summary.longest_gap, key=lambda gap: gap[1] - gap[0])
         self._kept.append(np.array(summary.kept, np.int64).reshape(-1, 4))
         if self.reads is None or summary.reads is None:
@@ -222,7 +240,7 @@ class Outline:
         )
 
     def outcomes(self) -> dict[str, Any]:
-        """Return the same as ``checkers.run.stats.outcomes`` of the whole."""
+        """Return the numbers of ok, fail and info operations in all epochs, and the share of info."""
         return _with_share(_total(self._counts))
 
     def latency(self, share: float) -> int:
@@ -230,7 +248,7 @@ class Outline:
         return quantile(_total({f: each["ok"] for f, each in self._latencies.items()}), share)
 
     def by_kind(self) -> dict[str, dict[str, Any]]:
-        """Return the same as ``checkers.run.stats.by_kind`` of the whole."""
+        """Return the counts of outcomes and the quantiles of latency in all epochs, by the name of the operation."""
 
         def quantiles(f: str) -> dict[str, dict[str, int]]:
             found = {outcome: each for outcome, each in self._latencies[f].items() if each}
@@ -250,14 +268,15 @@ class Outline:
 
     @functools.cached_property
     def skeleton(self) -> History:
-        """The nemesis, and the operations that were kept. It serves only to find faults, outages and recoveries."""
+        """A reduced history with the nemesis and few client operations, only to find faults, outages and recoveries."""
         return cast("History", _Skeleton(np.concatenate(self._kept), self._nemesis, self._end_ns))
 
 
 def _total(by_f: Mapping[str, Mapping[Any, int]]) -> Counter[Any]:
     total: Counter[Any] = Counter()
     for f, counts in by_f.items():
-        total.update(counts if f != READBACK else {})
+        if f != READBACK:
+            total.update(counts)
     return total
 
 
@@ -277,40 +296,89 @@ class _Skeleton:
         self.time = time[order]
         self.process = np.concatenate((process, process[done], [NEMESIS_CODE]))[order]
         self.type = np.concatenate((np.full(len(kept), INVOKE_CODE), outcome[done], [INFO_CODE]))[order].astype(np.int8)
-        self.f, self.f_names = np.zeros(self.n, np.int32), [""]
+        self.f = np.zeros(self.n, np.int32)
+        self.f_names = [""]
         self.pair = np.full(self.n, -1, np.int64)
-        self.pair[place[done]], self.pair[place[len(kept) : -1]] = place[len(kept) : -1], place[done]
+        self.pair[place[done]] = place[len(kept) : -1]
+        self.pair[place[len(kept) : -1]] = place[done]
         self._nemesis = nemesis
 
     def nemesis_ops(self) -> list[Op]:
         return self._nemesis
 
 
-class LongHistory(History):
-    """The history of a run with epochs. It is read only if a caller needs more than its ``outline``."""
+def _on_first_use(name: str) -> Any:
+    """Make an attribute of ``LongHistory`` whose first use reads all epochs."""
 
-    def __init__(self, load: Callable[[], History], outline: Callable[[], Outline], sha256: Callable[[], str]) -> None:
-        self._load, self._outline, self._sha256 = load, outline, sha256
+    def get(history: LongHistory) -> Any:
+        history.read_epochs()
+        return vars(history)[name]
+
+    return functools.cached_property(get)
+
+
+class LongHistory(History):
+    """The history of a run with epochs. It may not fit in memory, so the harness uses only ``outline`` and ``sha256``.
+
+    A user's program may still use it as any ``History``. ``History.__init__`` runs at the first use of an attribute.
+
+    Args:
+        folder: the folder of the run.
+        make_encoder: returns the encoder for the columns of the workload.
+        make_outline: adds up the summaries of the epochs.
+    """
+
+    n = _on_first_use("n")
+    time = _on_first_use("time")
+    times = _on_first_use("times")
+    dialect = _on_first_use("dialect")
+    process = _on_first_use("process")
+    type = _on_first_use("type")
+    f = _on_first_use("f")
+    f_names = _on_first_use("f_names")
+    pair = _on_first_use("pair")
+    fields = _on_first_use("fields")
+    rows = _on_first_use("rows")
+    row_start = _on_first_use("row_start")
+    warnings = _on_first_use("warnings")
+    reading = _on_first_use("reading")
+    implied = _on_first_use("implied")
+    _source = _on_first_use("_source")
+    _form = _on_first_use("_form")
+    _start = _on_first_use("_start")
+    _span = _on_first_use("_span")
+
+    def __init__(
+        self, folder: RunFolder, make_encoder: Callable[[], RowEncoder], make_outline: Callable[[], Outline]
+    ) -> None:
+        self._folder = folder
+        self._make_encoder = make_encoder
+        self._make_outline = make_outline
 
     @functools.cached_property
     def outline(self) -> Outline:
-        """What the epochs add up to."""
-        return self._outline()
+        """The sum of the summaries of all epochs."""
+        return self._make_outline()
 
     def sha256(self) -> str:
         """Return the digest of the histories of all epochs."""
-        return self._sha256()
+        return sha256_of(self._folder)
 
-    def __getattr__(self, name: str) -> Any:
-        """Read all epochs."""
-        if name.startswith("__") or "n" in vars(self) or name in ("_load", "outline"):
-            raise AttributeError(name)
-        vars(self).update(vars(self._load()))
-        return getattr(self, name)
+    def read_epochs(self) -> None:
+        """Read all epochs into memory as one history. Raises UsageError if one is damaged."""
+        source = open_history(self._folder.path)
+        form = JsonLines()
+        encoder = self._make_encoder()
+        unread = dict(vars(self))
+        try:
+            super().__init__(source, form, read(source, form, encoder), encoder)
+        except BaseException:
+            self.__dict__ = unread  # half of the columns must not pass for a history
+            raise
 
 
 def compared_reads(history: History, zones: object, results: Results) -> dict[str, Reads] | None:
-    """Return the reads of a short or long run; None unless it has zones, or asked for more than the usual ways."""
+    """Return the statistics of each way to read; None unless the run has zones, or counts its modes."""
     if not zones and not results.details_of(Coverage.name).get("modes"):
         return None
     return history.outline.reads if isinstance(history, LongHistory) else find_reads(history)

@@ -31,7 +31,7 @@ RENEW_AFTER: Final = 1_000_000  # entries; a new process starts without the memo
 NICENESS: Final = 5  # the cluster under test may share the machine
 
 
-class Request(msgspec.Struct):
+class EpochJob(msgspec.Struct):
     """An epoch to check.
 
     Attributes:
@@ -43,13 +43,13 @@ class Request(msgspec.Struct):
     is_sealed: bool = True
 
 
-class Outcome(msgspec.Struct):
-    """What became of a job.
+class EpochOutcome(msgspec.Struct):
+    """The outcome of the background check of one epoch.
 
     Attributes:
         entries: the length of the history.
         finding: the first anomaly in a sentence; empty unless the verdict is invalid.
-        anomalies: those that make it invalid.
+        anomalies: the anomalies that make the epoch invalid.
         error: why the job was not done.
     """
 
@@ -59,15 +59,15 @@ class Outcome(msgspec.Struct):
     error: str = ""
 
 
-OnOutcome = Callable[[Outcome], None]
+OnOutcome = Callable[[EpochOutcome], None]
 
 
 class BackgroundChecks:
-    """The jobs of a run. The process starts with the first one, and ends with the harness."""
+    """A queue of epochs that a child process checks. The child starts with the first job, and ends with the harness."""
 
     def __init__(self, folder: RunFolder, features: Features) -> None:
         self._arguments = str(folder.path), os.getpid(), *names_of(features.catalogue)
-        self._jobs: deque[tuple[Request, OnOutcome]] = deque()  # the process works on the first one
+        self._jobs: deque[tuple[EpochJob, OnOutcome]] = deque()  # the process works on the first one
         self._child: Child | None = None
         self._entries = 0
 
@@ -75,8 +75,8 @@ class BackgroundChecks:
         """Return the number of jobs that are not done."""
         return len(self._jobs)
 
-    def submit(self, job: Request, on_outcome: OnOutcome) -> None:
-        """Add a job. ``poll`` calls the function."""
+    def submit(self, job: EpochJob, on_outcome: OnOutcome) -> None:
+        """Queue the check of an epoch. A later ``poll`` passes its outcome to ``on_outcome``."""
         self._jobs.append((job, on_outcome))
         if len(self._jobs) == 1:
             self._begin()
@@ -87,7 +87,7 @@ class BackgroundChecks:
                 self._child = Child.spawn(serve, *self._arguments, start_new_session=True)
             self._child.connection.sendall(frame(msgspec.json.encode(self._jobs[0][0])))
         except OSError as error:
-            self._end(Outcome(error=f"its process did not start: {error.strerror}"))
+            self._end(EpochOutcome(error=f"its process did not start: {error.strerror}"))
 
     def poll(self, timeout_s: float = 0) -> None:
         """Pass on the outcome of the current job if it comes within this time."""
@@ -99,13 +99,13 @@ class BackgroundChecks:
         if not waiting.poll(timeout_s * 1000):
             return
         try:
-            outcomes = [msgspec.json.decode(each, type=Outcome) for each in child.receive(1)]
+            outcomes = [msgspec.json.decode(each, type=EpochOutcome) for each in child.receive(1)]
         except EOFError:
-            outcomes = [Outcome(error="its process was killed, perhaps because the memory was exhausted")]
+            outcomes = [EpochOutcome(error="its process was killed, perhaps because the memory was exhausted")]
         for outcome in outcomes:
             self._end(outcome)
 
-    def _end(self, outcome: Outcome) -> None:
+    def _end(self, outcome: EpochOutcome) -> None:
         _, on_outcome = self._jobs.popleft()
         self._entries += outcome.entries
         if outcome.error or self._entries >= RENEW_AFTER:
@@ -115,34 +115,36 @@ class BackgroundChecks:
         on_outcome(outcome)
 
     def close(self) -> None:
-        """End the process, whatever it does."""
+        """Kill the checking process, even in the middle of a job."""
         if self._child is not None:
             self._child.kill()
-        self._child, self._entries = None, 0
+        self._child = None
+        self._entries = 0
 
 
 def serve(connection: socket.socket, path: str, harness_pid: int, *features: str) -> None:
-    """Do the jobs that the harness sends."""
+    """In the child process, check each epoch that the harness requests over ``connection``, and send the outcome."""
     die_with_parent(harness_pid)
     os.nice(NICENESS)
-    folder, frames = RunFolder(Path(path)), Frames()
+    folder = RunFolder(Path(path))
+    frames = Frames()
     while block := connection.recv(1 << 16):
         for message in frames.feed(block):
             try:
-                outcome = _do(folder, features, msgspec.json.decode(message, type=Request))
+                outcome = _do(folder, features, msgspec.json.decode(message, type=EpochJob))
             except Exception as error:  # noqa: BLE001 (the harness says it, and checks the epoch again at the end)
-                outcome = Outcome(error=describe(error)[0])
+                outcome = EpochOutcome(error=describe(error)[0])
             connection.sendall(frame(msgspec.json.encode(outcome)))
 
 
-def _do(folder: RunFolder, features: Sequence[str], job: Request) -> Outcome:
+def _do(folder: RunFolder, features: Sequence[str], job: EpochJob) -> EpochOutcome:
     from quorumquake.reports.html import write_epoch_report  # noqa: PLC0415 (slow, and only this process needs it)
 
     check = Check(Features.named(read_spec(folder), features), deadline=time.process_time() + SEARCH_S)
     epoch = EpochFolder(folder, job.epoch)
     history = check.load(epoch)
     if history is None:
-        return Outcome()
+        return EpochOutcome()
     if not job.is_sealed:
         return _outcome(check.history(history, folder, is_whole=False), history.n)
     checked = check_epoch(check, history, folder)
@@ -154,6 +156,6 @@ def _do(folder: RunFolder, features: Sequence[str], job: Request) -> Outcome:
     return _outcome(checked.results, history.n)
 
 
-def _outcome(results: Results, entries: int) -> Outcome:
+def _outcome(results: Results, entries: int) -> EpochOutcome:
     anomalies = [anomaly for verdict in results.verdicts if verdict.valid is False for anomaly in verdict.anomalies]
-    return Outcome(entries, first_finding(results) if anomalies else "", anomalies)
+    return EpochOutcome(entries, first_finding(results) if anomalies else "", anomalies)

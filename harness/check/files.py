@@ -9,6 +9,7 @@ import functools
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -32,7 +33,7 @@ from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.op import SET_UP
 from quorumquake.harness.core.replaced import replaces
-from quorumquake.harness.core.verdict import Results, Verdict, exit_code
+from quorumquake.harness.core.verdict import Results, Validity, Verdict, exit_code
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.epoch_folder import COMMON, is_of_long_run, open_history
 from quorumquake.harness.history.history import History, load_as_it_is
@@ -92,42 +93,73 @@ def judge_file(
     Raises:
         UsageError: the file is not a history, or the options do not fit its kind.
     """
-
-    def load(source: Source) -> tuple[Kind, History]:
-        chosen = kind_in(source, kind)
-        require_models(tuple(models) or chosen.default, chosen)
-        _require_options(source.name, chosen, key_order, total, initial)
-        report(_about(chosen, models))
-        return chosen, load_as_it_is(source, chosen.encoder())
-
     source = path if isinstance(path, Source) else open_history(path)
     opened(source)
-    chosen, history = with_meaning(load, source, Given(columns, ignore_fields))
-    readings = Readings(history, order, tuple(models) or chosen.default)
-    history = readings.history
-    require_whole(history)
-    checkers, about = _plan(chosen, models, key_order, readings)
-    options, explained = {} if total is None else {"total": total}, frozenset(entry.anomaly for entry in known)
-    start = initial_in(source, initial)
-    context = CheckContext(options, models=tuple(about.asked), deadline=deadline, known=explained, initial=start)
-    verdicts = readings.settle(
-        run_checkers(checkers, history, context, about, lambda now: report(accept(readings.provisional(now), known))),
-        lambda other: run_checkers(checkers, other, context, about, ignore),
-    )
-    results = accept(merged(about, verdicts, history, sha256=sha256), known)
-    _require_success(results, history)
-    again = functools.partial(judge_file, key_order=key_order, total=total, initial=initial, order=order, known=known)
-    results = readings.confirm(results, lambda other: again(other, kind, models, deadline=deadline)[0].valid)
-    if results.valid is False:
-        report(results)  # the verdict stands if the check is stopped now
-    return with_incidents(results, history, chosen.name), history
+    check = _FileCheck(kind, tuple(models), key_order, total, initial, order, deadline, known)
+    return check.judge(source, Given(columns, ignore_fields), report, sha256=sha256)
+
+
+@dataclass(frozen=True)
+class _FileCheck:
+    """The arguments of ``judge_file`` that hold for every way to read the file."""
+
+    kind: str | None
+    models: tuple[str, ...]
+    key_order: str | None
+    total: int | None
+    initial: Any
+    order: str | None
+    deadline: float
+    known: Sequence[KnownAnomaly]
+
+    def judge(self, source: Source, names: Given, report: Report, *, sha256: bool) -> tuple[Results, History]:
+        """Load and check a file, then verify that other readings of its names give the same verdict."""
+        kind, loaded = with_meaning(functools.partial(self._load, report=report), source, names)
+        readings = Readings(loaded, self.order, self.models or kind.default)
+        history = readings.history
+        require_whole(history)
+        checkers, about = _plan(kind, self.models, self.key_order, readings)
+        context = self._context(source, about)
+
+        def report_provisional(results: Results) -> None:
+            report(accept(readings.provisional(results), self.known))
+
+        verdicts = run_checkers(checkers, history, context, about, report_provisional)
+        verdicts = readings.settle(verdicts, lambda other: run_checkers(checkers, other, context, about, ignore))
+        results = accept(merged(about, verdicts, history, sha256=sha256), self.known)
+        _require_success(results, history)
+        results = readings.confirm(results, self._validity_of)
+        if results.valid is False:
+            report(results)  # the verdict stands if the check is stopped now
+        return with_incidents(results, history, kind.name), history
+
+    def _load(self, source: Source, report: Report) -> tuple[Kind, History]:
+        kind = kind_in(source, self.kind)
+        require_models(self.models or kind.default, kind)
+        _require_options(source.name, kind, self.key_order, self.total, self.initial)
+        report(_about(kind, self.models))
+        return kind, load_as_it_is(source, kind.encoder())
+
+    def _context(self, source: Source, about: Results) -> CheckContext:
+        return CheckContext(
+            {} if self.total is None else {"total": self.total},
+            models=tuple(about.asked),
+            deadline=self.deadline,
+            known=frozenset(entry.anomaly for entry in self.known),
+            initial=initial_in(source, self.initial),
+        )
+
+    def _validity_of(self, other_reading: Source) -> Validity:
+        results, _ = self.judge(other_reading, Given(None, ()), ignore, sha256=False)
+        return results.valid
 
 
 def _plan(
     kind: Kind, models: Sequence[str], key_order: str | None, readings: Readings
 ) -> tuple[Sequence[Checker], Results]:
     """Return the checkers, and the results without verdicts. A history without invocations has no real time."""
-    history, about = readings.history, _about(kind, models)
+    history = readings.history
+    about = _about(kind, models)
     checkers = kind.with_key_order(key_order) if key_order and kind.with_key_order else kind.checkers()
     if history.implied.any():
         if key_order == LINEARIZABLE:

@@ -48,7 +48,7 @@ def read_known(path: Path) -> tuple[KnownAnomaly, ...]:
 
 
 def renewed(entries: Sequence[KnownAnomaly]) -> tuple[KnownAnomaly, ...]:
-    """Mark the entries that have expired today."""
+    """Return the entries with ``expired`` set on each one whose last day is before today."""
     today = dt.date.today()  # noqa: DTZ011 (the date that people see on their calendar)
     return tuple(replace(entry, expired=dt.date.fromisoformat(entry.until) < today) for entry in entries)
 

@@ -58,11 +58,12 @@ class Extent(NamedTuple):
 
 
 def extent_of(source: Source) -> Extent:
-    """Count in 1 MiB from all parts of the file, because reads may grow longer toward its end."""
+    """Estimate the operations and numbers in a history from 1 MiB of samples, taken from all parts of the file."""
     if source.size <= _WINDOWS * _WINDOW:
         sample = source.read(0, source.size)
     else:
-        step, draw = source.size // _WINDOWS, random.Random(0)  # even steps could match a period of the file
+        step = source.size // _WINDOWS  # even steps could match a period of the file
+        draw = random.Random(0)
         starts = (part * step + draw.randint(0, step - _WINDOW) for part in range(_WINDOWS))
         sample = b"".join(source.read(start, start + _WINDOW) for start in starts)
     scale = source.size / max(len(sample), 1)
@@ -80,7 +81,7 @@ class Cost(NamedTuple):
     number: float
 
     def of(self, extent: Extent) -> float:
-        """Return the bytes for a history."""
+        """Return the bytes of memory that the check of a history of this size takes."""
         further = max(extent.numbers - _USUAL_NUMBERS * extent.operations, 0)
         return self.operation * extent.operations + self.number * further
 
@@ -150,7 +151,7 @@ def profile_of(workload: str) -> Profile:
 
 
 def need_of_file(source: Source, kind: str | None, columns: Mapping[str, str] | None = None) -> float:
-    """Estimate the check of a history without a run folder; 0 if it is small or not a history."""
+    """Estimate the bytes of memory to check a history without a run folder; 0 if it is small or not a history."""
     head = None if source.size < SMALL else _head(source, columns)
     if head is None:
         return 0
@@ -163,13 +164,13 @@ def need_of_file(source: Source, kind: str | None, columns: Mapping[str, str] | 
 
 
 def need_of_conversion(source: Source, columns: Mapping[str, str] | None = None) -> float:
-    """Estimate ``convert``, which loads only a spreadsheet as a whole."""
+    """Estimate the bytes of memory that ``convert`` needs; 0 except for a large spreadsheet, which it loads whole."""
     head = None if source.size < SMALL else _head(source, columns)
     return _SPREADSHEET.of(extent_of(source)) if head and head.mapping else 0
 
 
 def need_of_run(source: Source, workload: str) -> float:
-    """Estimate the check of a run's history; 0 if it is small."""
+    """Estimate the bytes of memory to check the history of a run; 0 if it is small."""
     return profile_of(workload).cost.of(extent_of(source)) if source.size >= SMALL else 0
 
 
@@ -189,14 +190,14 @@ def _readable(source: Source) -> Source:
 
 
 def is_notable(need: float, room: Room | None) -> bool:
-    """Whether a user should know of this need."""
+    """Return whether a need for memory deserves a message: above 1 GB, or above half of the available memory."""
     return need > GB or (room is not None and need > room.usable / 2)
 
 
 def notice(work: str, need: float, limit: int | None = None) -> str:
     """Return a sentence on the memory for ``work``, such as ``checking FILE``; empty if it is not notable.
 
-    ``limit`` is that of ``--check-memory``.
+    ``need`` is the estimate, and ``limit`` the value of ``--check-memory``, both in bytes.
     """
     if not need:
         return ""
@@ -210,7 +211,7 @@ def notice(work: str, need: float, limit: int | None = None) -> str:
 
 
 def needs(need: float, room: Room | None) -> str:
-    """``needs about 3.1 GB of memory; 12 GB are available on this machine``."""
+    """Return a phrase such as ``needs about 3.1 GB of memory; 12 GB are available on this machine``."""
     available = "" if room is None else f"; {amount(room.usable)} are available {room.where}"
     return f"needs about {amount(need)} of memory{available}"
 
@@ -221,7 +222,7 @@ def needs(need: float, room: Room | None) -> str:
 def forecast(features: Features) -> str:
     """Return a sentence on the memory of a run that has not begun; empty if it is unknown or not notable.
 
-    That of a run with epochs does not grow.
+    The memory of a run with epochs does not grow.
     """
     spec = features.spec
     if not spec.rate or spec.operations is not None or not features.settings.why_no_epochs or os.environ.get(OFF):
@@ -230,14 +231,15 @@ def forecast(features: Features) -> str:
 
     def need_at(seconds: float) -> float:
         operations = spec.rate * seconds
-        return profile.cost.of(profile.extent(operations)) + spec.simulated * SIMULATED * operations
+        of_cluster = SIMULATED * operations if spec.simulated else 0
+        return profile.cost.of(profile.extent(operations)) + of_cluster
 
     room = None if spec.cluster_choice.in_kubernetes else Memory().room()  # the Job has its own memory
     return outlook(f"at {spec.rate:,g} operations a second", need_at, spec.time_limit_s, room)
 
 
 def overhead(room: Room | None) -> int:
-    """Return the bytes that the end of any run takes."""
+    """Return the bytes of memory that the report and its libraries take, whatever the length of the run."""
     return REPORT + (_LIBRARIES if room is not None and room.where == ADDRESS_SPACE else 0)
 
 
@@ -247,7 +249,14 @@ def budget(room: Room) -> float:
 
 
 def outlook(basis: str, need_at: Callable[[float], float], limit_s: float, room: Room | None) -> str:
-    """Return the sentence on a run of ``limit_s`` seconds. ``need_at`` gives the bytes for a length in seconds."""
+    """Return a sentence on the memory for a run's check, with advice if it will not fit; empty if it is not notable.
+
+    Args:
+        basis: the first words, which say what the forecast rests on.
+        need_at: returns the bytes of memory for a run of so many seconds.
+        limit_s: the time limit of the run.
+        room: the available memory; None if it is unknown.
+    """
     need = need_at(limit_s)
     fits = room is None or need <= budget(room)
     if need < LEAST or (fits and not is_notable(need + overhead(room), room)):

@@ -19,12 +19,12 @@ _COUNTED: Final = frozenset(  # the details of checkers that add up
     ("acknowledged", "read_back", "whole", "half", "denied", "shown", "stuck", "reads", "complete_reads",
      "transactions", "with_read_timestamp", DROPPED)
 )  # fmt: skip
-_ONCE_IS_ENOUGH: Final = "replicas"  # this checker asks whether the run has shown something
+ONCE_IS_ENOUGH: Final = "replicas"  # this checker asks whether the run has shown something
 _WEIGHT: Final[Mapping[Validity, int]] = {True: 0, "unknown": 1, False: 2}
 
 
 class Merger:
-    """Takes the results of the epochs, and at last those of the checkers of the whole run.
+    """Merges the results of each epoch, and finally of the checkers of the whole run, into one ``Results``.
 
     Args:
         about: what is known of the run without a check.
@@ -64,15 +64,16 @@ class Merger:
             new.note = f"epoch {epoch}: {new.note}" if new.note and new.valid is not True else new.note
             new.details = {name: value for name, value in new.details.items() if name in _COUNTED}
         old = self._verdicts.setdefault(new.checker, new)
-        if old is new or (new.checker == _ONCE_IS_ENOUGH and old.valid is True):
+        if old is new or (new.checker == ONCE_IS_ENOUGH and old.valid is True):
             return
-        if new.checker == _ONCE_IS_ENOUGH or (epoch is None and new.checker == Stats.name):
+        if new.checker == ONCE_IS_ENOUGH or (epoch is None and new.checker == Stats.name):
             self._verdicts[new.checker] = new
             return
         shown = Counter(anomaly.name for anomaly in old.anomalies)
         old.anomalies += [anomaly for anomaly in new.anomalies if shown[anomaly.name] < SHOWN_OF_EACH]
         old.note = new.note if (_WEIGHT[new.valid], bool(new.note)) > (_WEIGHT[old.valid], bool(old.note)) else old.note
-        old.valid, old.rest = worst([old.valid, new.valid]), worst([old.rest, new.rest])
+        old.valid = worst([old.valid, new.valid])
+        old.rest = worst([old.rest, new.rest])
         old.counts = dict(Counter(old.counts) + Counter(new.counts))
         old.models = _in_both(old.models, new.models)
         old.details |= {name: old.details.get(name, 0) + new.details[name] for name in _COUNTED & new.details.keys()}
@@ -80,7 +81,7 @@ class Merger:
         old.took_s += new.took_s
 
     def results(self, *, is_final: bool) -> Results:
-        """Return the sum. Before the end it is not valid."""
+        """Return the merged results so far. Unless ``is_final``, the verdict is at best unknown."""
         verdicts = list(self._verdicts.values())
         valid = merge(verdicts) if is_final else worst(["unknown", merge(verdicts)])
         results = replace(
@@ -100,7 +101,7 @@ class Merger:
 
 
 def _placed(anomaly: Anomaly, epoch: int | None) -> Anomaly:
-    """Say in which history the operations are."""
+    """Return the anomaly with the number of its epoch, also in the explanation; unchanged if ``epoch`` is None."""
     if epoch is None:
         return anomaly
     text = anomaly.explanation.removeprefix(f"{anomaly.name}: ")
@@ -108,5 +109,5 @@ def _placed(anomaly: Anomaly, epoch: int | None) -> Anomaly:
 
 
 def _in_both(one: Mapping[str, Validity], other: Mapping[str, Validity]) -> dict[str, Validity]:
-    """A model holds if it holds in both epochs."""
+    """Merge two epochs' verdicts on models: each model gets the worse one, and a missing verdict is unknown."""
     return {name: worst([one.get(name, "unknown"), other.get(name, "unknown")]) for name in {**one, **other}}

@@ -36,7 +36,7 @@ class Check:
     """How the histories of one run are checked.
 
     Args:
-        features: those of the run, with its spec.
+        features: the features of the run, with its spec.
         models: the consistency models that decide whether the run is valid. Empty: those of the spec, or its claim.
         deadline: when searches give up, in seconds of ``time.process_time()``. Each epoch gets as much time.
 
@@ -45,11 +45,13 @@ class Check:
     """
 
     def __init__(self, features: Features, models: Sequence[str] = (), deadline: float = math.inf) -> None:
-        self.features, self.spec = features, features.spec
+        self.features = features
+        self.spec = features.spec
         self.workload = make_workload(self.spec.workload, self.spec.workload_options, "check")
         self._faults = FaultChoice.of(self.spec)
         self.models = tuple(models or self.spec.model or ())
-        self._deadline, self._seconds = deadline, deadline - time.process_time()
+        self._deadline = deadline
+        self._seconds = deadline - time.process_time()
 
     def load(self, part: EpochFolder) -> History | None:
         """Load a part of a run; None if the harness was killed before its first entry. Raises UsageError."""
@@ -70,27 +72,31 @@ class Check:
         )
 
     def about(self, *, interrupted: bool = False) -> Results:
-        """Return what is known of the run without a check."""
-        spec, context = self.spec, self.context()
+        """Return ``Results`` without verdicts: only the cluster, the workload, the claim and the like."""
+        spec = self.spec
+        context = self.context()
         about = Results(cluster=spec.cluster, workload=spec.workload, claim=context.claim, asked=list(context.asked))
-        about.interrupted, about.left_out = interrupted, list(self._faults.left_out) or msgspec.UNSET
+        about.interrupted = interrupted
+        about.left_out = list(self._faults.left_out) or msgspec.UNSET
         return about
 
     def coverage(self, minimums: Mapping[str, int]) -> Coverage:
         """Return the checker that decides whether the run has shown enough."""
-        spec, settings = self.spec, self.features.settings
+        spec = self.spec
+        settings = self.features.settings
         for name in self._faults.injected:
             if name not in NEMESES:
                 raise unknown_name("nemesis", name, NEMESES)
         faults = {name: NEMESES[name].kinds for name in self._faults.injected}
         if spec.operations is not None:  # the author of the scenario decides how many operations are enough
             return Coverage(main=0, faults=faults, counts_modes=settings.counts_modes, named=self._faults.asked)
+        concurrent = "transactions" if spec.uses_sql else "operations"
         return Coverage(
             **minimums,
             faults=faults,
             modes=required_modes(self.features, self.workload),
             limit_ns=spec.time_limit_ns,
-            overlap="" if not spec.needs_overlap else "transactions" if spec.uses_sql else "operations",
+            overlap=concurrent if spec.needs_overlap else "",
             counts_modes=settings.counts_modes,
             optional=self._faults.added,
             named=self._faults.asked,
@@ -114,7 +120,8 @@ class Check:
             UsageError: the history is malformed.
         """
         require_whole(history)
-        about, context = self.about(interrupted=interrupted), self.context(is_whole=is_whole)
+        about = self.about(interrupted=interrupted)
+        context = self.context(is_whole=is_whole)
         about.exceeds_assumptions = any(beyond_assumptions(f.removeprefix("start-")) for f in history.f_names)
 
         def run_all(checkers: Sequence[Checker]) -> list[Verdict]:
@@ -153,11 +160,12 @@ class Check:
             results = feature.amend(results, case)
         for verdict in results.verdicts:
             if verdict.valid is True and verdict.checker not in CLIENT_CHECKERS:
-                verdict.anomalies, verdict.counts = [], {}  # the claim allows them, for example write skew
+                verdict.anomalies = []  # the claim allows them, for example write skew
+                verdict.counts = {}
         return results
 
     def diagnose(self, results: Results, history: History, folder: RunFolder | None = None) -> Results:
-        """Add the incidents, which ``history`` leaves out because searches call it often."""
+        """Add incidents, which explain the anomalies, to invalid results. Other results are returned as they are."""
         if results.valid is not False:
             return results
         kind = traits_of(self.workload).kind
@@ -184,5 +192,5 @@ def claim_of(spec: RunSpec, workload: Workload) -> str:
 
 
 def tests_the_level(workload: Workload) -> bool:
-    """Return whether its transactions are arbitrary. Other workloads are applications with promises of their own."""
+    """Return whether a workload runs arbitrary transactions, and so tests the isolation level, not an application."""
     return traits_of(workload).kind in (LIST_APPEND, RW_REGISTER)

@@ -10,13 +10,13 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
-from quorumquake.checkers.run.outline import LongHistory, Outline, Summary, summarise
+from quorumquake.checkers.run.outline import EpochSummary, LongHistory, Outline, summarise
 from quorumquake.checkers.store.old_data import LastState
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.input_limits import RECORD_SIZE
 from quorumquake.harness.core.verdict import Results
-from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of, sha256_of
+from quorumquake.harness.history.epoch_folder import EpochFolder, common_history, epochs_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_regular, read_if_sound, write_whole
 from quorumquake.harness.history.source import Source
@@ -28,17 +28,18 @@ class Checked(NamedTuple):
     """The outcome of an epoch."""
 
     results: Results
-    summary: Summary
+    summary: EpochSummary
 
     def save(self, epoch: EpochFolder) -> None:
-        """Write it to the folder. Raises EnvironmentFailure."""
+        """Write the summary and the results to the folder of the epoch. Raises EnvironmentFailure."""
         write_whole(epoch.summary, msgspec.json.encode(self.summary))
         epoch.run.write_json(epoch.results, self.results)
 
     @staticmethod
     def saved(epoch: EpochFolder) -> Checked | None:
-        """Read it from the folder; None if a file is missing or damaged."""
-        results, summary = _read(epoch.results, Results), _read(epoch.summary, Summary)
+        """Read the results and the summary from the folder of an epoch; None if a file is missing or damaged."""
+        results = _read(epoch.results, Results)
+        summary = _read(epoch.summary, EpochSummary)
         return Checked(results, summary) if results and summary else None
 
 
@@ -48,7 +49,7 @@ def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
     return Checked(results, _summary_of(check, history))
 
 
-def _summary_of(check: Check, history: History) -> Summary:
+def _summary_of(check: Check, history: History) -> EpochSummary:
     return summarise(history, check.coverage({"main": 0}).measure(history), check.spec.concurrency, check.spec.zones)
 
 
@@ -59,14 +60,10 @@ def load_common(folder: RunFolder) -> History | None:
 
 
 def history_of(check: Check, folder: RunFolder, outline: Outline | None = None) -> History:
-    """Return the history of a run. That of a long run is not read before it is needed."""
-
-    def load() -> History:
-        return History.load(folder.path, check.workload.encoder())
-
+    """Return the history of a run; for a run with epochs, a ``LongHistory`` that is read only when needed."""
     if not folder.is_long:
-        return load()
-    return LongHistory(load, lambda: outline or _read_outline(check, folder), lambda: sha256_of(folder))
+        return History.load(folder.path, check.workload.encoder())
+    return LongHistory(folder, check.workload.encoder, lambda: outline or _read_outline(check, folder))
 
 
 def _read_outline(check: Check, folder: RunFolder) -> Outline:
@@ -74,7 +71,7 @@ def _read_outline(check: Check, folder: RunFolder) -> Outline:
     outline = Outline(load_common(folder))
     for epoch in epochs_of(folder):
         with contextlib.suppress(UsageError):
-            if summary := _read(epoch.summary, Summary):
+            if summary := _read(epoch.summary, EpochSummary):
                 outline.add(epoch.number, summary)
             elif history := check.load(epoch):
                 outline.add(epoch.number, _summary_of(check, history))
@@ -82,7 +79,7 @@ def _read_outline(check: Check, folder: RunFolder) -> Outline:
 
 
 def read_state(epoch: EpochFolder) -> LastState | None:
-    """Read how an epoch was closed; None if the file is missing or damaged."""
+    """Read the state that the closing reads of an epoch saw; None if the file is missing or damaged."""
     damaged = (OSError, EOFError, zlib.error, msgspec.MsgspecError, RecursionError, UsageError)
     with contextlib.suppress(*damaged), open_regular(epoch.state) as file, gzip.GzipFile(fileobj=file) as content:
         return msgspec.json.decode(content.read(RECORD_SIZE.most), type=LastState)

@@ -62,7 +62,7 @@ class Readings:
     """
 
     def __init__(self, history: History, order: str | None, models: Sequence[str]) -> None:
-        """``order`` is the value of ``--order``, and ``models`` decide the verdict.
+        """Choose the order of the entries by ``--order`` and by the ``models`` to check, and collect the doubts.
 
         Raises:
             UsageError: the order is that of times, and the file has none.
@@ -71,7 +71,8 @@ class Readings:
             raise UsageError(f"the order must be {LINES} or {TIMES}, not {order!r}")
         self._file = self.history = history
         self._other: _Other | None = None
-        source, alone = history.source, bool(history.implied.any())
+        source = history.source
+        alone = bool(history.implied.any())
         entries = source if isinstance(source, Entries) else None
         clock = _clock_in_fields(history, entries.moments) if entries and order != LINES else None
         self._invoked = alone and clock is not None
@@ -103,14 +104,19 @@ class Readings:
             self._other = _Other(without_ties(history, clock, order), accuses=False, excuses=True, note=_TIES)
 
     def _describe(self, fields: Sequence[str], clocks: Sequence[str]) -> Reading:
-        reading, is_sorted = self._file.reading, self.history is not self._file
-        gone = (NO_TIMES,) * is_sorted + (NO_INVOCATIONS,) * self._invoked
-        assumed, needed = [phrase for phrase in reading.assumed if phrase not in gone], [*reading.needed]
+        reading = self._file.reading
+        is_sorted = self.history is not self._file
+        gone = [NO_TIMES] if is_sorted else []
+        if self._invoked:
+            gone.append(NO_INVOCATIONS)
+        assumed = [phrase for phrase in reading.assumed if phrase not in gone]
+        needed = [*reading.needed]
         if is_sorted:
             assumed.append(f"order of the times{f' in {first_few(clocks)}' if clocks else ''}")
         if unread := [name for name in fields if name not in clocks]:
             assumed.append(without(unread))
-            needed += assumed[-1:] if self._file.implied.any() else []  # other tools have more fields, and invocations
+            if self._file.implied.any():  # other tools have more fields, and invocations
+                needed.append(assumed[-1])
         return msgspec.structs.replace(reading, assumed=assumed, needed=needed)
 
     def excusing(self) -> History | None:
@@ -124,7 +130,7 @@ class Readings:
         return _unknown(results) if may_excuse else results
 
     def confirm(self, results: Results, judge: Callable[[Source], Validity]) -> Results:
-        """Return the results if ``judge`` finds the same verdict for each doubt, and otherwise unknown ones.
+        """Return the results if ``judge`` gives each other reading of the file the same verdict; else unknown ones.
 
         Raises:
             UsageError: the file is a table, and the verdicts differ.
@@ -141,7 +147,10 @@ class Readings:
         return results
 
     def settle(self, verdicts: list[Verdict], check: Callable[[History], list[Verdict]]) -> list[Verdict]:
-        """Return the verdicts on ``history`` as far as they hold for both orders. ``check`` judges another one."""
+        """Return the verdicts, but unknown where the other possible order of the entries changes them.
+
+        ``check`` judges the history in that other order.
+        """
         valid = merge(verdicts)
         other = self._other
         if other is None or valid == "unknown" or not (other.accuses if valid else other.excuses):
@@ -154,7 +163,7 @@ class Readings:
 
 
 def _changes(doubt: Doubt, valid: Validity, source: Translation, judge: Callable[[Source], Validity]) -> bool:
-    """Whether the other reading has another verdict."""
+    """Return whether reading the file as ``doubt`` suggests may change the verdict ``valid``."""
     if doubt.columns is None:
         return True
     try:

@@ -14,7 +14,7 @@ from quorumquake.checkers.run.stats import Stats
 from quorumquake.checkers.store.old_data import NAME, LastState, OldEpoch
 from quorumquake.cluster.sql.claims import READ_UNCOMMITTED, level_claim
 from quorumquake.harness.check.files import Report, ignore
-from quorumquake.harness.check.merge import Merger
+from quorumquake.harness.check.merge import ONCE_IS_ENOUGH, Merger
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.parts import Checked, check_epoch, history_of, load_common, read_state
 from quorumquake.harness.config.options import RunSpec
@@ -50,8 +50,8 @@ def check_run(
     """Check the run in a folder, with one part in memory at a time. Nothing is written.
 
     Args:
-        check: how to check it.
-        folder: that of the run.
+        check: the checkers and options to use.
+        folder: the run folder.
         interrupted: whether the user stopped the run.
         report: receives intermediate results, which count if the check does not finish.
         reuse: take what the run has saved of its epochs, instead of checking them again.
@@ -78,7 +78,7 @@ def check_run(
 def has_certain_anomaly(check: Check, folder: RunFolder) -> bool:
     """Return whether a run in progress has an anomaly that it does not accept, and that no further read can excuse.
 
-    Readbacks can still show that tikv-client has caused those of the clients.
+    Readbacks can still show that tikv-client has caused an anomaly that the clients saw.
     """
     try:
         verdicts = check_run(check, folder, reuse=True)[0].verdicts
@@ -93,7 +93,10 @@ class _Total:
 
     def __init__(self, check: Check, folder: RunFolder, about: Results, report: Report) -> None:
         report(about)
-        self._check, self._folder, self._merger, self._report = check, folder, Merger(about), report
+        self._check = check
+        self._folder = folder
+        self._merger = Merger(about)
+        self._report = report
         self._common = load_common(folder)
         self._old_data = _OldData(self._common)
         self._digests: list[str] = []
@@ -117,14 +120,16 @@ class _Total:
         self.outline.add(epoch.number, checked.summary)
         self._digests.append(checked.summary.sha256)
         self._merger.add(checked.results, epoch.number)
-        verdicts = [each.valid for each in checked.results.verdicts if each.checker != "replicas"]
+        verdicts = [each.valid for each in checked.results.verdicts if each.checker != ONCE_IS_ENOUGH]
         if False in verdicts or "unknown" in verdicts:
             self._not_valid["invalid" if False in verdicts else "unknown"].append(epoch.number)
         if self._not_valid["invalid"] == [epoch.number]:
             self._report(self._merger.results(is_final=False))
 
     def finish(self) -> Results:
-        check, outline, context = self._check, self.outline, self._check.context()
+        check = self._check
+        outline = self.outline
+        context = self._check.context()
         old_data = self._old_data.verdict(why_reads_may_lag(check.spec, check.models))
         added_up = [
             Verdict(Stats.name, valid=True, details=outline.stats(check.spec.concurrency)),
@@ -153,12 +158,17 @@ class _Total:
         outline = self.outline
         if not self.problems and (missing := outline.last_at + 1 - outline.entries):
             entries = count(abs(missing), "entry", "entries")
-            lack, surplus = f"lack {entries} that the run has recorded", f"have {entries} more than it has recorded"
+            lack = f"lack {entries} that the run has recorded"
+            surplus = f"have {entries} more than it has recorded"
             self.problems.append(f"the histories {lack if missing > 0 else surplus}")
-        reasons, unclosed = self.problems[:_NAMED], [row.number for row in outline.rows if not row.is_closed]
+        reasons = self.problems[:_NAMED]
+        unclosed = [row.number for row in outline.rows if not row.is_closed]
         if unclosed:
-            named = ", ".join(map(str, unclosed[:_NAMED])) + ", ..." * (len(unclosed) > _NAMED)
-            reasons.append(f"the keys of epoch{'s' * (len(unclosed) > 1)} {named} were not read at the end")
+            named = ", ".join(map(str, unclosed[:_NAMED]))
+            if len(unclosed) > _NAMED:
+                named += ", ..."
+            noun = "epochs" if len(unclosed) > 1 else "epoch"
+            reasons.append(f"the keys of {noun} {named} were not read at the end")
         epochs = count(len(outline.rows), "epoch")
         return Verdict(
             EPOCHS,
@@ -188,11 +198,14 @@ class _OldData:
             self._details["failed"] += op.f == READ and op.type in (FAIL, INFO)
 
     def compare(self, number: int, state: LastState) -> None:
-        common, details, old = self._common, self._details, OldEpoch(number, state)
+        common = self._common
+        details = self._details
+        old = OldEpoch(number, state)
         assert common is not None
         ended: dict[int, int] = {}
         for read in map(common.op, self.reads[number]):
-            invoked, part = int(common.pair[read.index]), (read.ext or {})[AGAIN]
+            invoked = int(common.pair[read.index])
+            part = (read.ext or {})[AGAIN]
             if invoked < ended.get(part, -1):  # the two overlap, so either may have seen the newer state
                 continue
             ended[part] = read.index
@@ -208,7 +221,8 @@ class _OldData:
         if self._common is not None:
             verdict.anomalies = with_faults(verdict.anomalies, self._common)
         if verdict.valid is False and may_lag:
-            verdict.valid, verdict.note = "unknown", f"old data has changed, but {may_lag}"
+            verdict.valid = "unknown"
+            verdict.note = f"old data has changed, but {may_lag}"
         return verdict
 
 

@@ -27,7 +27,7 @@ _HOST: Final = re.compile(r"(?:\[([^\]]+)\]|([^:\[\]]*))(?::(\d{0,5}))?")
 
 
 def _scheme(url: str) -> str:
-    """SQLAlchemy adds its driver, as in ``postgresql+psycopg``."""
+    """Return the scheme of a URL without the driver that SQLAlchemy adds, as in ``postgresql+psycopg``."""
     return url.partition("://")[0].partition("+")[0]
 
 
@@ -56,7 +56,7 @@ def take_password(url: str) -> str:
 
 
 def _split(rest: str) -> tuple[str, str]:
-    """Return what precedes the host, and the rest. People rarely escape the @, / or # in a password, or in a value."""
+    """Split a URL without its scheme into credentials and the rest, even if a password has an unescaped @, / or #."""
     credentials, _, place = rest.rpartition("@")
     query = re.search(r"\?[\w.-]+=", credentials)
     if query and _PARAMETER.findall(credentials)[-1] in _WITH_AT:
@@ -104,7 +104,8 @@ class DatabaseUrl(NamedTuple):
         protocol = _PROTOCOLS[_scheme(url)]
         user, _, names = authority.rpartition("@")
         if protocol == POSTGRESQL:
-            given, ports = parameters.pop("host", ""), parameters.pop("port", "")
+            given = parameters.pop("host", "")
+            ports = parameters.pop("port", "")
             hosts = _hosts(names or quote(given, safe=",:[]"), ports)
         elif len(hosts := _hosts(names, "")) > 1:
             raise ValueError
@@ -113,7 +114,8 @@ class DatabaseUrl(NamedTuple):
 
 def _hosts(names: str, ports: str) -> tuple[tuple[str, int | None], ...]:
     """Read ``HOST[:PORT],...``. ``ports`` has one port for all hosts without their own, or one for each."""
-    hosts, usual = names.split(","), ports.split(",")
+    hosts = names.split(",")
+    usual = ports.split(",")
     found = []
     for host, other in zip(hosts, usual * len(hosts) if len(usual) == 1 else usual, strict=True):
         match = _HOST.fullmatch(host)

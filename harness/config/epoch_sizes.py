@@ -29,7 +29,7 @@ def why_no_epochs(spec: RunSpec) -> str:
 
 
 def sizes_of(spec: RunSpec, weight: int) -> Sizes:
-    """Return the sizes for operations that are ``weight`` times as long as usual."""
+    """Return how many operations a run's epochs have, if each operation is ``weight`` times as large as usual."""
     if spec.epoch_size:
         return Sizes(spec.epoch_size, spec.epoch_size)
     seconds = max(USUAL_S, 4 * spec.staleness_s)  # a stale read must not reach back before its epoch

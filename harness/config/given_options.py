@@ -49,7 +49,8 @@ def read_file(explicit: Path | None, folder: Path) -> dict[str, Any]:
     Raises:
         UsageError: the file is missing or not TOML, or an option in it is wrong.
     """
-    own, project = folder / "quorumquake.toml", folder / "pyproject.toml"
+    own = folder / "quorumquake.toml"
+    project = folder / "pyproject.toml"
     path = explicit or (own if own.is_file() else project)
     if explicit is None and not path.is_file():
         return {}
@@ -66,7 +67,7 @@ def read_file(explicit: Path | None, folder: Path) -> dict[str, Any]:
 
 
 def use_replacements(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options of a run, with those of the workload replaced that have become options of the run.
+    """Return the options with each deprecated workload option moved to the run option that replaces it, and warn.
 
     Raises:
         UsageError: a value is wrong.
@@ -82,7 +83,7 @@ def use_replacements(workload: str, given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def run_fields(typed: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields of a ``RunSpec`` from the options that were typed, those in the file, and the defaults, in this order.
+    """Return the fields of ``RunOptions``. Typed options override the file, and the file overrides the defaults.
 
     Raises:
         UsageError: an option has no effect on the cluster.
@@ -143,7 +144,10 @@ def cluster_in(options: Mapping[str, Any]) -> ClusterChoice:
 def fields_of(
     table: Mapping[str, Option], chosen: Mapping[str, Any], cluster: ClusterChoice | None = None
 ) -> dict[str, Any]:
-    """The value of each option in a table, by the name of its field."""
+    """Return the chosen or default value of each option in a table, by the name of its field.
+
+    An option that has no effect on ``cluster`` gets its ``off`` value.
+    """
     fields = {}
     for name, each in table.items():
         if cluster and not each.applies(cluster) and each.off is not dataclasses.MISSING:
@@ -156,7 +160,7 @@ def fields_of(
 
 
 def docker_options(chosen: Mapping[str, Any]) -> DockerOptions:
-    """The servers of a new cluster in Docker.
+    """Make the ``DockerOptions`` of a new cluster from the chosen options and the defaults.
 
     Raises:
         UsageError: the subnet is too small, or the file of ``--kv-config`` is not TOML.

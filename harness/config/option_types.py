@@ -54,13 +54,13 @@ class OptionType(NamedTuple):
 
 
 def whole_number(low: int, high: int | None = None) -> OptionType:
-    """A whole number from ``low`` to ``high``."""
+    """Return the type of an option that accepts a whole number from ``low`` to ``high``."""
     limits = f"of at least {low}" if high is None else f"from {low} to {high}"
     return OptionType("N", f"a whole number {limits}", lambda value: _within(int(str(value)), low, high or LARGEST))
 
 
 def number(metavar: str, low: int, high: int) -> OptionType:
-    """A number from ``low`` to ``high``."""
+    """Return the type of an option that accepts a number from ``low`` to ``high``."""
     return OptionType(metavar, f"a number from {low} to {high}", lambda value: _within(float(str(value)), low, high))
 
 
@@ -71,12 +71,12 @@ def _within(value: Any, low: int, high: int) -> Any:
 
 
 def choice(*names: str) -> OptionType:
-    """One of a few names."""
+    """Return the type of an option that accepts one of these names."""
     return OptionType("|".join(names), f"one of {', '.join(names)}", lambda value: names[names.index(value)])
 
 
 def text(metavar: str) -> OptionType:
-    """Any text, also a ``Path``."""
+    """Return the type of an option that accepts any text, or a ``Path``."""
     return OptionType(metavar, "text", os.fspath)
 
 
@@ -108,7 +108,7 @@ def _target(value: str) -> str:
 
 
 def is_trace_url(value: Any) -> TypeGuard[str]:
-    """Whether it is an address on the web with a place for the id of a trace."""
+    """Return whether a value is an HTTP or HTTPS URL with the placeholder for the id of a trace."""
     if not isinstance(value, str) or PLACEHOLDER not in value or not value.isprintable():
         return False
     return re.fullmatch(r"(?i)https?://[^/\s]\S{,2000}", value) is not None
@@ -133,7 +133,10 @@ def _zones(value: Any) -> str:
 
 
 def round_trips_ms(value: str) -> dict[frozenset[str], int]:
-    """Read ``60ms,east-west=10ms``. The time without zones is under the empty set. Raises ValueError."""
+    """Parse ``60ms,east-west=10ms`` into milliseconds by pair of zones. Raises ValueError.
+
+    The default time, which names no zones, has the empty set as its key.
+    """
     found = {}
     for part in value.split(",") if value else ():
         match = re.fullmatch(rf"(?:({_ZONE})-({_ZONE})=)?(\d+)ms", part.strip())
@@ -156,7 +159,7 @@ def _scheduler(value: str) -> str:
 
 
 def _pairs(value: Any) -> dict[str, Any]:
-    """``NAME=VALUE`` texts from the command line, or a table from a file or from Python."""
+    """Parse ``NAME=VALUE`` texts into a dict. A dict from a file or from Python is returned as it is."""
     if isinstance(value, dict):
         return value
     pairs = [pair.partition("=") for pair in value]
@@ -166,7 +169,7 @@ def _pairs(value: Any) -> dict[str, Any]:
 
 
 def _columns(value: Any) -> dict[str, str]:
-    """The names of columns by their meaning. A name may contain a comma."""
+    """Parse ``--columns`` into the names of columns by their meaning. A name may contain a comma."""
     return value if isinstance(value, dict) else _pairs(re.split(r",(?=[^,=]+=)", value))
 
 
@@ -202,7 +205,7 @@ _LONGEST_VALUE: Final = 1 << 20
 
 
 def _value_size(value: Any) -> str:
-    """Return a number of bytes, or the word that was given."""
+    """Convert a size such as ``40KB`` to its bytes, as text. ``mixed``, ``none`` and an empty text stay as they are."""
     if value in (MIXED, NONE, ""):
         return value
     match = re.fullmatch(r"(\d+)\s*([km]?)b?", str(value).strip().lower())
@@ -226,7 +229,7 @@ def _seeds(value: Any) -> tuple[int, ...]:
 
 
 def _value(value: Any) -> tuple[Any, ...]:
-    """The value that stands in a history, alone in a tuple because it may be nil; nothing for an empty text."""
+    """Parse a scalar such as ``nil``, ``3`` or a text into a tuple of one element. An empty text gives ``()``."""
     if not isinstance(value, str) or value in ("", "nil"):
         return () if value == "" else (None if value == "nil" else value,)
     try:

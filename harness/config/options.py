@@ -75,7 +75,7 @@ class Group(enum.StrEnum):
 
 @dataclass(frozen=True)
 class Option:
-    """A row of the table; ``field`` is the name of the field, ``name`` that of the option. The rest: see ``option``."""
+    """One option: ``field`` is its name in the dataclass, ``name`` on the command line. ``option`` has the rest."""
 
     field: str
     name: str
@@ -91,7 +91,7 @@ class Option:
         return self.type.read(value, f"{where}{self.name}")
 
     def with_default(self, words: str) -> Option:
-        """The same option for a command that has another default; only the help changes."""
+        """Return a copy of the option whose help names ``words`` as the default. The real default stays."""
         return dataclasses.replace(self, help=f"{self.help.partition(' [default')[0]} [default: {words}]")
 
     def applies(self, cluster: ClusterChoice) -> bool:
@@ -389,17 +389,17 @@ class RunOptions:
 
     @property
     def cluster_choice(self) -> ClusterChoice:
-        """What the text in ``cluster`` means."""
+        """The parsed value of ``--cluster``: the kind of cluster and its properties."""
         return parse_cluster(self.cluster)
 
     @property
     def is_guest(self) -> bool:
-        """Whether its faults hit the nodes of a cluster that is not ours, so that their blast radius is limited."""
+        """Whether the faults hit the user's own nodes (``--hosts`` or Kubernetes), so their blast radius is limited."""
         return bool(self.hosts) or self.cluster_choice.in_kubernetes
 
     @property
     def releases(self) -> tuple[str, ...]:
-        """The tags of the images that its servers run, in order; empty unless the run starts the servers."""
+        """The image tags that the servers run, before and after an upgrade; empty unless the run starts them."""
         return (self.docker.version, *filter(None, [self.upgrade_to])) if self.docker else ()
 
     @property
@@ -414,7 +414,7 @@ class RunOptions:
 
     @property
     def uses_raw(self) -> bool:
-        """Whether its clients use RawKV. Then nothing may make a transactional call."""
+        """Whether the clients use RawKV. Then nothing may make a transactional call."""
         return self.workload == "raw"
 
     @property

@@ -22,14 +22,15 @@ from quorumquake.workloads.parts.registry import traits_of
 
 
 class ClientLibrary(Feature):
-    """Tells the anomalies of the library from those of TiKV."""
+    """Distinguishes the anomalies that the client library causes from the anomalies of TiKV."""
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
         return spec.uses_library
 
     def refuse(self, workload: Workload) -> None:
-        spec, mixed = self.spec, "raw keys and transactions must not share a cluster"
+        spec = self.spec
+        mixed = "raw keys and transactions must not share a cluster"
         if not spec.uses_raw:
             if spec.raw_cluster and not spec.keyspace:
                 raise UsageError(f"{mixed}: with --raw-cluster, run only the workload raw")
@@ -54,7 +55,8 @@ class ClientLibrary(Feature):
                 results.verdicts.append(case.run_checker(RepeatedWrites()))
             return results
         count_dropped(case.history, results.verdicts)
-        results.warnings += dropped_warnings(results.verdicts) if case.is_whole else []
+        if case.is_whole:
+            results.warnings += dropped_warnings(results.verdicts)
         if blame_client(case.context)[1]:
             note_origin(results.verdicts)
         elif (errors := FalseFailures(case.history, is_bank=traits_of(case.workload).kind is BANK)).denials:

@@ -39,10 +39,12 @@ class Database(Feature):
 
         if not case.has_load:
             return results
-        spec, verdicts = self.spec, results.verdicts
+        spec = self.spec
+        verdicts = results.verdicts
         results.warnings += self._missing_locks(case.workload)
         verdicts[0].assumed = [*verdicts[0].assumed, *self._unasked_locks(case.workload)]
-        verdicts += [reader_verdict(case.history)] if spec.reader else []
+        if spec.reader:
+            verdicts.append(reader_verdict(case.history))
         if level_claim(spec.server, spec.isolation).assumed:
             results.warnings.append(f"this is {spec.server}; no source says what it promises, so its claim is assumed")
             self._doubt("" if case.context.models else case.context.claim, verdicts)
@@ -59,7 +61,7 @@ class Database(Feature):
         return context.claim == "strong-read-committed" and sees_all and is_below(context.claim, context.asked)
 
     def _doubt(self, claim: str, verdicts: Sequence[Verdict]) -> None:
-        """Make the breach of a claim unknown, because no source has that claim. What held and what broke stays."""
+        """Turn each verdict that breaks ``claim`` from invalid to unknown, because the server never promised it."""
         server = self.spec.server
         for verdict in verdicts:
             if verdict.valid is False and verdict.models.get(claim) is False:
@@ -84,7 +86,7 @@ class Database(Feature):
 
 
 def reader_verdict(history: History) -> Verdict:
-    """Return whether the reads from ``--reader`` have shown anything. Lag alone must not make a run valid."""
+    """Return a valid verdict if a read from ``--reader`` saw a write, else unknown: lag must not make a run valid."""
     for op in history.ops(OK_CODE):
         if op.ext and op.ext.get("read_from") == "follower" and any(value for _, _, value in op.value):
             return Verdict("replicas", valid=True)

@@ -30,7 +30,7 @@ _SECTION: Final = """\
 
 
 class ExitWatch(Feature):
-    """Writes all exits during the run and once more at its end, unless the cluster cannot see them.
+    """Records the servers that exit by themselves, during the run and at its end, if the cluster can see exits.
 
     If they cannot be found at the end, the file says since when, which makes the run unknown. If it cannot be written
     then, the run fails.
@@ -63,16 +63,18 @@ class ExitWatch(Feature):
     @staticmethod
     def sections(results: Results, folder: RunFolder) -> list[Section]:
         exits = [(describe_equal(equal), equal[0].lines) for equal in equal_failures(exits_in(results))]
-        title, gist = "Servers that ended by themselves", "no fault had stopped them"
+        title = "Servers that ended by themselves"
+        gist = "no fault had stopped them"
         return [Section("exits", title, gist, _SECTION, {"exits": exits}, is_open=True)] if exits else []
 
 
 class _Watch:
-    """Announces an exit at once, then the line of its log with the cause; of equal failures, each server's first."""
+    """Polls the cluster for exits of servers, saves them and announces them: a repeated failure once per server."""
 
     def __init__(self, run: Run, path: Path, origin_ns: int) -> None:
         self._origin_ns = origin_ns
-        self._run, self._path = run, path
+        self._run = run
+        self._path = path
         self._written: list[ServerExit] | None = None
         self._reported: set[tuple[str, bool, object]] = set()
         self._explained: set[object] = set()
@@ -99,7 +101,8 @@ class _Watch:
             return True
         if exits is None:
             return False
-        self._failure, self._seen_until = None, now
+        self._failure = None
+        self._seen_until = now
         self._write(exits)
         for each in exits:
             self._report_once(each, late=each.failing and now - each.time > START_S * SECOND)

@@ -46,7 +46,9 @@ class Extension(Feature):
         return sequence(generator, deferred(self._go_on)) if phase == "main" else generator
 
     def _go_on(self) -> Generator:
-        verdict, nemesis, limit_ns = self._coverage(), self.run.nemesis, self.run.schedule.limit_ns
+        verdict = self._coverage()
+        nemesis = self.run.nemesis
+        limit_ns = self.run.schedule.limit_ns
         if verdict.valid is True:
             return sequence()
         self.run.watcher.say(f"the run has shown too little so far, and goes on for up to {round(limit_ns / SECOND)} s")
@@ -60,7 +62,8 @@ class Extension(Feature):
 
     def _coverage(self) -> Verdict:
         """Judge whether the main phase has shown enough. On real servers, a certain anomaly is enough."""
-        check, folder = Check(self.run.features), self.run.folder
+        check = Check(self.run.features)
+        folder = self.run.folder
         assert folder is not None
         verdict = main_phase_coverage(check, folder)
         if verdict.valid is not True and self.run.workers is not None and has_certain_anomaly(check, folder):
@@ -79,7 +82,9 @@ def main_phase_coverage(check: Check, folder: RunFolder) -> Verdict:
 
 def spread_out(schedule: Schedule, first: Collection[str] = ()) -> Schedule:
     """Repeat the faults of a schedule at longer intervals, as many as fit in, beginning with the kinds in ``first``."""
-    calm_ns, ended, found = min(CALM_NS, round(schedule.limit_ns) // 2), 0, []
+    calm_ns = min(CALM_NS, round(schedule.limit_ns) // 2)
+    ended = 0
+    found = []
     for fault in sorted(schedule.faults, key=lambda fault: fault.kind not in first):
         start = ended + calm_ns
         if start + fault.duration + MARGIN_NS < schedule.limit_ns:

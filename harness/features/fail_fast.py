@@ -12,7 +12,7 @@ from quorumquake.harness.core.interfaces import Context, Generator, Streaming, S
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import Feature, Observer, Phase, Stop
+from quorumquake.harness.feature import Feature, Observer, Phase, StopMode
 
 CHECK_EVERY_NS: Final = 3 * SECOND
 MOST_UNCHECKED_NS: Final = 4_500 * MILLISECOND  # the docs promise 5 s; the rest is for a client process to begin
@@ -48,7 +48,7 @@ class FailFast(Feature):
 
         def call(method: str, *arguments: Any) -> None:
             nonlocal checker
-            if checker is None or self.run.is_stopping(Stop.ENOUGH):
+            if checker is None or self.run.is_stopping(StopMode.ENOUGH):
                 return
             try:
                 getattr(checker, method)(*arguments)
@@ -71,10 +71,11 @@ class FailFast(Feature):
         return observe
 
     def tick(self, recorded_until: int) -> None:
-        """Now and then, check also the blocks that are not full."""
+        """Every few seconds, make the streaming checkers check the entries that they have buffered."""
         if recorded_until >= self._checked_until + CHECK_EVERY_NS:
             self._checked_until = recorded_until
-            unsettled, self._unsettled = self._unsettled, {}
+            unsettled = self._unsettled
+            self._unsettled = {}
             for _, settle in sorted(unsettled.items()):
                 settle()
 
@@ -85,7 +86,7 @@ class FailFast(Feature):
         """
 
         def next_op(ctx: Context) -> NextOp:
-            is_held = self.run.is_stopping(Stop.ENOUGH) or ctx.time > self._checked_until + MOST_UNCHECKED_NS
+            is_held = self.run.is_stopping(StopMode.ENOUGH) or ctx.time > self._checked_until + MOST_UNCHECKED_NS
             return later(ctx, ctx.time + _POLL_NS) if is_held else generator.next(ctx)
 
         return Modified(generator, next_op) if phase == "main" else generator
@@ -94,9 +95,9 @@ class FailFast(Feature):
         self._stop_at(anomaly)
 
     def close(self) -> None:
-        if self._gave_up and not self.run.is_stopping(Stop.ENOUGH):
+        if self._gave_up and not self.run.is_stopping(StopMode.ENOUGH):
             self.run.warn(self._gave_up, first=True)
 
     def _stop_at(self, anomaly: Anomaly, epoch: int = 0) -> None:
         where = f" in epoch {epoch}" if epoch else ""
-        self.run.stop(Stop.ENOUGH, f"--fail-fast stopped the run{where}: {anomaly.explanation}")
+        self.run.stop(StopMode.ENOUGH, f"--fail-fast stopped the run{where}: {anomaly.explanation}")

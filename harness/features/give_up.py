@@ -16,21 +16,22 @@ from quorumquake.harness.core.errors import GAVE_UP
 from quorumquake.harness.core.generators import Modified, NextOp, is_taken
 from quorumquake.harness.core.interfaces import Context, Generator
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Feature, Phase, Stop
+from quorumquake.harness.feature import Feature, Phase, StopMode
 
 PATIENCE_S: Final = 45.0  # after the main phase; elections and the locks of dead clients take up to 40 s
-_LOOK_S: Final = 5.0  # between two checks, and ten times as long as the last one took
+_LOOK_S: Final = 5.0  # between two checks, at least
+_PAUSE_FACTOR: Final = 10  # times the duration of the last check is added, because a check blocks the run
 
 
 class GiveUp(Feature):
-    """Watches the phases after the main phase."""
+    """Aborts a run on real servers whose phases after the main phase drag on although an anomaly is certain."""
 
     def join(self) -> bool:
         self._main_ended = self._next_look = math.inf  # in seconds of the monotonic clock
         return self.run.workers is not None
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        """Count from the end of the main phase."""
+        """Wrap the main phase to record when it ends, and to schedule the first check after that."""
         last_ns = self.spec.time_limit_ns
 
         def next_op(ctx: Context) -> NextOp:
@@ -46,12 +47,12 @@ class GiveUp(Feature):
         return Modified(generator, next_op) if phase == "main" else generator
 
     def tick(self, recorded_until: int) -> None:
-        """Check the run if that is due."""
+        """If a check is due, check the history so far, and abort the run if an anomaly is certain."""
         run = self.run
-        if run.is_stopping(Stop.ABORT) or run.folder is None or (began := time.monotonic()) < self._next_look:
+        if run.is_stopping(StopMode.ABORT) or run.folder is None or (began := time.monotonic()) < self._next_look:
             return
         if has_certain_anomaly(Check(run.features), run.folder):
             waited = f"{began - self._main_ended:.0f} s after the main phase"
-            run.stop(Stop.ABORT, f"{GAVE_UP} {waited}, because an anomaly was certain")
+            run.stop(StopMode.ABORT, f"{GAVE_UP} {waited}, because an anomaly was certain")
         now = time.monotonic()
-        self._next_look = now + _LOOK_S + 10 * (now - began)
+        self._next_look = now + _LOOK_S + _PAUSE_FACTOR * (now - began)

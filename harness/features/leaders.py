@@ -13,7 +13,7 @@ from quorumquake.harness.history.leaders import EVERY_NS, changes
 
 
 class LeaderWatch(Feature):
-    """Asks once per second and changes nothing, so a simulated run has the same history with and without it.
+    """Polls the leaders once per second and records their changes. It does not affect the history of a simulation.
 
     If the records have a gap, the results have a warning.
     """

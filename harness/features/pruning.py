@@ -43,11 +43,14 @@ class Pruning(Feature):
         elif op.type == OK:
             self._ok += 1
             if self._ok >= self._round_ops and op.time >= self._due and self._round():
-                self._ok, self._due = 0, op.time + ROUND_NS
+                self._ok = 0
+                self._due = op.time + ROUND_NS
 
     def _round(self) -> bool:
-        """Prune; return False if that is not possible now. Only a long run prunes what its history could show."""
-        pruner, spec, is_long = self._pruner, self.spec, self._invoked >= LONG_RUN
+        """Free old versions of the simulated cluster, and in a long run closed clients; return False to retry later."""
+        pruner = self._pruner
+        spec = self.spec
+        is_long = self._invoked >= LONG_RUN
         if pruner is None:
             return True
         # A run that collects garbage needs no pruning, and a planted bug may read any version.

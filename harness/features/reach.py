@@ -28,7 +28,7 @@ _SECTION: Final = """\
 
 
 class ReachWatch(Feature):
-    """Counts from the start of the main phase on. No verdict depends on the table, so an error is only a warning."""
+    """Records how often the servers split, compact and so on. No verdict needs this, so an error is only a warning."""
 
     def join(self) -> bool:
         meter = facilities_of(self.run.cluster).meter

@@ -34,7 +34,7 @@ from quorumquake.harness.core.interfaces import Generator
 from quorumquake.harness.core.op import HEAL_ALL, INVOKE, NEMESIS, READBACK, Op
 from quorumquake.harness.core.text import size
 from quorumquake.harness.core.time import SECOND
-from quorumquake.harness.feature import Feature, Phase, Stop
+from quorumquake.harness.feature import Feature, Phase, StopMode
 from quorumquake.harness.history.epoch_folder import LEVEL, EpochFolder
 from quorumquake.harness.history.run_folder import RunFolder
 from quorumquake.harness.history.source import Source
@@ -55,13 +55,16 @@ _TAIL: Final = 1 << 20  # bytes that are compressed on trial
 
 
 class ResourceWatch(Feature):
-    """After an early end, healing, the final reads and the verdict follow as usual, but the run fails."""
+    """Ends the main phase before memory or disk run out. Healing, final reads and verdict follow, but the run fails."""
 
     def join(self) -> bool:
-        run, spec, folder = self.run, self.spec, self.run.folder
+        run = self.run
+        spec = self.spec
+        folder = self.run.folder
         if folder is None:
             return False
-        has_epochs, plain_ops = not self.settings.why_no_epochs, math.inf
+        has_epochs = not self.settings.why_no_epochs
+        plain_ops = math.inf
         if has_epochs and isinstance(run.workload, InEpochs):
             plain_ops = sizes_of(spec, run.workload.weight()).first
         self._memory = MemoryWatch(spec, folder.history, has_epochs, run.watcher.say, self._end_early)
@@ -70,8 +73,8 @@ class ResourceWatch(Feature):
         return True
 
     def _end_early(self, reason: str) -> None:
-        if not self.run.is_stopping(Stop.WIND_DOWN):
-            self.run.stop(Stop.WIND_DOWN, f"{ENDED_EARLY}: {reason}")
+        if not self.run.is_stopping(StopMode.WIND_DOWN):
+            self.run.stop(StopMode.WIND_DOWN, f"{ENDED_EARLY}: {reason}")
             self.run.watcher.say(f"ending the run early: {reason}")
 
     def observe(self, op: Op) -> None:
@@ -84,17 +87,17 @@ class ResourceWatch(Feature):
 
 
 class WindDown(Feature):
-    """Ends the main phase of a recorded run as soon as any feature asks for ``Stop.WIND_DOWN``."""
+    """Ends the main phase of a recorded run as soon as any feature asks for ``StopMode.WIND_DOWN``."""
 
     def join(self) -> bool:
         return self.run.folder is not None
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        return unless(generator, partial(self.run.is_stopping, Stop.WIND_DOWN)) if phase == "main" else generator
+        return unless(generator, partial(self.run.is_stopping, StopMode.WIND_DOWN)) if phase == "main" else generator
 
 
 class MemoryWatch:
-    """Estimates the check of a history while it is recorded. It changes nothing of a run that fits."""
+    """Estimates the memory that the check of a growing history needs, and ends the run early if it would not fit."""
 
     def __init__(
         self,
@@ -104,7 +107,10 @@ class MemoryWatch:
         say: Callable[[str], object],
         end_early: Callable[[str], object],
     ) -> None:
-        self._spec, self._history, self._say, self._end_early = spec, history, say, end_early
+        self._spec = spec
+        self._history = history
+        self._say = say
+        self._end_early = end_early
         self._profile = profile_of(spec.workload)
         self._memory = Memory()
         self._at_start = self._memory.room(), resident(os.getpid())
@@ -115,7 +121,7 @@ class MemoryWatch:
         self._has_projected = self._has_epochs
 
     def observe(self, op: Op) -> None:
-        """Receive each entry after it was written."""
+        """Count a recorded entry. When the history has grown, estimate its check again, and warn or end the run."""
         if op.is_final or op.f in (HEAL_ALL, READBACK):  # the main phase is over
             self._next_size = math.inf
         if op.type != INVOKE or op.process == NEMESIS:
@@ -131,7 +137,8 @@ class MemoryWatch:
             return
         self._next_size = size * _STEP
         self._first = self._first or extent
-        need, room = self._profile.cost.of(extent), self._room()
+        need = self._profile.cost.of(extent)
+        room = self._room()
         if room is not None and need > max(budget(room), LEAST):
             self._next_size = math.inf
             advice = "--epoch-size" if self._has_epochs else "--rate"
@@ -143,14 +150,15 @@ class MemoryWatch:
             self._project(self._first, extent, op.time / SECOND, room)
 
     def _room(self) -> Room | None:
-        """Return the memory that the check would get. A cluster that ends before the check returns what it took."""
-        now, (before, own) = self._memory.room(), self._at_start
+        """Return the memory that the check would get, including what a Docker cluster frees when the run removes it."""
+        now = self._memory.room()
+        before, own = self._at_start
         if now is None or before is None or not self._spec.docker or self._spec.cluster_choice.kept:
             return now
         return max(now, before._replace(free=before.free - resident(os.getpid()) + own), key=lambda room: room.usable)
 
     def _project(self, first: Extent, now: Extent, passed_s: float, room: Room | None) -> None:
-        """Say what the whole run will need, as soon as the history shows whether its reads grow."""
+        """Announce the memory that the whole run will need, as soon as the history shows whether its reads grow."""
         ratio = now.operations / first.operations
         if ratio < 2:
             return
@@ -160,17 +168,18 @@ class MemoryWatch:
         def need_at(seconds: float) -> float:
             factor = seconds / passed_s
             then = Extent(now.operations * factor, now.numbers * factor**power)
-            return self._profile.cost.of(then) + self._spec.simulated * SIMULATED * (then.operations - now.operations)
+            of_cluster = SIMULATED * (then.operations - now.operations) if self._spec.simulated else 0
+            return self._profile.cost.of(then) + of_cluster
 
         if sentence := outlook(f"judging by its first {passed_s:,.0f} s", need_at, self._spec.time_limit_s, room):
             self._say(sentence)
 
 
 class DiskWatch:
-    """Watches the disk of a run.
+    """Forecasts the disk space that a run needs, and ends the run before the disk is full.
 
     Args:
-        folder: that of the run.
+        folder: the run folder.
         limit_ns: the length of its main phase.
         plain_ops: how many operations are not compressed at most; infinite if it has no epochs.
         say: receives the projection.
@@ -180,19 +189,22 @@ class DiskWatch:
     def __init__(
         self, folder: RunFolder, limit_ns: int, plain_ops: float, say: Callable[[str], None], end: Callable[[str], None]
     ) -> None:
-        self._folder, self._limit_ns, self._plain_ops = folder, limit_ns, plain_ops
-        self._say, self._end = say, end
+        self._folder = folder
+        self._limit_ns = limit_ns
+        self._plain_ops = plain_ops
+        self._say = say
+        self._end = end
         self._operations = self._time_ns = 0
         self._is_projected = False
         self._next_look = 0.0
 
     def observe(self, op: Op) -> None:
-        """Receive a recorded entry."""
+        """Count the invocations, and remember the time of the latest entry."""
         self._operations += op.type == INVOKE
         self._time_ns = op.time
 
     def tick(self) -> None:
-        """Look at the disk if it is time to."""
+        """Announce the forecast once, and regularly check the free space; end the run if too little is left."""
         enough = self._operations >= min(SAMPLE_OPS, self._plain_ops / 2) or self._time_ns >= SAMPLE_NS
         with suppress(OSError):
             if enough and not self._is_projected and self._operations and self._time_ns:
@@ -203,7 +215,8 @@ class DiskWatch:
                 self._look()
 
     def _project(self) -> None:
-        history, columns = self._folder.history, self._folder.columns
+        history = self._folder.history
+        columns = self._folder.columns
         written = history.stat().st_size
         with history.open("rb") as file:
             file.seek(max(written - _TAIL, 0))

@@ -41,7 +41,7 @@ class StoreLimits(Feature):
         yield
 
     def _leave_out_modes(self, described: Mapping[str, Any]) -> list[str]:
-        """Take the optional ways to commit and to read that a store lacks from the workload, and return them."""
+        """Remove the optional ways to commit and read that a store lacks from the workload, and return their names."""
         from quorumquake.cluster.tikv import releases  # noqa: PLC0415 (a check imports no cluster)
 
         workload = self.run.workload

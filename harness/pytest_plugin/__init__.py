@@ -26,7 +26,7 @@ OUTDATED: Final = "known-outdated"  # the same for an entry that has expired, or
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Describe the marker."""
+    """Register the marker ``quorumquake`` with pytest."""
     text = "quorumquake(workload, seeds='1-5', **options): what the fixture quorumquake runs, with options of `run`"
     config.addinivalue_line("markers", text)
 

@@ -49,7 +49,7 @@ def failure_text(finished: Finished) -> str:
 
 
 def known_entries(finished: Finished) -> list[KnownEntry]:
-    """Return the entries of ``known``, with what they had to do with the run."""
+    """Return the entries of the option ``known``, each with the anomalies of this run that it covers."""
     return entries_of([finished.results.known])
 
 

@@ -46,7 +46,8 @@ def choose_load(options: RunOptions, *, keeps_concurrency: bool) -> ChosenLoad:
 
 def most_operations(options: RunOptions) -> int:
     """Estimate how many operations of a run's workload check and report can handle in their time and memory."""
-    profile, workload = profile_of(options.workload), make_workload(options.workload, options.workload_options, "check")
+    profile = profile_of(options.workload)
+    workload = make_workload(options.workload, options.workload_options, "check")
     weight = workload.weight() if isinstance(workload, InEpochs) else 1
 
     def is_too_many(operations: int) -> bool:

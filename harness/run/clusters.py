@@ -137,7 +137,7 @@ def _access_of(options: RunOptions) -> Access:
 
 @contextlib.contextmanager
 def without_engine(say: Callable[[str], None]) -> Iterator[None]:
-    """Let a new cluster in Docker be planned meanwhile, even if no engine answers; ``say`` then gets the assumption."""
+    """Allow planning a new Docker cluster without an engine within this block; ``say`` receives what was assumed."""
     token = _ON_ASSUMPTION.set(functools.cache(say))  # ``offer_of`` and ``plan_run`` both make a cluster
     try:
         yield
@@ -211,7 +211,7 @@ def _with_service(options: RunOptions, cluster: Cluster, proxy: Proxy | None) ->
 
 
 def faults_on_hosts(path: str, names: Sequence[str] | None) -> tuple[str, ...]:
-    """Return the nemeses that ``--nemesis`` names, with the own faults of a hosts file as the nemesis calls them.
+    """Validate the names of ``--nemesis`` against a hosts file; return them with a prefix on the file's own faults.
 
     Raises:
         UsageError: the file is wrong, or the faults are not named one by one.

@@ -22,8 +22,8 @@ from quorumquake.harness.system.version import own_version
 FAILURE: Final = "failure.json"  # in the archive of a run that has no results
 
 
-class Order(msgspec.Struct):
-    """What the Job gets. ``folder`` is where the run folder will be on the machine that has started it."""
+class JobOrder(msgspec.Struct):
+    """The input of the Job that carries out a run. ``folder`` is the run folder on the machine that starts the Job."""
 
     version: str
     folder: str
@@ -37,10 +37,11 @@ def run_in_job(plan: Plan, folder: RunFolder, say: Callable[[str], None]) -> Non
         QuorumquakeError: whatever has ended the run before its first operation, here or in the Job.
         KeyboardInterrupt: the user has done that.
     """
-    spec, stop = plan.spec, StopRequest(patient=True)
+    spec = plan.spec
+    stop = StopRequest(patient=True)
     try:
         with stop.on_signals():
-            archive = asyncio.run(_carry_out(plan, Order(own_version(), str(folder.path), spec), say, stop))
+            archive = asyncio.run(_carry_out(plan, JobOrder(own_version(), str(folder.path), spec), say, stop))
         with zipfile.ZipFile(io.BytesIO(archive)) as files:
             files.extractall(folder.path, [name for name in files.namelist() if name != FAILURE])
             failure = files.read(FAILURE) if FAILURE in files.namelist() else None
@@ -56,7 +57,7 @@ def run_in_job(plan: Plan, folder: RunFolder, say: Callable[[str], None]) -> Non
     folder.make_latest()
 
 
-async def _carry_out(plan: Plan, order: Order, say: Callable[[str], None], stop: StopRequest) -> bytes:
+async def _carry_out(plan: Plan, order: JobOrder, say: Callable[[str], None], stop: StopRequest) -> bytes:
     cluster = facilities_of(plan.cluster).kubernetes
     assert cluster is not None
     job = RunJob(cluster.space, cluster.cluster_name)

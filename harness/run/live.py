@@ -28,7 +28,7 @@ from quorumquake.harness.core.op import WORKLOAD_ERROR, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND, Clock, Since
 from quorumquake.harness.core.user_errors import explain
-from quorumquake.harness.feature import Feature, Observer, Run, RunState, Stop, wrapped_store
+from quorumquake.harness.feature import Feature, Observer, Run, RunState, StopMode, wrapped_store
 from quorumquake.harness.history.epoch_recorder import EpochRecorder
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import MemoryRecorder, Recorder
@@ -59,9 +59,14 @@ class LiveRun:
     """
 
     def __init__(self, plan: Plan, folder: RunFolder | None, watcher: Watcher) -> None:
-        spec, cluster, workload = plan.spec, plan.cluster, plan.workload
-        self._spec, self._cluster, self._workload = spec, cluster, workload
-        self._folder, self._watcher = folder, watcher
+        spec = plan.spec
+        cluster = plan.cluster
+        workload = plan.workload
+        self._spec = spec
+        self._cluster = cluster
+        self._workload = workload
+        self._folder = folder
+        self._watcher = watcher
         self._hosts = facilities_of(cluster).hosts
         self.interrupted = False
         self.failure: Exception | None = None
@@ -111,7 +116,8 @@ class LiveRun:
 
     async def run_phases(self) -> None:
         """Carry out and record all operations. Raises EnvironmentFailure if the history cannot be written."""
-        run, pool = self._run, self._pool
+        run = self._run
+        pool = self._pool
         async with during_run(self._features, self._start_clock) as clock, self._recording() as record:
             outcome = await interpret(
                 clock=clock,
@@ -126,7 +132,7 @@ class LiveRun:
                 should_stop=partial(self._should_stop, clock),
                 observe=self._watcher.observe,
             )
-        self.interrupted = outcome.interrupted and not run.is_stopping(Stop.ENOUGH) and not self._alarm
+        self.interrupted = outcome.interrupted and not run.is_stopping(StopMode.ENOUGH) and not self._alarm
 
     async def release(self) -> None:
         """Undo the faults that are still in force, save the logs of the nodes, and stop the cluster."""
@@ -146,29 +152,31 @@ class LiveRun:
             await self._cluster.stop()
 
     def record(self, steps: Coroutine[Any, Any, None]) -> None:
-        """Carry out the steps on the cluster's loop, and close the files. With a folder, Ctrl-C ends them in order.
+        """Run ``steps`` on the cluster's event loop, then close the files. With a folder, Ctrl-C stops the run cleanly.
 
         Raises:
-            Exception: whatever ended them before their first operation, or without a folder. The folder stays only if
-                it has logs.
+            Exception: any error before the first operation; in a run without a folder, also later ones. The folder
+                stays only if it has logs.
         """
-        folder, stop = self._folder, self._stop
+        folder = self._folder
+        stop = self._stop
         try:
             with contextlib.ExitStack() as stack:
                 stack.enter_context(stop.on_signals() if folder else contextlib.nullcontext())
                 stack.enter_context(batch_scheduling() if self._pool else contextlib.nullcontext())
                 self._cluster.run(steps)
-            if reason := self._alarm or self._state.stops.get(Stop.WIND_DOWN):
+            if reason := self._alarm or self._state.stops.get(StopMode.WIND_DOWN):
                 self.failure = EnvironmentFailure(reason)
         except Exception as error:  # noqa: BLE001 (the code of a user may raise anything)
-            self.failure, self.interrupted = explain(error, self._workload), False
+            self.failure = explain(error, self._workload)
+            self.interrupted = False
             if folder is None or not (self.recorder.ops or stop.requested):
                 raise self._leave(self.failure) from self.failure.__cause__
         finally:
             self._close()
         if stop.requested and not self.recorder.ops:
             raise self._leave(KeyboardInterrupt())
-        for warning in (self._state.stops.get(Stop.ENOUGH), self.recorder.warning):
+        for warning in (self._state.stops.get(StopMode.ENOUGH), self.recorder.warning):
             if warning:
                 self._run.warn(warning, first=True)
 
@@ -182,7 +190,10 @@ class LiveRun:
                 self._journal.close()
 
     def _leave(self, failure: BaseException) -> BaseException:
-        """Remove the folder of a run without operations. If it has logs, which can explain why, name them instead."""
+        """Clean up after a run that failed before its first operation, and return the error to raise.
+
+        The folder is removed unless it has logs. Then the error, or a message, says where they are.
+        """
         if (folder := self._folder) is None:
             return failure
         found = [log for log in (*folder.logs.glob("*.log"), folder.clients) if log.is_file() and log.stat().st_size]
@@ -221,7 +232,7 @@ class LiveRun:
         await pool.call("setup")
 
     async def _unless_stopped(self, starting: Coroutine[Any, Any, None]) -> None:
-        """Wait for the start, unless the user stops the run: a real cluster takes half a minute."""
+        """Await ``starting``, but cancel it and raise EnvironmentFailure if the run is stopped meanwhile."""
         task = asyncio.create_task(starting)
         try:
             while not (await asyncio.wait([task], timeout=0.1))[0]:
@@ -243,7 +254,8 @@ class LiveRun:
         return clock, origin_ns
 
     async def _open_client(self, process: int) -> Client:
-        store, wrappers = self._cluster.store(f"client-{process}"), self._wrappers
+        store = self._cluster.store(f"client-{process}")
+        wrappers = self._wrappers
         return self._workload.client(wrapped_store(wrappers, store, lambda at: wrappers[at].client_context(process)))
 
     # While the operations go on.
@@ -251,7 +263,7 @@ class LiveRun:
     @property
     def _alarm(self) -> str:
         """Why the run must end now, such as a danger for the cluster; empty if it need not."""
-        return (self._hosts.alarm if self._hosts else "") or self._state.stops.get(Stop.ABORT, "")
+        return (self._hosts.alarm if self._hosts else "") or self._state.stops.get(StopMode.ABORT, "")
 
     def _should_stop(self, clock: Clock) -> bool:
         """Let the watcher and the features do their periodic work, and return whether the run must end now."""
@@ -260,10 +272,10 @@ class LiveRun:
         self._watcher.tick()
         for feature in self._features:
             feature.tick(recorded_until)
-        return self._stop.requested or self._run.is_stopping(Stop.ENOUGH) or bool(self._alarm)
+        return self._stop.requested or self._run.is_stopping(StopMode.ENOUGH) or bool(self._alarm)
 
     def _recording(self) -> AbstractAsyncContextManager[Callable[[Op], Op]]:
-        """The function that records an operation. Client processes report late, so a sequencer sorts theirs by time."""
+        """Return a context with the function that records an entry. Entries of client processes are sorted by time."""
         if self._pool is None:
             return contextlib.nullcontext(self.recorder.record)
         return sequenced(self.recorder, self._pool.complete_until, self._on_sequenced)
@@ -308,7 +320,8 @@ def _each_of(observers: Sequence[Observer]) -> Observer:
 
 
 def _make_pool(plan: Plan, folder: RunFolder, wrappers: Sequence[Feature], collects_garbage: bool) -> WorkerPool:
-    spec, choice = plan.spec, plan.spec.cluster_choice
+    spec = plan.spec
+    choice = plan.spec.cluster_choice
     collects = collects_garbage or COLLECT_GARBAGE in traits_of(plan.workload).needs
     others_may_collect = choice.real_tikv and not choice.new_servers and not collects
     return WorkerPool(
@@ -324,7 +337,7 @@ def _make_pool(plan: Plan, folder: RunFolder, wrappers: Sequence[Feature], colle
 
 
 def record_run(plan: Plan, folder: RunFolder | None, watcher: Watcher | None = None) -> LiveRun:
-    """Carry out the first half of ``run.run_here``: the steps up to the check."""
+    """Set up the cluster, record all phases and release the cluster, without a check or a report."""
     live = LiveRun(plan, folder, watcher or Watcher())
 
     async def steps() -> None:

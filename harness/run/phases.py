@@ -51,7 +51,8 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
 
 
 def _final_phases(run: Run) -> list[Generator]:
-    spec, workload = run.features.spec, run.workload
+    spec = run.features.spec
+    workload = run.workload
     if spec.operations is not None:  # they include those after the faults
         return []
     final = workload.final_generator()
@@ -64,7 +65,7 @@ def _final_phases(run: Run) -> list[Generator]:
 
 
 def _paced(load: Generator, rate: float, name: str) -> Generator:
-    """The operations of the main phase at the rate of the run; ``name`` is that of the stream of gaps."""
+    """Give the load to the clients at ``rate`` operations a second (0: no limit). ``name`` names the random stream."""
     work = clients(load)
     return stagger(work, round(SECOND / rate), name) if rate else work
 

@@ -84,7 +84,8 @@ def plan_run(spec: RunSpec) -> Plan:
     """
     run_id = "sim" if spec.simulated else secrets.token_hex(6)
     workload = make_workload(spec.workload, spec.workload_options, run_id)
-    traits, features = traits_of(workload), features_of(spec)
+    traits = traits_of(workload)
+    features = features_of(spec)
     features.refuse(workload)
     if spec.target and SERVICE not in traits.needs:
         raise UsageError(f"--target is for the workload http, not for {spec.workload}")
@@ -115,7 +116,7 @@ def plan_run(spec: RunSpec) -> Plan:
 
 
 def _start_traces(workload: Workload, spec: RunSpec, run_id: str) -> str:
-    """Give a workload that sends traces their seed, and return it. Only a simulated run repeats its ids."""
+    """Give an HTTP workload the seed of its trace ids, and return the seed; empty if the workload sends no traces."""
     if not isinstance(workload, Http) or workload.service.has_header(TRACEPARENT):
         return ""
     workload.trace_seed = f"{run_id}-{spec.seed}-{spec.timing}" if spec.simulated else run_id
@@ -153,7 +154,7 @@ def set_modes(workload: Workload, spec: RunSpec) -> None:
 
 
 def used_client(spec: RunSpec) -> str:
-    """Return `` with client-go 2.0.8`` and the like, or how an SQL database is used; else nothing."""
+    """Return a phrase that names the client library or the SQL server, such as `` with client-go 2.0.8``; or empty."""
     if spec.server:
         return f" ({spec.server}, {spec.isolation}{f', {spec.locks} locks' if spec.locks else ''})"
     reason = f" ({spec.client_reason})" if spec.client_reason else ""
@@ -161,7 +162,7 @@ def used_client(spec: RunSpec) -> str:
 
 
 def unused_modes(spec: RunSpec) -> str:
-    """Name the ways to commit and to read that a run on TiKV never asked for, and the option; empty for other runs."""
+    """Return a hint that names the ways to commit and read that a run on TiKV did not use; empty if none is due."""
     if not spec.uses_library or spec.operations is not None or features_of(spec).settings.counts_modes:
         return ""
     modes = Modes.of(spec)
@@ -217,7 +218,8 @@ def spec_of(
     Raises:
         UsageError: a name or a value is wrong.
     """
-    typed, file = use_replacements(workload, typed), use_replacements(workload, file)
+    typed = use_replacements(workload, typed)
+    file = use_replacements(workload, file)
     defaults = defaults_of(workload, {**file, **typed})
     if not may_choose_rate:
         defaults.pop("rate", None)

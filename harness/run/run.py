@@ -45,7 +45,8 @@ def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
     Raises:
         EnvironmentFailure: there is no place to write, or the cluster failed before the first operation.
     """
-    spec, watcher = plan.spec, watcher or Watcher()
+    spec = plan.spec
+    watcher = watcher or Watcher()
     folder = RunFolder.create(Path(spec.out), plan.workload.name, f"seed{spec.seed}")
     watcher.say(f"recording to {folder.path}")
     if not spec.cluster_choice.in_kubernetes:
@@ -104,7 +105,7 @@ def _report(plan: Plan, folder: RunFolder, results: Results, history: History, f
 
 
 def _note_failure(results: Results, failure: Exception | None) -> None:
-    """Add a failure to the results. For the exit code, an anomaly counts more than it, and it more than the rest."""
+    """Record a failure in the results. Exit code precedence: an anomaly, then this failure, then any other outcome."""
     if failure is not None:
         results.failure, code = describe(failure)
         results.exit_code = worst_code([code_of(results.valid), code])

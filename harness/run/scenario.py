@@ -89,8 +89,9 @@ def write_scenario(path: Path, scenario: Scenario) -> None:
 
 
 def scenario_text(scenario: Scenario) -> str:
-    """Return the content of the file."""
-    spec, recorded = scenario.spec, scenario.recorded
+    """Return a scenario as the text of a TOML file."""
+    spec = scenario.spec
+    recorded = scenario.recorded
     lines = ["# Repeat this run: quorumquake run --scenario FILE", f"scenario = {FORMAT}"]
     if recorded is not None:
         lines.append(f"recorded = {toml_value(msgspec.to_builtins(recorded))}")
@@ -116,7 +117,10 @@ def _operation_table(op: PlannedOp) -> dict[str, Any]:
 
 
 def _fault_table(fault: PlannedFault) -> dict[str, Any]:
-    """Return a fault as people write it: nodes that were drawn without a role stand where the role would."""
+    """Convert a planned fault to its table in a scenario.
+
+    Nodes that were drawn at random become the value of ``on``.
+    """
     plan = dict(fault.plan)
     if plan.get("on") in {"one", "some"}:
         nodes = plan.pop("nodes")
@@ -216,7 +220,8 @@ def _read_faults(tables: Sequence[Mapping[str, Any]], limit: int, where: str) ->
     for number, table in enumerate(tables, start=1):
         place = f"{where}fault {number}: "
         plan = dict(table)
-        kind, start = _take(plan, "kind", place), MOMENT.read(_take(plan, "at", place), f"{place}at")
+        kind = _take(plan, "kind", place)
+        start = MOMENT.read(_take(plan, "at", place), f"{place}at")
         if kind not in FAULTS:
             raise UsageError(f"{place}{unknown_name('kind', str(kind), FAULTS)}")
         # Without a duration, a lasting fault ends with the main phase.
@@ -237,7 +242,8 @@ def _read_operations(tables: Sequence[Mapping[str, Any]], spec: RunSpec, where: 
         value = _json_value(given.pop("value", "null"), place)
         require_names("key", given, ["at", "client", "do", "value", *_MODES], place)
         modes = {name: _MODES[name].read(mode, f"{place}{name}") for name, mode in given.items()}
-        start, thread = MOMENT.read(start, f"{place}at"), client.read(thread, f"{place}client")
+        start = MOMENT.read(start, f"{place}at")
+        thread = client.read(thread, f"{place}client")
         try:
             encoder.encode(Op(0, start, thread, INVOKE, str(f), value))
         except (ValueError, TypeError, LookupError) as error:

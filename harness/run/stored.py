@@ -35,7 +35,14 @@ def features_of(spec: RunSpec) -> Features:
 def check_of(
     spec: RunSpec, models: Sequence[str] = (), deadline: float = math.inf, known: Sequence[KnownAnomaly] | None = None
 ) -> Check:
-    """Return how to check a run; the arguments are those of ``judge_run``."""
+    """Make the ``Check`` for the histories of a run.
+
+    Args:
+        spec: the spec of the run.
+        models: the consistency models that must hold. Empty: the models in the spec, or the workload's claim.
+        deadline: when searches give up, in seconds of ``time.process_time()``.
+        known: the accepted anomalies; None: the entries that the spec has stored.
+    """
     spec = spec if known is None else dataclasses.replace(spec, accepted=tuple(known))
     return Check(features_of(spec), models, deadline)
 

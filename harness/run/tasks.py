@@ -30,7 +30,7 @@ async def during_run(features: Sequence[Feature], start_clock: Callable[[], tupl
 
 
 async def _cancel(task: asyncio.Task[None]) -> None:
-    """End a task. If it has failed, the run fails."""
+    """Cancel a task and wait for it. If the task had failed, raise its error."""
     task.cancel()
     await asyncio.wait([task])
     if not task.cancelled():
@@ -38,7 +38,7 @@ async def _cancel(task: asyncio.Task[None]) -> None:
 
 
 def warn_of_lost_errors(warn: Callable[[str], None]) -> None:
-    """Pass a sentence about each kind of error in a task or callback that nothing waits for to ``warn``.
+    """Make the running event loop call ``warn`` once for each distinct error in a task that nothing awaits.
 
     Without a warning, a run could hide them.
     """

@@ -14,7 +14,7 @@ import hashlib
 import itertools
 import secrets
 from collections.abc import AsyncIterator, Iterator, Mapping
-from typing import Any, Final, cast
+from typing import Any, Final, NamedTuple, cast
 
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.store import cold_keys
@@ -62,13 +62,13 @@ FINAL_NS: Final = 10 * SECOND  # in which the steps after the faults may begin
 
 
 def value_of(key: int, version: int) -> bytes:
-    """Return the value that a step writes. It names the step, and does not compress."""
+    """Return the incompressible value that the step with the id ``version`` writes to a cold key."""
     head = b"%d " % version
     return head + hashlib.shake_128(b"%d %d" % (key, version)).digest(SIZES[(key + version) % len(SIZES)] - len(head))
 
 
 def version_of(key: int, value: bytes | None) -> int:
-    """Return the step that has written a value, or ``ABSENT`` or ``DAMAGED``."""
+    """Return the id of the step that wrote this value to a cold key, or ``ABSENT`` or ``DAMAGED``."""
     if value is None:
         return ABSENT
     head = value[:10].partition(b" ")[0]
@@ -76,7 +76,7 @@ def version_of(key: int, value: bytes | None) -> int:
 
 
 class ColdStore:
-    """Carries out the steps, on keys that no workload scans."""
+    """Writes, changes and reads the cold keys and their ballast, under a prefix that no workload scans."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -85,7 +85,7 @@ class ColdStore:
         self._ballast = itertools.cycle(range(ALL_BALLAST))
 
     async def carry_out(self, op: Op) -> Op:
-        """Return the completion of a step: with ``ts`` and what it has read, or with an error."""
+        """Carry out the step in ``op``, and return its completion: with ``ts`` and what it read, or with an error."""
         try:
             async with asyncio.timeout(STEP_S):
                 ts = await self._store.current_timestamp()
@@ -115,7 +115,8 @@ class ColdStore:
         return {}
 
     async def _change(self, step: Step) -> None:
-        txn, guard = await self._store.begin("optimistic"), self._keys[0]
+        txn = await self._store.begin("optimistic")
+        guard = self._keys[0]
         await txn.get(guard)  # now it has its start_ts, which the checker needs to be below those of all later steps
         for key in step["keys"]:
             if step["do"] == "lock":
@@ -136,7 +137,8 @@ class ColdStore:
         values: Mapping[bytes, bytes]
         if step["do"] == "get":
             read = await cast("ReadsReplicas", self._store).read_replica(step["replica"], self._keys, ts)
-            values, stores = read.values, set(read.stores.values())
+            values = read.values
+            stores = set(read.stores.values())
         else:
             snapshot = await self._store.snapshot(ts, step["from"])
             values = dict(await snapshot.scan(self._keys[0], self._keys[-1] + b"\0", 2 * KEYS))
@@ -145,24 +147,33 @@ class ColdStore:
         return {"stores": sorted(stores), "versions": versions}
 
 
-def main_steps() -> Iterator[tuple[Step, bool]]:
-    """Yield the steps of the main phase, each with whether it must succeed before the next one."""
-    yield {"do": "put", "keys": list(range(KEYS))}, True
+class QueuedStep(NamedTuple):
+    """A step, and whether it is repeated until it succeeds."""
+
+    step: Step
+    must_succeed: bool = False
+
+
+def main_steps() -> Iterator[QueuedStep]:
+    """Yield the endless steps of the main phase: first the cold keys and ballast, then changes, ballast and reads."""
+    yield QueuedStep({"do": "put", "keys": list(range(KEYS))}, must_succeed=True)
     for count in FIRST_BALLAST:
-        yield {"do": "ballast", "count": count}, True
+        yield QueuedStep({"do": "ballast", "count": count}, must_succeed=True)
     for number in itertools.count():
         keys = list(range(1 + number % CHANGED_GROUPS, KEYS, STRIDE))
-        yield {"do": CHANGES[number % len(CHANGES)], "keys": keys}, False
-        yield {"do": "ballast", "count": ROUND_BALLAST}, False
-        yield READS[number % len(READS)], False
+        yield QueuedStep({"do": CHANGES[number % len(CHANGES)], "keys": keys})
+        yield QueuedStep({"do": "ballast", "count": ROUND_BALLAST})
+        yield QueuedStep(READS[number % len(READS)])
 
 
 class Steps(Interleaved):
-    """Adds steps to a phase. It ends after the last one."""
+    """Interleaves steps on the cold keys with a phase, and ends the phase when no step is left."""
 
-    def __init__(self, phase: Generator, steps: Iterator[tuple[Step, bool]], ids: Iterator[int], pause_ns: int) -> None:
+    def __init__(self, phase: Generator, steps: Iterator[QueuedStep], ids: Iterator[int], pause_ns: int) -> None:
         super().__init__(unless(phase, lambda: not self._step), COLD_KEYS)
-        self._steps, self._ids, self._pause_ns = steps, ids, pause_ns
+        self._steps = steps
+        self._ids = ids
+        self._pause_ns = pause_ns
         self._step, self._is_needed = next(steps)
 
     def value(self, now: int) -> Step:
@@ -170,15 +181,15 @@ class Steps(Interleaved):
         return {"id": next(self._ids), **self._step}
 
     def complete(self, op: Op) -> int:
-        """Repeat a step that is needed until it succeeds."""
+        """Move to the next step, unless this one failed and must succeed. Return the pause before it, in ns."""
         pause_ns = PAUSE_NS if op.error else 0 if self._is_needed else self._pause_ns
         if not (op.error and self._is_needed):
-            self._step, self._is_needed = next(self._steps, ({}, False))
+            self._step, self._is_needed = next(self._steps, QueuedStep({}))
         return pause_ns
 
 
 class ColdKeys(Feature):
-    """Adds the steps and their checker. A client of its own keeps them apart from the faults of the clients."""
+    """Adds the steps on cold keys and their checker. They use their own client, which client faults do not hit."""
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -187,7 +198,8 @@ class ColdKeys(Feature):
     def join(self) -> bool:
         if not traits_of(self.run.workload).has_transactions:
             return False
-        self._ledger, self._ids = Ledger(), itertools.count(1)
+        self._ledger = Ledger()
+        self._ids = itertools.count(1)
         return True
 
     def nemesis_ops(self) -> NemesisOps:
@@ -213,7 +225,7 @@ class ColdKeys(Feature):
             return Steps(generator, main_steps(), self._ids, PAUSE_NS)
         if phase != "final":
             return generator
-        last = (({**step, FINAL: True}, False) for step in ({"do": "compact"}, *READS))
+        last = (QueuedStep({**step, FINAL: True}) for step in ({"do": "compact"}, *READS))
         steps = Steps(each(lambda _: PENDING), last, self._ids, 0)
         return phases(generator, time_limit(steps, FINAL_NS))
 
@@ -223,7 +235,7 @@ class ColdKeys(Feature):
                 self.run.share_anomaly(Anomaly(name, list(ops), f"{name}: {text}."))
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        """The history of an epoch lacks the steps before it; the common history has all."""
+        """Add the checker of cold keys, but not for a single epoch, whose history lacks the earlier steps."""
         if not case.is_whole or COLD_KEYS not in case.history.f_names:
             return checkers
         return [*checkers, Invariant(cold_keys.NAME, cold_keys.find_changed_keys)]
@@ -233,6 +245,8 @@ class ColdKeys(Feature):
             if verdict.checker != cold_keys.NAME:
                 continue
             if verdict.valid is False and (may_lag := why_reads_may_lag(self.spec, case.context.models)):
-                verdict.valid, verdict.note = "unknown", f"a cold key has changed, but {may_lag}"
-            results.warnings += filter(None, [cold_keys.what_was_missed(cold_keys.steps_of(case.history))])
+                verdict.valid = "unknown"
+                verdict.note = f"a cold key has changed, but {may_lag}"
+            if missed := cold_keys.what_was_missed(cold_keys.steps_of(case.history)):
+                results.warnings.append(missed)
         return results

@@ -67,11 +67,14 @@ class Deep(Feature):
             return {}
         traits = traits_of(workload_class(workload))
         options: dict[str, Any] = dict.fromkeys(("value-size", *_MODES) if traits.has_transactions else (), MIXED)
-        options |= {"value-size": MIXED} if RAW_KEYS in traits.needs else {}
+        if RAW_KEYS in traits.needs:
+            options["value-size"] = MIXED
         cluster = cluster_in(given)
         if cluster.kind == "docker" and "concurrency" not in given and workload not in _LIMIT_LATENCY:
             options["rate"] = AUTO
-        return options | ({"kv": STORES} if cluster.new_servers else {})
+        if cluster.new_servers:
+            options["kv"] = STORES
+        return options
 
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
@@ -98,7 +101,8 @@ class Deep(Feature):
             )
 
     def join(self) -> bool:
-        spec, workload = self.spec, self.run.workload
+        spec = self.spec
+        workload = self.run.workload
         written = [op.modes.get("staleness_ms", 0) for op in spec.operations or ()]
         self._safe_point = SafePoint(max(round(spec.staleness_s * 1000), traits_of(workload).reach_ms, *written))
         if spec.uses_raw:  # garbage collection makes transactional calls
@@ -132,7 +136,7 @@ class Deep(Feature):
             self._safe_point.observe(op)
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        """Say what the run has tried without success, or could not try."""
+        """Warn about the modes, faults and garbage collection that this deep run never had."""
         if not case.is_whole or self.spec.operations is not None:
             return results
         missed = modes_missed(results.details_of(Coverage.name).get("modes", {}), Modes.of(self.spec).unusual())

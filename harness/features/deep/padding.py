@@ -49,7 +49,7 @@ class Padding:
         self._ranges = _RANGES if size == MIXED else (range(int(size), int(size) + 1),)
 
     def add(self, key: bytes, value: bytes) -> bytes:
-        """Return the value as the store has it. A value that is too long for its size gets no padding."""
+        """Return a value with its length in front and its padding behind. A value that is too long gets no padding."""
         head = len(value).to_bytes(HEADER) + value
         noise = hashlib.shake_128(head + key)
         draw, which = divmod(int.from_bytes(noise.digest(8)), len(self._ranges))
@@ -57,7 +57,7 @@ class Padding:
         return head + noise.digest(max(0, sizes[draw % len(sizes)] - len(head)))
 
     def remove(self, key: bytes, stored: bytes) -> bytes:
-        """Return the value of the workload.
+        """Verify the padding of a stored value, and return the value without it.
 
         Raises:
             DamagedValue: ``add`` cannot have made these bytes for this key.
@@ -72,7 +72,7 @@ class Padding:
         return value
 
     def remove_all(self, pairs: Iterable[tuple[bytes, bytes]]) -> Pairs:
-        """Return keys with the values of the workload."""
+        """Verify and remove the padding of the value in each pair of key and value."""
         return [(key, self.remove(key, stored)) for key, stored in pairs]
 
 
@@ -137,7 +137,7 @@ class PaddedReads(Layer):
 
 
 class PaddedTxn(PaddedReads):
-    """A transaction."""
+    """A transaction that pads the values that it writes, and removes the padding from the values that it reads."""
 
     async def get_for_update(self, key: bytes) -> bytes | None:
         """Lock a key and read it."""
@@ -153,7 +153,7 @@ class PaddedTxn(PaddedReads):
 
 
 class LongValues(Feature):
-    """Pads the values."""
+    """Pads all values of the workload to the size of ``--value-size``."""
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:
@@ -167,7 +167,7 @@ class LongValues(Feature):
 
 
 class LostValues(Feature):
-    """Adds the checker. A run without padding gets it, too, if a long value of its workload was lost."""
+    """Adds the checker of lost and damaged values if the run pads its values, or if a read met such a value."""
 
     @staticmethod
     def applies(spec: RunSpec) -> bool:

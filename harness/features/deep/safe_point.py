@@ -48,14 +48,14 @@ class Bounds(NamedTuple):
 
 
 class BoundedStore(Layer):
-    """A ``Store`` that keeps the bounds of its current operation, whatever the workload does."""
+    """A ``Store`` that refuses too old snapshots and limits garbage collection, as its current ``Bounds`` say."""
 
     def __init__(self, inner: Store, bounds: Callable[[], Bounds]) -> None:
         super().__init__(inner)
         self._bounds = bounds
 
     async def snapshot(self, ts: int, *how: Any, **named: Any) -> Snapshot:
-        """Return a snapshot. Raises TooOld."""
+        """Return the snapshot at ``ts``. Raises TooOld if ``ts`` is below the bounds of the current operation."""
         if ts < self._bounds().oldest_ts:
             raise TooOld(f"garbage collection may pass the timestamp {ts}")
         return await self.inner.snapshot(ts, *how, **named)
@@ -72,7 +72,7 @@ class SafePoint:
         reach_ms: how far operations may read into the past, in the time of PD's timestamps.
 
     Attributes:
-        bounds: those of an operation that is invoked now. Both of them only rise.
+        bounds: the bounds of an operation that is invoked now. Both timestamps only rise.
     """
 
     def __init__(self, reach_ms: int = 0) -> None:
@@ -84,13 +84,13 @@ class SafePoint:
         self.bounds = Bounds()
 
     def learn(self, ts: int) -> None:
-        """Take a timestamp that PD has issued."""
+        """Record a timestamp that PD has issued, and raise ``oldest_ts`` for future operations accordingly."""
         self._first = self._first or ts
         self._known = max(self._known, ts)
         self.bounds = Bounds(max(self._known - self._reach, 0), self.bounds.safe_point)
 
     def observe(self, op: Op) -> None:
-        """Receive an invocation or a completion of a client. An invocation must come before its client gets it."""
+        """Track which operations of clients are open. Call this for an invocation before its client starts it."""
         if op.type == INVOKE:
             self._open[op.process] = (self._known, self.bounds)
         else:
@@ -101,7 +101,7 @@ class SafePoint:
         return self._open[process][1] if process in self._open else self.bounds
 
     def advance(self, now: int) -> int:
-        """Return the highest timestamp that is safe from now on; 0 while the run has no garbage below it."""
+        """Raise the safe point as far as open and recent operations allow, and return it; 0 until it first rises."""
         while self._ended and self._ended[0][0] <= now:
             self._ended.popleft()
         held = [*(bounds.oldest_ts for _, bounds in self._open.values()), *(known for _, known in self._ended)]
@@ -128,7 +128,8 @@ class Interleaved(Wrapper, ABC):
 
     def __init__(self, phase: Generator, f: str) -> None:
         super().__init__(phase)
-        self._f, self._due = f, 0
+        self._f = f
+        self._due = 0
         self._awaited = 0  # entries of the open operation
 
     @abstractmethod
@@ -137,10 +138,10 @@ class Interleaved(Wrapper, ABC):
 
     @abstractmethod
     def complete(self, op: Op) -> int:
-        """Take a completion, and return the pause until the next operation."""
+        """Handle the completion of an added operation, and return the pause until the next one, in ns."""
 
     def next(self, ctx: Context) -> NextOp:
-        """Return the next operation of the phase, or one of our own."""
+        """Return the next operation of the phase, or else an added operation of the nemesis if one is due."""
         answer = self.inner.next(ctx)
         if answer is None or is_taken(answer, ctx) or self._awaited or not any(isinstance(t, str) for t in ctx.free):
             return answer
@@ -150,7 +151,7 @@ class Interleaved(Wrapper, ABC):
         return Op(-1, ctx.time, NEMESIS, INFO, self._f, self.value(ctx.time))
 
     def update(self, op: Op) -> None:
-        """Receive the entries of our operations; the phase gets all others."""
+        """Handle the entries of the added operations, and pass all other entries to the phase."""
         if op.process != NEMESIS or op.f != self._f:
             super().update(op)
             return
@@ -160,20 +161,22 @@ class Interleaved(Wrapper, ABC):
 
 
 class WithCollection(Interleaved):
-    """Adds the rounds. Unless they ``collect``, the workload does that itself, and they only move its bounds."""
+    """Adds rounds of garbage collection to a phase. Without ``collects``, a round only fetches a timestamp."""
 
     def __init__(self, phase: Generator, safe_point: SafePoint, *, collects: bool) -> None:
         super().__init__(phase, COLLECT)
-        self._safe_point, self._collects = safe_point, collects  # it must observe all operations of clients
+        self._safe_point = safe_point  # it must observe all operations of clients
+        self._collects = collects
         self._rounds = self._in_force = 0
 
     def value(self, now: int) -> dict[str, Any]:
-        """Ask for a higher safe point if there is one."""
-        self._rounds, ts = self._rounds + 1, self._safe_point.advance(now)
+        """Return the value of the next round: its id, and ``safe_point`` if the round should raise the safe point."""
+        self._rounds = self._rounds + 1
+        ts = self._safe_point.advance(now)
         return {"id": self._rounds, **({"safe_point": ts} if ts > self._in_force and self._collects else {})}
 
     def complete(self, op: Op) -> int:
-        """Learn the timestamp, and the safe point in force."""
+        """Record the timestamp and the safe point that a round reports; return the pause until the next round."""
         self._in_force = max(self._in_force, op.value.get("in_force", 0))
         if "ts" in op.value:
             self._safe_point.learn(op.value["ts"])

@@ -50,8 +50,8 @@ class Epoch:
     """An epoch that has begun, and is not sealed.
 
     Attributes:
-        operations: those of the load.
-        entries: its invocations and completions so far.
+        operations: the number of operations of its load so far.
+        entries: the number of its invocations and completions so far.
         open: the invocations without a completion, by process.
     """
 
@@ -66,7 +66,7 @@ class Epoch:
         self._parts = 0
 
     def observe(self, op: Op) -> None:
-        """Receive one of its entries."""
+        """Count an entry of this epoch, and track open operations, unknown outcomes and successful closing reads."""
         self.entries += 1
         if op.type == INVOKE:
             self.open[op.process] = op
@@ -78,7 +78,7 @@ class Epoch:
             self._closing[invocation.ext[PART][0]] = invocation, op
 
     def closing_reads(self) -> Generator:
-        """Return the reads of all its keys."""
+        """Return a generator that reads all keys of the epoch, and retries each read until it succeeds."""
         values = self.workload.closing_reads()
         self._parts = len(values)
         marks = ({EPOCH: self.number, FINAL: True, PART: [part, len(values)]} for part in range(len(values)))
@@ -86,7 +86,7 @@ class Epoch:
         return UntilOk(Task(READ, make, ext) for make, ext in zip(makers, marks, strict=True))
 
     def last_state(self) -> LastState | None:
-        """Return how it was closed; None if it was not."""
+        """Return the state that the closing reads saw; None unless all of them succeeded."""
         is_closed = 0 < self._parts == len(self._closing)
         return LastState.of(self.workload.kind_name, self._closing, self._undecided) if is_closed else None
 
@@ -103,7 +103,7 @@ class Runtime(Protocol):
         ...
 
     def seal(self, epoch: Epoch) -> None:
-        """Take an epoch that gets no more operations."""
+        """Close the history of an epoch that gets no more operations, and start its check."""
         ...
 
     def gap_ns(self, now: int) -> int:
@@ -112,14 +112,16 @@ class Runtime(Protocol):
 
 
 class Chain:
-    """Makes the generators of a run. Up to the first border they give what those of any other run give.
+    """Generates the load of a run epoch by epoch. Until the first epoch ends, the run is like one without epochs.
 
     Attributes:
         is_long: whether the first border has begun.
     """
 
     def __init__(self, workload: InEpochs, sizes: Sizes, threads: int, runtime: Runtime, rereads: Rereads) -> None:
-        self._sizes, self._runtime, self._rereads = sizes, runtime, rereads
+        self._sizes = sizes
+        self._runtime = runtime
+        self._rereads = rereads
         self._most_tasks = max(threads // THREADS_PER_TASK, 1)
         self._current = Epoch(0, workload)
         self._epochs = {0: self._current}
@@ -131,7 +133,7 @@ class Chain:
         self.is_long = False
 
     def load(self, first: Generator) -> Generator:
-        """Return the load of all epochs, given that of the first one."""
+        """Use ``first`` as the load of the first epoch, and return the generator of the load of all epochs."""
         self._current.load = first
         return self
 
@@ -155,7 +157,7 @@ class Chain:
         return answer
 
     def update(self, op: Op) -> None:
-        """Receive an entry of the main phase."""
+        """Pass an entry of the current epoch to the generator of its load."""
         if op.epoch == self._current.number and op.f != SET_UP:
             self._current.load.update(op)
 
@@ -166,7 +168,9 @@ class Chain:
             self._setting_up = UntilOk([Task(SET_UP, lambda: value, {EPOCH: self._current.number + 1})])
 
     def _cross_border(self, ctx: Context) -> None:
-        old, self._is_set_up, self.is_long = self._current, False, True
+        old = self._current
+        self._is_set_up = False
+        self.is_long = True
         self._current = self._epochs[old.number + 1] = Epoch(old.number + 1, old.workload.successor())
         self._tasks += [self._closing(old), self._rereads.at_border(ctx)]
 
@@ -184,7 +188,10 @@ class Chain:
         )
 
     def _task(self, ctx: Context, most: float) -> NextOp:
-        """Return the next closing read, readback or read of old data; None if all are done. ``most`` may be open."""
+        """Return the next closing read, readback or read of old data; None if all are done.
+
+        Returns ``PENDING`` while ``most`` of these operations are open.
+        """
         if len(self._owners) >= most:
             return PENDING
         waiting: NextOp = None
@@ -200,7 +207,8 @@ class Chain:
     def _ask(self, generator: Generator, ctx: Context) -> NextOp:
         answer = generator.next(ctx)
         if is_taken(answer, ctx):
-            self._owners[answer.process], self.is_long = generator, True
+            self._owners[answer.process] = generator
+            self.is_long = True
         return answer
 
     def with_upkeep(self, main: Generator) -> Generator:
@@ -240,7 +248,7 @@ class Chain:
         return Modified(sequence(), next_op)
 
     def observe(self, op: Op) -> None:
-        """Receive each entry of the run."""
+        """Pass an entry of a client to its epoch, and a completion to the task that started the operation."""
         if op.process == NEMESIS:
             return
         if not op.is_between_epochs:
@@ -253,4 +261,5 @@ class Chain:
             return
         self._last_success_ns = op.time
         if op.f == SET_UP:
-            self._setting_up, self._is_set_up = None, True
+            self._setting_up = None
+            self._is_set_up = True

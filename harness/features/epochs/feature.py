@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from quorumquake.harness.check.background import BackgroundChecks, Outcome, Request
+from quorumquake.harness.check.background import BackgroundChecks, EpochJob, EpochOutcome
 from quorumquake.harness.check.one_history import Check
 from quorumquake.harness.check.whole_run import SLOWED
 from quorumquake.harness.config.epoch_sizes import is_planned_long, sizes_of
@@ -30,6 +30,7 @@ from quorumquake.workloads.parts.readback import READBACK_LIMIT_NS
 
 BACKLOG: Final = 3  # epochs that wait for their check, or are in it; with more, the load slows down
 SLOW_GAP_NS: Final = 20 * MILLISECOND  # the least time between two operations of a slowed load
+SLOWDOWN: Final = 4  # the rate of a slowed load is divided by this, so that the checks catch up
 LOOK_EVERY_S: Final = 120.0  # at the first epoch, which may last for hours
 LOOK_PAUSE: Final = 4  # the pause after a look is this multiple of its duration
 ANNOUNCED: Final = 10  # epochs with an anomaly
@@ -44,10 +45,13 @@ class Epochs(Feature):
             raise UsageError(f"--epoch-size does not work here: {self.settings.why_no_epochs}")
 
     def join(self) -> bool:
-        run, spec, workload = self.run, self.spec, self.run.workload
+        run = self.run
+        spec = self.spec
+        workload = self.run.workload
         if run.folder is None or self.settings.why_no_epochs or not isinstance(workload, InEpochs):
             return False
-        self._folder, self._watcher = run.folder, run.watcher
+        self._folder = run.folder
+        self._watcher = run.watcher
         self._on_judged = getattr(run.watcher, "judged", lambda _: None)  # those of older programs lack it
         self._checks = BackgroundChecks(run.folder, run.features)
         self._rereads = Rereads(run.folder, spec.time_limit_ns)
@@ -83,13 +87,15 @@ class Epochs(Feature):
             self.run.share_anomaly(anomaly)
 
     def tick(self, recorded_until: int) -> None:
-        """Receive what the checks have found, and let them look at the first epoch now and then."""
+        """Collect the outcomes of background checks, and now and then start a check of the unfinished first epoch."""
         self._checks.poll()
         if not self.chain.is_long and (now := time.monotonic()) >= self._next_look:
             self._next_look = math.inf
-            self._checks.submit(Request(0, is_sealed=False), partial(self._on_look, now, self.recorder.written[0] // 2))
+            self._checks.submit(
+                EpochJob(0, is_sealed=False), partial(self._on_look, now, self.recorder.written[0] // 2)
+            )
 
-    def _on_look(self, begun: float, operations: int, outcome: Outcome) -> None:
+    def _on_look(self, begun: float, operations: int, outcome: EpochOutcome) -> None:
         if not outcome.error:
             self._on_judged(operations)
         if outcome.finding:
@@ -108,17 +114,22 @@ class Epochs(Feature):
     # For the chain.
 
     def is_recorded(self, epoch: Epoch) -> bool:
-        """See ``Runtime``."""
+        """Return whether the recorder has written all entries that the epoch has had so far."""
         return self.recorder.written[epoch.number] == epoch.entries
 
     def readback(self, epoch: Epoch) -> Generator:
-        """See ``Runtime``. As in a short run, an anomaly lets all commits be read back if tikv-client is used."""
+        """Return the operations that read back a share of an epoch's commits; none without a real TiKV.
+
+        With tikv-client, the epoch is checked first, and all commits are read back if it has an anomaly.
+        """
         is_suspect = self.spec.client == "tikv-client"
         if not self.run.cluster.pd_addresses or not (is_suspect or self.spec.readback):
             return sequence()
         found: list[list[Anomaly]] = [] if is_suspect else [[]]
         if is_suspect:
-            self._checks.submit(Request(epoch.number, is_sealed=False), lambda outcome: found.append(outcome.anomalies))
+            self._checks.submit(
+                EpochJob(epoch.number, is_sealed=False), lambda outcome: found.append(outcome.anomalies)
+            )
 
         def make() -> Generator:
             history = Check(self.run.features).load(EpochFolder(self._folder, epoch.number))
@@ -128,7 +139,7 @@ class Epochs(Feature):
         return sequence(wait_until(lambda: bool(found)), time_limit(deferred(make), READBACK_LIMIT_NS))
 
     def seal(self, epoch: Epoch) -> None:
-        """See ``Runtime``. A simulated cluster stands still while the checks are behind."""
+        """Save an epoch's last state, close its history and start its check. A simulation waits if checks lag."""
         if state := epoch.last_state():
             self._rereads.keep(epoch.number, state)
         operations = self.recorder.written[epoch.number] // 2
@@ -138,7 +149,7 @@ class Epochs(Feature):
             self._checks.poll(1)
 
     def _submit(self, number: int, operations: int) -> None:
-        def on_outcome(outcome: Outcome) -> None:
+        def on_outcome(outcome: EpochOutcome) -> None:
             self._operations += operations
             self._on_judged(self._operations)
             if outcome.error:
@@ -148,10 +159,10 @@ class Epochs(Feature):
             if (report := EpochFolder(self._folder, number).report).exists():
                 self._watcher.say(f"the report on epoch {number} is {report}")
 
-        self._checks.submit(Request(number), on_outcome)
+        self._checks.submit(EpochJob(number), on_outcome)
 
     def gap_ns(self, now: int) -> int:
-        """See ``Runtime``."""
+        """Return the least time between two operations of the load: 0, unless the checks of a real run lag behind."""
         if self.spec.simulated or len(self._checks) <= BACKLOG:
             self._slowed_until = 0
             return 0
@@ -160,7 +171,7 @@ class Epochs(Feature):
         elif not self._slowed_ns:
             self._watcher.say("the checks fall behind, so the load slows down")
         self._slowed_until = now
-        return max(SLOW_GAP_NS, round(4 * SECOND / self.spec.rate) if self.spec.rate else 0)
+        return max(SLOW_GAP_NS, round(SLOWDOWN * SECOND / self.spec.rate) if self.spec.rate else 0)
 
     # At the end.
 

@@ -67,12 +67,12 @@ class UntilOk:
 
 
 def wait_until(holds: Callable[[], bool]) -> Generator:
-    """Give no operation, and stop when a condition holds. It may depend on something else than operations."""
+    """Return a generator without operations that polls ``holds``, and ends when it returns True."""
     return each(lambda ctx: None if holds() else later(ctx, ctx.time + POLL_NS))
 
 
 def once(act: Callable[[], object]) -> Generator:
-    """Call a function instead of giving an operation."""
+    """Return a generator that calls ``act`` and then ends, without any operation."""
 
     def call(_: Context) -> None:
         act()
@@ -93,7 +93,7 @@ def in_epoch(generator: Generator, number: int) -> Generator:
 
 
 def sooner(one: NextOp, other: NextOp) -> NextOp:
-    """Join two answers without an operation for now: the earlier hint, or else ``PENDING`` if either is."""
+    """Of two answers of waiting generators, return the earlier wake-up hint; without one, ``PENDING`` if either is."""
     hints = [answer for answer in (one, other) if isinstance(answer, Op)]
     return min(hints, key=lambda hint: hint.time) if hints else one or other
 
@@ -109,7 +109,7 @@ READS_OF_FIRST: Final = 64  # the same for the first epoch at the end
 
 
 class Rereads:
-    """Keeps the last states on disk, draws the samples, and notices a change at once. The verdict comes later."""
+    """Reads samples of closed epochs again, and compares the answers with the last states that it keeps on disk."""
 
     def __init__(self, folder: RunFolder, limit_ns: int) -> None:
         self._folder = folder
@@ -119,14 +119,14 @@ class Rereads:
         self._cached: tuple[int, LastState | None] = (-1, None)
 
     def keep(self, number: int, state: LastState) -> None:
-        """Take a closed epoch. If the disk is full, it is not read again."""
+        """Save the last state of a closed epoch for later reads. If the disk is full, the epoch is not read again."""
         with suppress(OSError):
             content = gzip.compress(msgspec.json.encode(state), compresslevel=1, mtime=0)
             EpochFolder(self._folder, number).state.write_bytes(content)  # no sync, for which the load would wait
             self._closed.append(number)
 
     def at_border(self, ctx: Context) -> Generator:
-        """Return a round if it is time for one. Each read has one attempt."""
+        """Return reads of the first epoch and of a few random closed epochs, if they are due. Each has one attempt."""
         if ctx.time < self._due_ns or not self._closed:
             return sequence()
         self._due_ns = ctx.time + self._every_ns
@@ -136,7 +136,7 @@ class Rereads:
         return UntilOk(self._reads(((number, READS) for number in chosen), draw, {FINAL: False}), attempts=1)
 
     def at_end(self, ctx: Context) -> Generator:
-        """Return the last round, with epochs from all times of the run. Each read is repeated until it succeeds."""
+        """Return the final reads of old epochs from all parts of the run. Each read is retried until it succeeds."""
         others = sorted(number for number in self._closed if number)
         chosen = [(number, READS) for number in others[:: -(-len(others) // AT_END) or 1]]
         return UntilOk(self._reads([(0, READS_OF_FIRST), *chosen], ctx.streams("rereads"), {FINAL: True}))
@@ -153,7 +153,7 @@ class Rereads:
         return self._cached[1]
 
     def compare(self, read: Op) -> Anomaly | None:
-        """Return the anomaly that the completion of a successful read shows by itself, if any."""
+        """Compare a successful read of an old epoch with that epoch's last state; return the anomaly, or None."""
         found = FoundAnomalies()
         if state := self._state(read.epoch):
             OldEpoch(read.epoch, state).compare(read, read.index, found)

@@ -34,7 +34,7 @@ _CHECK_NS: Final = 5 * SECOND  # between two looks whether the last step is over
 
 
 class Upgrade(Feature):
-    """The main phase goes on until all nodes are upgraded, at most for as long again.
+    """Upgrades the nodes one by one. The main phase goes on until all are upgraded, at most for as long again.
 
     The steps themselves do not count for that, because a store may wait for minutes until its leaders have moved.
     """
@@ -49,7 +49,8 @@ class Upgrade(Feature):
 
     def wrap_schedule(self, schedule: Schedule, topology: Topology) -> Schedule:
         """Spread the steps evenly over the main phase. Raises UsageError if it is too short for them."""
-        count, limit_ns = len(topology.servers), self.spec.time_limit_ns
+        count = len(topology.servers)
+        limit_ns = self.spec.time_limit_ns
         least_s = (count + 1) * (STEP_NS + BETWEEN_NS) // SECOND
         if limit_ns < least_s * SECOND:
             raise UsageError(
@@ -81,7 +82,9 @@ class Upgrade(Feature):
         yield
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        run, upgrade, limit_ns = self.run, self._upgrade, self.spec.time_limit_ns
+        run = self.run
+        upgrade = self._upgrade
+        limit_ns = self.spec.time_limit_ns
         if phase == "paced load":
             self._load = generator
         if phase != "main" or run.nemesis is None or run.schedule.upgrade is None:
@@ -98,7 +101,8 @@ class Upgrade(Feature):
             self.run.watcher.say(_describe_step(op))
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        servers, (old, new) = self.spec.docker, self.spec.releases
+        servers = self.spec.docker
+        old, new = self.spec.releases
         assert servers is not None
         return [*checkers, Upgraded(old, new, servers.pd + servers.kv, self.spec.concurrency)]
 
@@ -116,8 +120,9 @@ def _why_not(evidence: Evidence) -> str:
 
 
 def _describe_step(done: Op) -> str:
-    """Say how a step ended."""
-    node, new = done.value["node"], done.value["to"]
+    """Return a sentence on how the upgrade of one node ended."""
+    node = done.value["node"]
+    new = done.value["to"]
     if done.error:
         return f"the upgrade stops, and the run goes on with both releases: {node} with {new}: {done.error}"
     measured = done.value["evidence"]["measured"]
@@ -126,7 +131,7 @@ def _describe_step(done: Op) -> str:
 
 
 class _BetweenSteps(Wrapper):
-    """Stops after a time that passes only between the steps of an upgrade."""
+    """A time limit for a generator whose clock stands still while a node is being upgraded."""
 
     def __init__(self, inner: Generator, limit_ns: int) -> None:
         super().__init__(inner)
@@ -141,7 +146,7 @@ class _BetweenSteps(Wrapper):
         return None if is_over else self.inner.next(ctx)
 
     def update(self, op: Op) -> None:
-        """Take note of the steps. One that could not begin has no targets, and its time counts."""
+        """Pass an entry on, and extend the time limit by the duration of each upgrade step that touched a node."""
         super().update(op)
         if op.process == NEMESIS and op.f == UPGRADE:
             if self._step_began is not None and op.value.get("targets"):
@@ -164,7 +169,7 @@ class Upgraded:
         self._threads = threads
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Judge a ``harness.history.history.History``."""
+        """Return valid if all nodes were upgraded, invalid if a new server crashed at its start, and else unknown."""
         del context
         steps = [each for each in faults_of(history) if each.kind == UPGRADE]
         done = {node: each for each in steps if each.verified for node in each.targets}

@@ -40,7 +40,7 @@ class RollingUpgrade:
         return self.stopped or not self.left
 
     def next_node(self, pd_leader: str | None) -> str:
-        """Return the next node: PD's leader is the last of its members."""
+        """Return the next node to upgrade: first the followers of PD, then its leader, then the stores."""
         members = [node for node in self.left if node in self._pds and node != pd_leader]
         return (members or self.left)[0]
 
@@ -111,12 +111,13 @@ class UpgradeGenerator:
         return later(ctx, min(wake, answer.time) if isinstance(answer, Op) else wake)
 
     def _step(self, now: int) -> Op:
-        plan, node = self._plan, self._upgrade.next_node(self._pd_leader())
+        plan = self._plan
+        node = self._upgrade.next_node(self._pd_leader())
         value = {"id": self._steps + 1, "node": node, "from": plan.old, "to": plan.new}
         return Op(-1, now, NEMESIS, INFO, UPGRADE, value)
 
     def update(self, op: Op) -> None:
-        """Receive the operations of the clients, and the results of our own."""
+        """When an upgrade step completes, schedule the next step or a retry. Pass other entries to the faults."""
         if op.process != NEMESIS or op.f != UPGRADE:
             self._faults.update(op)
             return

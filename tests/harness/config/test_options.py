@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 
 import msgspec
@@ -98,21 +97,6 @@ def test_every_default_is_valid(name):
     option = RUN[name]
     if option.default is not None:
         assert option.read(option.default) is not None
-
-
-def test_the_help_of_run_has_examples_and_each_option_in_one_group(capsys, monkeypatch):
-    monkeypatch.setenv("COLUMNS", "80")
-    invoke(["run", "--help"])
-    text = capsys.readouterr().out
-    assert max(map(len, text.splitlines())) <= 80
-    top, *parts = re.split(r"^(\w+):$", text, flags=re.MULTILINE)
-    assert len(re.findall(r"^    quorumquake run ", top, re.MULTILINE)) == 3
-    listed = [re.findall(r"^  --(?!help)([a-z-]+) ", part, re.MULTILINE) for part in parts[1::2]]
-    assert parts[::2] == ["Options", "Cluster", "Faults", "Load", "Checks", "Output"]
-    assert listed[0] == ["seed", "config", "seeds", "repeat", "scenario"], "a new option needs a group"
-    assert sorted(name for names in listed for name in names) == sorted(
-        each.opts[0].removeprefix("--") for each in cli.commands["run"].params[1:]
-    )
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly
-from quorumquake.harness.feature import Stop
+from quorumquake.harness.feature import StopMode
 from quorumquake.harness.features.fail_fast import FailFast
 from quorumquake.harness.history.columns import PlainEncoder
 from quorumquake.harness.history.epoch_folder import EpochFolder
@@ -76,7 +76,7 @@ def test_a_crashing_checker_does_not_stop_the_run():
     for index in range(2):
         observe(Op(index, 0, 0, "invoke", "read"))
     feature.close()
-    assert not feature.run.is_stopping(Stop.ENOUGH)
+    assert not feature.run.is_stopping(StopMode.ENOUGH)
     assert warnings == ["--fail-fast gave up: KeyError: 0"]
 
 
@@ -132,6 +132,6 @@ def test_while_a_frozen_client_holds_the_history_back_no_operation_starts():
         complete_until = context.time if second >= 22 else 0  # then the pool has killed the process
         sequencer.write()
         follower.tick(recorded_until[-1])
-        assert follower.run.is_stopping(Stop.ENOUGH) is (second >= 22)
+        assert follower.run.is_stopping(StopMode.ENOUGH) is (second >= 22)
         started += [second] * is_taken(generator.next(context), context)
     assert started == [1, 2, 3, 4]

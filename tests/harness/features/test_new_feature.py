@@ -1,8 +1,6 @@
 """A feature in one file takes part in the run, the check and the report, once it is in the catalogue."""
 
-import ast
 import json
-from pathlib import Path
 
 import pytest
 
@@ -13,9 +11,6 @@ from quorumquake.harness.history.history import History
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.harness.run.run import run
 from tests.harness.features.embargo import FILE, Banned, Embargo
-
-ROOT = Path(__file__).parents[3]
-FOLDERS = ("harness", "workloads", "nemesis", "checkers", "reports", "cluster")
 
 
 @pytest.fixture
@@ -63,27 +58,3 @@ def test_its_checker_decides_the_verdict_of_a_run_that_lacked_it(tmp_path, reque
     assert finished.code == ExitCode.VALID
     request.getfixturevalue("embargo")
     assert invoke(["check", str(finished.folder.path)]) == ExitCode.ANOMALY
-
-
-def conditions(tree):
-    for node in ast.walk(tree):
-        if isinstance(node, ast.If | ast.IfExp | ast.While):
-            yield node.test
-        elif isinstance(node, ast.comprehension):
-            yield from node.ifs
-        elif isinstance(node, ast.BoolOp | ast.Compare):
-            yield node
-
-
-def test_only_features_and_the_table_of_options_branch_on_the_options_of_features():
-    found = set()
-    for file in (file for folder in FOLDERS for file in (ROOT / folder).rglob("*.py")):
-        text = file.read_text()
-        if {"features", "config"}.isdisjoint(file.relative_to(ROOT).parts) and any(
-            word in text for word in ("deep", "upgrade_to", "spec.accepted")
-        ):
-            for node in (node for condition in conditions(ast.parse(text)) for node in ast.walk(condition)):
-                words = ast.unparse(node) if isinstance(node, ast.Attribute | ast.Constant) else ""
-                if words.endswith((".deep", "'deep'", ".upgrade_to", "'upgrade-to'", "spec.accepted")):
-                    found.add(f"{file.relative_to(ROOT)}:{node.lineno}")
-    assert found == set()

@@ -1,0 +1,102 @@
+"""Only a feature reads its option.
+
+An alias has to read the option somewhere, so this guard counts every read in the source, not only those in conditions.
+The properties that may read an option are guarded like the option itself.
+"""
+
+import ast
+import re
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+FOLDERS = ("harness", "workloads", "nemesis", "checkers", "reports", "cluster")
+
+# The options and the properties made from them, by the path of the feature that may read them.
+GUARDED = {
+    "harness/features/deep/": {"deep", "may_add_faults", "kv_layers"},
+    "harness/features/upgrade/": {"upgrade_to", "upgrade-to"},
+    "harness/features/known.py": {"spec.accepted"},
+}
+# All other reads. "if" marks one in a condition.
+ALLOWED = {
+    # The released property may_add_faults; kv_layers, which names the file of settings; the property releases.
+    "harness/config/options.py": ["if deep", "deep", "deep", "upgrade_to"],
+    "harness/config/given_options.py": ["deep"],  # copies it to DockerOptions, which is stored
+    "harness/cli/parser.py": ["deep", "deep", "deep", "upgrade-to"],  # the commands that accept them
+    "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
+    "harness/campaigns/gate.py": ["deep", "upgrade-to"],  # gives them to its runs
+    "harness/campaigns/compare.py": ["upgrade-to"],  # may differ between the two sides
+    "harness/campaigns/guarantees.py": ["if upgrade-to"],  # plans early, to refuse a short time limit
+    "cluster/sim/cluster.py": ["deep"],  # the released name of its argument for quick elections
+    "cluster/sim/bugs/scans.py": ["deep"],  # an option that a planted bug needs
+    # These load or list the files of settings, all in the same way.
+    "cluster/tikv/layout.py": ["kv_layers"],
+    "cluster/tikv/store_setup.py": ["deep", "kv_layers", "kv_layers"],
+    "cluster/tikv_in_docker.py": ["kv_layers", "kv_layers"],
+}
+
+
+def conditions(tree):
+    for node in ast.walk(tree):
+        if isinstance(node, ast.If | ast.IfExp | ast.While):
+            yield node.test
+        elif isinstance(node, ast.comprehension):
+            yield from node.ifs
+        elif isinstance(node, ast.Match):
+            yield node.subject
+        elif isinstance(node, ast.BoolOp | ast.Compare):
+            yield node
+
+
+def names_read_by(node):
+    match node:
+        case ast.Attribute(ctx=ast.Load()):
+            return {node.attr, ".".join(ast.unparse(node).split(".")[-2:]).lstrip("_")}
+        case ast.Name(ctx=ast.Load()):
+            return {node.id}
+        case ast.Constant(value=str()):
+            return {node.value}
+        case ast.MatchClass():
+            return set(node.kwd_attrs)
+    return set()
+
+
+def reads_in(path, text):
+    """Return the guarded names that a source file reads outside their features, once for each read."""
+    guarded = {name for home, names in GUARDED.items() if not path.startswith(home) for name in names}
+    if not re.search("|".join(guarded), text):
+        return []
+    tree = ast.parse(text)
+    in_condition = {node for condition in conditions(tree) for node in ast.walk(condition)}
+    found = [(node, name) for node in ast.walk(tree) for name in names_read_by(node) & guarded]
+    return sorted(f"if {name}" if node in in_condition else name for node, name in found)
+
+
+def test_only_a_feature_reads_its_option():
+    paths = [file.relative_to(ROOT).as_posix() for folder in FOLDERS for file in (ROOT / folder).rglob("*.py")]
+    found = {path: reads for path in paths if (reads := reads_in(path, (ROOT / path).read_text()))}
+    assert found == {path: sorted(reads) for path, reads in ALLOWED.items()}, "use a hook or a field of Settings"
+
+
+@pytest.mark.parametrize("path", ["harness/config/options.py", "harness/run/plan.py", "harness/features/exits.py"])
+@pytest.mark.parametrize(
+    "code",
+    [
+        "if spec.deep: pass",
+        "def stops_quickly(self): return self.deep",
+        "quick = spec.docker.deep",
+        "make(quick=spec.deep)",
+        "def config(deep): return A if deep else B",
+        "ADDED_BY_OPTION = {'deep': 'scans'}",
+        "quick = getattr(spec, 'deep')",
+        "if spec.may_add_faults: pass",
+        "if options.kv_layers: pass",
+        "match spec:\n case RunSpec(deep=True): pass",
+        "upgrades = bool(spec.upgrade_to)",
+        "if self._spec.accepted: pass",
+    ],
+)
+def test_the_guard_sees_branches_and_aliases(path, code):
+    assert len(reads_in(path, code)) == 1
