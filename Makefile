@@ -13,7 +13,7 @@ UV := uv==0.13.15
 unexport PYTHONDONTWRITEBYTECODE # the tests start hundreds of processes, which start faster from bytecode
 MAKEFLAGS += --no-print-directory
 
-.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-real bench docs wheels lock clean
+.PHONY: help setup demo test lint types imports unit scripts sample test-long long-servers long-others test-real bench docs site pictures wheels lock clean
 
 help:
 	@echo "make demo       set up, then test a simulated cluster under all faults"
@@ -22,6 +22,8 @@ help:
 	@echo "make test-real  trials on PD and TiKV in Docker; VERSION=TAG chooses the release"
 	@echo "make scripts    lint and types of the report's scripts; part of test-long"
 	@echo "make docs       write the tables of the manual that come from the code"
+	@echo "make site       build/site/: the manual with search; fails on a broken link"
+	@echo "make pictures   take the screenshots of the manual; needs Chromium"
 	@echo "make bench      the benchmarks"
 	@echo "make wheels     dist/: a wheel with client-go for each platform, one without"
 	@echo "make lock       renew the versions in requirements/"
@@ -93,6 +95,21 @@ test-real: $(READY)
 docs: $(READY)
 	$(BIN)/python -m tests.project.reference_tables
 
+# The site only reads the source, so its tools have an environment without quorumquake.
+SITE_VENV := build/site-venv
+
+$(SITE_VENV)/.ready: requirements/site.txt
+	"$(PYTHON)" -m venv --clear $(SITE_VENV)
+	$(SITE_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-compile --requirement $<
+	@touch $@
+
+site: $(SITE_VENV)/.ready
+	NO_MKDOCS_2_WARNING=1 $(SITE_VENV)/bin/python -m mkdocs build
+	@echo "The search needs a server: python3 -m http.server --bind 127.0.0.1 --directory build/site"
+
+pictures: $(READY)
+	$(BIN)/python -m tests.project.pictures
+
 bench: $(READY)
 	$(BIN)/python benchmarks/run_all.py
 
@@ -107,13 +124,14 @@ wheels: $(READY)
 	@ls -l dist
 
 # pinned.txt has the newest versions that work with every Python; lowest.txt the lowest that pyproject.toml allows.
-COMPILE := build/uv/bin/uv pip compile pyproject.toml --extra dev --python-version 3.11 --upgrade --quiet \
+COMPILE := build/uv/bin/uv pip compile --python-version 3.11 --upgrade --quiet \
 	--no-annotate --custom-compile-command 'make lock'
 lock:
 	"$(PYTHON)" -m venv build/uv
 	build/uv/bin/pip install --quiet --disable-pip-version-check $(UV)
-	$(COMPILE) --universal --fork-strategy fewest --output-file requirements/pinned.txt
-	$(COMPILE) --resolution lowest-direct --output-file requirements/lowest.txt
+	$(COMPILE) pyproject.toml --extra dev --universal --fork-strategy fewest --output-file requirements/pinned.txt
+	$(COMPILE) pyproject.toml --extra dev --resolution lowest-direct --output-file requirements/lowest.txt
+	$(COMPILE) --group site --universal --fork-strategy fewest --output-file requirements/site.txt
 
 clean:
 	rm -rf $(VENV) node_modules build dist .pytest_cache .ruff_cache .hypothesis .import_linter_cache

@@ -16,9 +16,10 @@ from quorumquake.checkers.anomalies import GROUPS
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns.promises import GUARANTEES
+from quorumquake.harness.cli.help_layout import COMMANDS_BY_TASK, options_by_heading
 from quorumquake.harness.cli.parser import cli
 from quorumquake.harness.config.options import IN_FILE, Group
-from quorumquake.nemesis.registry import NEMESES
+from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
@@ -35,26 +36,39 @@ def code(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names)
 
 
-def wrapped(text: str, indent: str = "") -> str:
-    """Break a paragraph into lines; ``indent`` precedes all but the first."""
-    return textwrap.fill(text, 120, subsequent_indent=indent, break_on_hyphens=False, break_long_words=False) + "\n"
+def wrapped(text: str) -> str:
+    """Break a paragraph into lines."""
+    return textwrap.fill(text, 120, break_on_hyphens=False, break_long_words=False) + "\n"
 
 
 def options_of(command: click.Command) -> list[click.Option]:
     return [each for each in command.params if isinstance(each, click.Option)]
 
 
+def link_to(title: str) -> str:
+    """Return a link from a page in ``reference/`` to the page with this title."""
+    for page in DOCS.rglob("*.md"):
+        if page.read_text(encoding="utf-8").startswith(f"# {title}\n"):
+            return f"[{title}](../{page.relative_to(DOCS)})"
+    raise LookupError(f"the help names the page {title!r}, but no page of the manual has this title")
+
+
+def as_markdown(help_text: str) -> str:
+    """Format the options and URLs in a help text as code, and turn the titles of pages into links."""
+    text = re.sub(r"--[a-z-]+|\w+://[^\s,)]*(?<![.:])", r"`\g<0>`", help_text)
+    return re.sub(r"'([^']+)' in the manual", lambda found: link_to(found[1]), text)
+
+
 def sentence(option: click.Option) -> str:
-    """Return the help of an option without its default, as Markdown for a page in ``reference/``."""
-    text = (option.help or "").partition(" [default")[0]
-    text = re.sub(r"--[a-z-]+|\w+://[^\s,]*(?<![.:])", r"`\g<0>`", text)
-    return re.sub(r"docs/((?:[\w-]+/)?([\w-]+)\.md)", r"[\2](../\1)", text)
+    """Return the help of an option without its default, as Markdown."""
+    return as_markdown((option.help or "").partition(" [default")[0])
 
 
 def meaning(option: click.Option) -> str:
     """Return what an option does, which values it takes, and its default."""
     name, metavar = option.opts[0].removeprefix("--"), option.metavar or ""
-    bounds = re.search(r"number (from \d+ to \d+)$", IN_FILE[name].type.expected) if name in IN_FILE else None
+    is_of_run = name in IN_FILE and option in cli.commands["run"].params  # other commands may have other bounds
+    bounds = re.search(r"number (from \d+ to \d+)$", IN_FILE[name].type.expected) if is_of_run else None
     values = f"One of {code(metavar.split('|'))}" if re.fullmatch(r"[a-z-]+(\|[a-z-]+)+", metavar) else ""
     values = values or (bounds[1].capitalize() if bounds else "")
     stated = re.search(r"\[default: (.*)\]", option.help or "")
@@ -63,42 +77,52 @@ def meaning(option: click.Option) -> str:
     return " ".join(filter(None, (sentence(option), values and f"{values}.", default and f"Default: {default}.")))
 
 
+def option_table(options: Iterable[click.Option]) -> str:
+    return table(("option", "meaning"), [(code(option.opts[:1]), meaning(option)) for option in options])
+
+
 def run_options() -> str:
-    groups: dict[Group, list[tuple[str, str]]] = {group: [] for group in Group}
-    for option in options_of(cli.commands["run"]):
-        groups[getattr(option, "group", Group.GENERAL)].append((code(option.opts[:1]), meaning(option)))
-    return "\n".join(
-        table(("option" if group is Group.GENERAL else group.lower(), "meaning"), rows)
-        for group, rows in groups.items()
-    )
+    sections = []
+    for heading, options in options_by_heading(cli.commands["run"].params).items():
+        title = "General" if heading == Group.GENERAL else heading.partition(" (")[0]
+        sections.append(f"### {title}\n\n{option_table(options)}")
+    return "\n".join(sections)
 
 
-def leaves(group: click.Group, words: str = "quorumquake") -> Iterator[tuple[str, click.Command]]:
-    """Yield each command that has no subcommands, with the words that call it."""
-    for name, command in group.commands.items():
-        if isinstance(command, click.Group):
-            yield from leaves(command, f"{words} {name}")
-        else:
-            yield f"{words} {name}", command
+def leaves(command: click.Command, words: str) -> Iterator[tuple[str, click.Command]]:
+    """Yield the subcommands of a command, or the command if it has none, each with the words that call it."""
+    if isinstance(command, click.Group):
+        for name, each in command.commands.items():
+            yield from leaves(each, f"{words} {name}")
+    else:
+        yield words, command
+
+
+def command_section(words: str, command: click.Command) -> str:
+    """Describe a command. Options that mean the same as for ``run`` are only named."""
+    of_run = {(each.opts[0], sentence(each)) for each in options_of(cli.commands["run"])}
+    own = [each for each in options_of(command) if (each.opts[0], sentence(each)) not in of_run]
+    shared = code(each.opts[0] for each in options_of(command) if each not in own)
+    context = click.Context(command)
+    arguments = [each.make_metavar(context) for each in command.params if isinstance(each, click.Argument)]
+    usage = " ".join(["quorumquake", words, *arguments])
+    parts = [f"#### {words}\n", f"`{usage}`\n", wrapped(as_markdown(" ".join(command.help.split())))]
+    if own:
+        parts.append(option_table(own))
+    if shared:
+        parts.append(wrapped(f"It shares these options with `run`: {shared}."))
+    return "\n".join(parts)
 
 
 def other_commands() -> str:
-    """List each command, and describe the options that no earlier command has with the same meaning."""
-    described = {(each.opts[0], sentence(each)) for each in options_of(cli.commands["run"])}
-    lines = []
-    for words, command in leaves(cli):
-        if command is cli.commands["run"]:
-            continue
-        context = click.Context(command)
-        arguments = [each.make_metavar(context) for each in command.params if isinstance(each, click.Argument)]
-        own = [each for each in options_of(command) if (each.opts[0], sentence(each)) not in described]
-        shared = code(each.opts[0] for each in options_of(command) if each not in own)
-        described |= {(each.opts[0], sentence(each)) for each in own}
-        purpose = (command.help or "").strip().partition("\n")[0]
-        purpose = re.sub(r"--[a-z-]+", r"`\g<0>`", purpose)
-        lines.append(f"- `{' '.join([words, *arguments])}`: {purpose}" + (f" Takes {shared}." if shared else ""))
-        lines += [f"  - `{each.opts[0]}`: {meaning(each)}" for each in own]
-    return "".join(wrapped(line, " " * (line.index("-") + 2)) for line in lines)
+    """Describe all commands but ``run``, by task."""
+    sections = []
+    for task, names in COMMANDS_BY_TASK.items():
+        sections.append(f"### {task}\n")
+        for name in names:
+            if name != "run":
+                sections += [command_section(*leaf) for leaf in leaves(cli.commands[name], name)]
+    return "\n".join(sections)
 
 
 def faults() -> str:
@@ -106,8 +130,9 @@ def faults() -> str:
         (code([name]), code(each.kinds) if each.kinds != (name,) else "", each.summary)
         for name, each in NEMESES.items()
     ]
-    in_all = code(name for name, each in NEMESES.items() if each.in_all)
-    return table(("name", "kinds", "what happens"), rows) + "\n" + wrapped(f"`all` stands for {in_all}.")
+    in_all = code(name for name, each in NEMESES.items() if each.in_all and name != CONNECTION_CUT)
+    note = f"`all` stands for {in_all}, as far as the cluster has them. On SQL it also includes `{CONNECTION_CUT}`."
+    return table(("name", "kinds", "what happens"), rows) + "\n" + wrapped(note)
 
 
 def workloads() -> str:

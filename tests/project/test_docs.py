@@ -126,7 +126,7 @@ def wrong_word(line):
         if words[0] not in command.commands:
             return words[0]
         command = command.commands[words.pop(0)]
-    options = {name for parameter in command.params for name in parameter.opts}
+    options = {"--help", *(name for parameter in command.params for name in parameter.opts)}
     choices = getattr(command.params[0].type, "choices", ()) if command.params else ()
     if choices and words and re.fullmatch(r"[a-z]+", words[0]) and words[0] not in choices:
         return words[0]
@@ -187,6 +187,11 @@ def test_the_index_has_every_page():
     assert [page.name for page in DOCS.rglob("*.md") if f"]({page.relative_to(DOCS)})" not in index] == ["README.md"]
 
 
+def test_the_drawing_of_a_cluster_names_only_faults_that_exist():
+    labels = re.findall(r'class="names"[^>]*>([^<]+)', (DOCS / "images/cluster.svg").read_text())
+    assert {"partition", "kill"} <= set(re.findall(r"[\w-]+", " ".join(labels))) <= set(NEMESES)
+
+
 def test_the_command_for_each_extra_names_its_packages():
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     page = (DOCS / "how-to/install.md").read_text()
@@ -212,11 +217,11 @@ def test_a_stale_table_is_written_again():
     assert (text.split()[0], text.split()[-1]) == ("before", "after")
 
 
-def test_the_pages_that_help_texts_and_comments_name_exist():
+def test_the_pages_that_messages_and_comments_name_exist():
     packages = [path.resolve() for path in (ROOT / "quorumquake").iterdir() if path.is_symlink()]
     sources = [path.read_text() for package in packages for path in package.rglob("*.py")]
     named = {name for text in sources for name in re.findall(r"docs/[\w/-]+\.md", text)}
-    assert "docs/how-to/known.md" in named
+    assert "docs/compatibility.md" in named
     assert [name for name in named if not (ROOT / name).exists()] == []
 
 

@@ -23,8 +23,12 @@ def test_every_name_is_documented(name):
         text = value.__doc__
         assert text
         assert len(text.split()) > 2
-    page = (ROOT / "docs/reference/python.md").read_text()
-    assert f"`{name}`" in page
+
+
+def test_the_table_from_which_the_reference_is_built_has_each_name_once():
+    section = (ROOT / "docs/reference/python.md").read_text().partition("## All names")[2]
+    rows = [line for line in section.splitlines() if line.startswith("|")]
+    assert sorted(re.findall(r"`(\w+)`", "".join(rows))) == quorumquake.__all__
 
 
 def test_the_package_only_exports_names():

@@ -15,7 +15,9 @@ from packaging.version import Version
 from tests.support.needs import SKIP_NOTHING, need_program
 
 ROOT = Path(__file__).parents[2]
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+CONFIG = tomllib.loads((ROOT / "pyproject.toml").read_text())
+PROJECT = CONFIG["project"]
+FOR_SITE = [Requirement(line) for line in CONFIG["dependency-groups"]["site"]]
 INSTALLED = [
     PROJECT["dependencies"],
     *(each for name, each in PROJECT["optional-dependencies"].items() if name != "go"),
@@ -30,11 +32,13 @@ def versions(lock):
     return {each[1]: Version(each[2]) for each in found}
 
 
-@pytest.mark.parametrize("lock", ["pinned.txt", "lowest.txt"])
-def test_a_lock_file_satisfies_the_project(lock):
+@pytest.mark.parametrize(
+    ("lock", "required"), [("pinned.txt", REQUIRED), ("lowest.txt", REQUIRED), ("site.txt", FOR_SITE)]
+)
+def test_a_lock_file_satisfies_the_project(lock, required):
     assert "://" not in (ROOT / "requirements" / lock).read_text()
     pinned = versions(lock)
-    for each in REQUIRED:
+    for each in required:
         assert pinned.get(canonicalize_name(each.name), "0") in each.specifier, f"{each}: run `make lock`"
 
 

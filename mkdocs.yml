@@ -1,0 +1,111 @@
+# `make site` builds the manual into build/site/. A broken link, or a page that `nav` lacks, fails the build.
+site_name: quorumquake
+site_description: A Jepsen-style chaos and consistency test harness for TiKV
+site_dir: build/site
+use_directory_urls: false # so that the pages also open without a server
+strict: true
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false # the site loads nothing from other hosts
+  features: [content.code.copy, navigation.footer, search.highlight]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+extra_css: [site.css]
+
+markdown_extensions:
+  - toc: {permalink: true}
+  - pymdownx.highlight
+  - pymdownx.superfences
+
+hooks: [tests/project/site_pages.py]
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [.]
+          options:
+            allow_inspection: false
+            docstring_section_style: list
+            filters: ["!^_"]
+            inherited_members: true
+            line_length: 76
+            members_order: source
+            merge_init_into_class: true
+            separate_signature: true
+            show_if_no_docstring: true
+            show_root_full_path: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+            signature_crossrefs: true
+
+nav:
+  - README.md
+  - Overview: repository/README.md
+  - Tutorial: tutorial.md
+  - Begin:
+      - how-to/install.md
+      - how-to/invalid-run.md
+      - how-to/write-a-workload.md
+  - Test a release:
+      - how-to/docker.md
+      - how-to/docker-desktop.md
+      - how-to/ci.md
+      - how-to/releases.md
+      - how-to/known.md
+  - Test your cluster:
+      - how-to/own-cluster.md
+      - how-to/kubernetes.md
+      - how-to/connecting.md
+      - how-to/guarantees.md
+  - Search harder:
+      - how-to/deep.md
+      - how-to/fuzz.md
+      - how-to/long-runs.md
+      - how-to/zones.md
+      - how-to/explore.md
+  - Reference:
+      - reference/glossary.md
+      - reference/options.md
+      - reference/workloads.md
+      - reference/anomalies.md
+      - reference/faults.md
+      - reference/disks.md
+      - reference/requests.md
+      - reference/failpoints.md
+      - reference/planted-bugs.md
+      - reference/gate-file.md
+      - reference/hosts-file.md
+      - reference/scenarios.md
+      - reference/limits.md
+      - reference/report.md
+      - reference/run-folder.md
+      - reference/reach.md
+      - reference/performance.md
+      - compatibility.md
+  - Python: # the hook adds a page for each row of "All names"
+      - reference/python.md
+  - Explanation:
+      - explanation/verdicts.md
+      - explanation/checkers.md
+      - explanation/clients.md
+      - explanation/simulation.md
+      - explanation/deep-runs.md
+      - explanation/what-was-tried.md
+  - Findings: findings.md
+  - Other systems:
+      - how-to/databases.md
+      - how-to/services.md
+      - how-to/own-tests.md
+      - reference/history-formats.md
+  - Development:
+      - repository/ARCHITECTURE.md
+      - repository/CONTRIBUTING.md
