@@ -11,10 +11,10 @@ import (
 	"github.com/tikv/client-go/v2/txnkv/transaction"
 )
 
-// commit commits, and says how that was done. If it fails, client-go releases the locks.
+// commit commits the transaction, and replies with the commit_ts and the mode. On failure, client-go releases the locks.
 //
-// The witness decides whether an error is definite. If client-go says so wrongly, the reply also has its error: an
-// application would believe it.
+// The witness decides whether an error is definite. If client-go wrongly reports a definite error, the reply also has
+// that error, because an application would believe it.
 func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 	defer t.client.open.Done()
 	t.turn.Lock()
@@ -33,11 +33,11 @@ func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 			answer.mode = "pipelined"
 		}
 		return nil
-	case t.witness.fate.isAbandoned.Load(): // a dead client says nothing
+	case t.witness.faultPlan.isAbandoned.Load(): // a crashed client would report no error, so only the witness decides
 		if t.witness.mayHaveCommitted() {
-			return &undetermined{abandonment{}}
+			return &undetermined{errAbandoned}
 		}
-		return abandonment{}
+		return errAbandoned
 	case tikverr.IsErrorUndetermined(err):
 		return &undetermined{err}
 	case t.witness.mayHaveCommitted():
@@ -49,9 +49,10 @@ func (t *txn) commit(ctx context.Context, r *request, answer *reply) error {
 	}
 }
 
-// commitWithin calls Commit with a deadline of so many percent of the usual duration of a commit; 0: without one.
+// commitWithin calls Commit with a deadline of `percent` of the usual duration of a commit; 0: without one.
 func (t *txn) commitWithin(ctx context.Context, percent int, answer *reply) error {
-	began, limit := time.Now(), commitTimes.usual()*time.Duration(percent)/100
+	began := time.Now()
+	limit := commitTimes.usual() * time.Duration(percent) / 100
 	if limit == 0 {
 		err := t.kvTxn.Commit(ctx)
 		if err == nil {
@@ -84,7 +85,7 @@ func (d *durations) add(took time.Duration) {
 	d.last = append(d.last[max(len(d.last)+1-remembered, 0):], took)
 }
 
-// usual returns the median; 0 if there is none.
+// usual returns the median of the recorded durations, or 0 if there are none.
 func (d *durations) usual() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -24,7 +24,7 @@ func (n names) add(argument string) (err error) {
 	return err
 }
 
-// resolver returns one that knows these names, and asks system for all others.
+// resolver returns a DNS resolver that knows these names, and asks `system` for all others.
 func (n names) resolver(system *net.Resolver) *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		client, server := net.Pipe()

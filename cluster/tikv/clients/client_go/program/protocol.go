@@ -106,14 +106,14 @@ func decode(frame []byte) (*request, []byte, error) {
 	return r, d.rest, d.err
 }
 
-// reply answers the request with the same id. It is an array in msgpack, see Reply in process.py.
+// reply answers the request with the same id. It is an array in msgpack, see GoReply in process.py.
 type reply struct {
 	id          uint64
 	word        string // the word of an error in cluster/api/errors.py; empty: success
 	message     string
 	startTS     uint64
 	forUpdateTS uint64
-	commitTS    uint64   // of opCommit; for other operations their number, see Reply in process.py
+	commitTS    uint64   // of opCommit; for other operations their number, see GoReply in process.py
 	mode        string   // how the transaction was committed
 	values      [][]byte // nil: the key is absent
 	sources     []source

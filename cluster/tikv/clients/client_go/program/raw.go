@@ -80,7 +80,7 @@ func (c *client) callRaw(ctx context.Context, r *request, answer *reply) error {
 	return errors.Join(err, seen.hidden)
 }
 
-// callRawKV returns what the call has found: keys and values in turn.
+// callRawKV makes one call of RawKV, and returns what it has read as a flat list: key, value, key, value.
 func callRawKV(ctx context.Context, raw *rawkv.Client, call int, keys, values [][]byte) (found [][]byte, err error) {
 	switch call {
 	case rawGet:
@@ -126,13 +126,13 @@ type rawWitness struct{ tikv.Client }
 func (w rawWitness) SendRequest(
 	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration,
 ) (*tikvrpc.Response, error) {
-	about := subjectOf(req)
+	info := requestInfo(req)
 	resp, err := w.Client.SendRequest(ctx, store, req, timeout)
 	seen := ctx.Value(rawAttemptsKey{}).(*rawAttempts)
 	seen.mu.Lock()
 	defer seen.mu.Unlock()
-	if about.is("write") && (err != nil || mayHaveTakenEffect(resp)) {
-		for _, key := range about.keys {
+	if info.Is("write") && (err != nil || mayHaveTakenEffect(resp)) {
+		for _, key := range info.Keys {
 			seen.byKey[string(key)]++
 		}
 	}

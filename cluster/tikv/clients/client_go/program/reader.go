@@ -80,7 +80,7 @@ func (s *reader) batchGet(ctx context.Context, keys [][]byte) ([][]byte, error) 
 	return values, err
 }
 
-// scan returns keys and values in turn.
+// scan reads at most `limit` keys of start <= key < end, and returns a flat list: key, value, key, value.
 func (s *reader) scan(ctx context.Context, start, end []byte, limit int, reverse bool) (pairs [][]byte, err error) {
 	if limit == 0 || (len(end) > 0 && bytes.Compare(start, end) >= 0) {
 		return nil, nil
@@ -92,10 +92,11 @@ func (s *reader) scan(ctx context.Context, start, end []byte, limit int, reverse
 	if s.kvTxn != nil {
 		forward, backward = s.kvTxn.Iter, s.kvTxn.IterReverse // with the transaction's own writes
 	}
-	iterate, from, to, batch := forward, start, end, limit+1
+	iterate, from, to := forward, start, end
+	batch := limit + 1
 	if reverse {
-		// A smaller batch lets client-go continue within a region, too.
-		iterate, from, to, batch = backward, end, start, limit/2+2
+		iterate, from, to = backward, end, start
+		batch = limit/2 + 2 // a smaller batch lets client-go continue within a region, too
 	}
 	s.snapshot.SetScanBatchSize(min(batch, maxScanBatch))
 	found, err := iterate(from, to)

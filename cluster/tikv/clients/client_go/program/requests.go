@@ -8,47 +8,42 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
+
+	"quorumquake.invalid/client-go/steps"
 )
 
 // A fault does only what a network, a crash or a legal setting can do. Otherwise we would blame TiKV for our own bug.
 const (
 	disturbedShare = 0.4  // of the transactions; the others keep the cluster busy
-	briefShare     = 0.75 // of the disturbed ones: their locks expire almost at once, so others need not wait for them
-	abandonedShare = 0.06 // of the disturbed ones
-	aimedShare     = 0.6  // of their requests of one kind get a fault
-	strayShare     = 0.06 // of their other requests
+	briefShare     = 0.75 // of the disturbed transactions: their locks expire almost at once, so others need not wait
+	abandonedShare = 0.06 // of the disturbed transactions stop sending, as after a crash of the client
+	aimedShare     = 0.6  // of a disturbed transaction's requests of its aimed kind get a fault
+	strayShare     = 0.06 // of its other requests get a fault
 	mostFaults     = 3    // of one transaction, so that its retries get through
-	delayedShare   = 0.6  // of the faults
-	lostShare      = 0.2  // the rest are late
-	stayingShare   = 0.5  // of all reads from a leader, while a former leader still answers
+	delayedShare   = 0.6  // of the faults delay the request
+	lostShare      = 0.2  // of the faults lose the answer; the remaining faults deliver the request late
+	stayingShare   = 0.5  // of the leader reads go to a former leader, as long as that store answers
 
-	longestDelay   = time.Second
-	latest         = 1500 * time.Millisecond // a late request is sent after this time at most
-	lateTimeout    = 3 * time.Second         // then it is given up, so it arrives within 5 s or never
-	stayTimeout    = 200 * time.Millisecond  // for a former leader to answer
-	attemptTimeout = 2500 * time.Millisecond // then client-go tries another store; by itself it waits for 30 s
-	fateLifetime   = 30 * time.Second        // client-go works so long in the background for a transaction
+	longestDelay    = time.Second
+	longestLateness = 1500 * time.Millisecond // a late request is sent after this time at most
+	lateTimeout     = 3 * time.Second         // then it is given up, so it arrives within 5 s or never
+	stayTimeout     = 200 * time.Millisecond  // for a former leader to answer
+	attemptTimeout  = 2500 * time.Millisecond // then client-go tries another store; by itself it waits for 30 s
+	planLifetime    = 30 * time.Second        // client-go works so long in the background for a transaction
 )
 
 var errNoAnswer = errors.New("the fault `requests` lost the request or its answer")
 
-// abandonment is the error of each request of an abandoned transaction. client-go never repeats a cancelled request.
-type abandonment struct{}
+const errAbandoned = steps.Abandonment("the fault `requests` abandoned the transaction")
 
-func (abandonment) Error() string { return "the fault `requests` abandoned the transaction" }
-func (abandonment) Cause() error  { return context.Canceled }
-func (abandonment) Unwrap() error { return context.Canceled }
-
-// faultyClient stands before the whole RPC client. Unlike an interceptor, it also sees what client-go sends in the
-// background: secondary commits, clean-ups, heartbeats, and the resolution of other transactions' locks.
+// faultyClient injects the faults. It wraps the whole RPC client, so unlike an interceptor it also sees the requests
+// in the background: secondary commits, clean-ups, heartbeats, and the resolution of other transactions' locks.
 //
-// The interceptors lie inside it. So a witness learns from it, and not from the wire, what became of a request whose
-// answer it withholds. client-go uses SendRequestAsync only with an option that we do not set.
+// The interceptors run inside faultyClient, so faultyClient itself must inform the witness when it withholds an
+// answer. client-go uses SendRequestAsync only with an option that we do not set.
 type faultyClient struct {
 	tikv.Client
 	writers sync.Map // the *witness of each transaction by its start_ts
@@ -58,19 +53,19 @@ type faultyClient struct {
 func (c *faultyClient) follow(startTS uint64, w *witness) {
 	if c != nil && faults.used.Load() {
 		c.writers.Store(startTS, w)
-		time.AfterFunc(fateLifetime, func() { c.writers.CompareAndDelete(startTS, w) })
+		time.AfterFunc(planLifetime, func() { c.writers.CompareAndDelete(startTS, w) })
 	}
 }
 
 // witnessOf returns the witness of the transaction or snapshot that sends a request, or else a new one.
-func (c *faultyClient) witnessOf(ctx context.Context, about subject) *witness {
+func (c *faultyClient) witnessOf(ctx context.Context, info steps.RequestInfo) *witness {
 	if w, ok := interceptor.GetRPCInterceptorFromCtx(ctx).(*witness); ok {
 		return w
 	}
-	if w, ok := c.writers.Load(about.startTS); ok {
+	if w, ok := c.writers.Load(info.StartTS); ok {
 		return w.(*witness)
 	}
-	return &witness{fate: fate{startTS: about.startTS, hasEnded: true}}
+	return &witness{faultPlan: txnFaultPlan{startTS: info.StartTS, hasEnded: true}}
 }
 
 // SendRequest implements tikv.Client. client-go calls it once for each attempt.
@@ -83,34 +78,34 @@ func (c *faultyClient) SendRequest(
 	if faults.on.Load() { // not always: the final reads may be long
 		timeout = min(timeout, attemptTimeout)
 	}
-	about := subjectOf(req)
-	w := c.witnessOf(ctx, about)
+	info := requestInfo(req)
+	w := c.witnessOf(ctx, info)
 	var fault string
 	var wait time.Duration
 	faults.whileOn(func() {
-		if fault, wait = w.fate.next(about); fault == "delayed" || fault == "abandoned" {
-			w.fate.note(fault, about, wait)
+		if fault, wait = w.faultPlan.next(info); fault == "delayed" || fault == "abandoned" {
+			w.faultPlan.note(fault, info, wait)
 		}
 	})
 	if fault == "delayed" {
 		sleep(ctx, wait)
 	}
-	if held := faults.hold(ctx, about.name, req.RegionId, store); held > 0 {
-		w.fate.note("delayed", about, held)
+	if held := faults.hold(ctx, info.Name, req.RegionId, store); held > 0 {
+		w.faultPlan.note("delayed", info, held)
 	}
 	switch {
-	case w.fate.isAbandoned.Load():
-		return nil, abandonment{}
+	case w.faultPlan.isAbandoned.Load():
+		return nil, errAbandoned
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
 	isOn := faults.whileOn(func() {
-		if ms := w.fate.lifetimeMS.Load(); ms > 0 && shortenLocks(req, ms) {
-			w.fate.note("brief-lock", about, time.Duration(ms)*time.Millisecond)
+		if ms := w.faultPlan.lifetimeMS.Load(); ms > 0 && steps.ShortenLocks(req, ms) {
+			w.faultPlan.note("brief-lock", info, time.Duration(ms)*time.Millisecond)
 		}
 		if fault == "late" || fault == "lost" {
 			w.noteUnanswered(req)
-			w.fate.note(fault, about, wait)
+			w.faultPlan.note(fault, info, wait)
 		}
 	})
 	switch {
@@ -118,24 +113,29 @@ func (c *faultyClient) SendRequest(
 		c.sendLate(w, store, copyOf(req), wait)
 		return nil, errNoAnswer
 	case isOn && fault == "lost":
-		unwatched, cancel := context.WithCancel(context.Background()) // `ctx` has the witness
-		defer cancel()
-		defer context.AfterFunc(ctx, cancel)()
-		if _, err := c.Client.SendRequest(unwatched, store, req, timeout); err != nil {
-			return nil, err
-		}
-		return nil, errNoAnswer
+		return nil, c.sendAndLoseAnswer(ctx, store, req, timeout)
 	}
-	if resp := c.askFormerLeader(ctx, w, about, req); resp != nil {
+	if resp := c.askFormerLeader(ctx, w, info, req); resp != nil {
 		return resp, nil
 	}
 	resp, err := c.Client.SendRequest(ctx, store, req, timeout)
-	if about.is("prewrite", "commit", "write") && isServed(resp, err) { // only the true leader can serve these
-		if before, ok := faults.leaders.Swap(req.RegionId, replica{store, req.Peer}); ok && before.(replica).store != store {
-			faults.former.Store(req.RegionId, before)
-		}
+	if info.Is("prewrite", "commit", "write") && isServed(resp, err) { // only the true leader can serve these
+		faults.noteLeader(req.RegionId, replica{store, req.Peer})
 	}
 	return resp, err
+}
+
+// sendAndLoseAnswer sends a request, and hides its answer from client-go and from the witness. It always returns an error.
+func (c *faultyClient) sendAndLoseAnswer(
+	ctx context.Context, store string, req *tikvrpc.Request, timeout time.Duration,
+) error {
+	unwatched, cancel := context.WithCancel(context.Background()) // `ctx` has the witness
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	if _, err := c.Client.SendRequest(unwatched, store, req, timeout); err != nil {
+		return err
+	}
+	return errNoAnswer
 }
 
 // sendLate sends a request that client-go has given up, on the same connection as all others.
@@ -145,7 +145,7 @@ func (c *faultyClient) sendLate(w *witness, store string, req *tikvrpc.Request, 
 		defer faults.underWay.Add(-1)
 		ctx, cancel := context.WithTimeout(context.Background(), lateTimeout)
 		defer cancel()
-		if !w.fate.isAbandoned.Load() {
+		if !w.faultPlan.isAbandoned.Load() {
 			_, _ = c.Client.SendRequest(ctx, store, req, lateTimeout)
 		}
 	})
@@ -154,10 +154,10 @@ func (c *faultyClient) sendLate(w *witness, store string, req *tikvrpc.Request, 
 // askFormerLeader sends some reads where a client with an old region cache would send them. It returns nil if that store
 // does not serve the read; then no client asks it again.
 func (c *faultyClient) askFormerLeader(
-	ctx context.Context, w *witness, about subject, req *tikvrpc.Request,
+	ctx context.Context, w *witness, info steps.RequestInfo, req *tikvrpc.Request,
 ) *tikvrpc.Response {
 	former, ok := faults.former.Load(req.RegionId)
-	if !ok || !about.is("read", "scan") || req.ReplicaRead || req.StaleRead || faults.draw() >= stayingShare {
+	if !ok || !info.Is("read", "scan") || req.ReplicaRead || req.StaleRead || faults.draw() >= stayingShare {
 		return nil
 	}
 	astray := copyOf(req)
@@ -169,7 +169,7 @@ func (c *faultyClient) askFormerLeader(
 		faults.former.Delete(req.RegionId)
 		return nil
 	}
-	w.fate.note("former-leader", about, 0)
+	w.faultPlan.note("former-leader", info, 0)
 	return resp
 }
 
@@ -181,24 +181,7 @@ func isServed(resp *tikvrpc.Response, err error) bool {
 	return err == nil && regionError == nil
 }
 
-// shortenLocks lets the locks of a request expire so many milliseconds after their start_ts; it reports whether it did.
-func shortenLocks(req *tikvrpc.Request, ms uint64) bool {
-	lifetime := &ms // of a request without locks
-	switch r := req.Req.(type) {
-	case *kvrpcpb.PessimisticLockRequest:
-		lifetime = &r.LockTtl
-	case *kvrpcpb.PrewriteRequest:
-		lifetime = &r.LockTtl
-		if r.ForUpdateTs != 0 && r.MaxCommitTs != 0 { // such a lock must outlive its max_commit_ts (tidb#33641)
-			ms = max(ms, uint64(oracle.ExtractPhysical(r.MaxCommitTs)-oracle.ExtractPhysical(r.StartVersion))+1)
-		}
-	}
-	isLonger := *lifetime > ms
-	*lifetime = min(*lifetime, ms)
-	return isLonger
-}
-
-// copyOf returns a request that client-go's next attempt does not change.
+// copyOf returns a shallow copy of a request and its body, so that client-go's next attempt does not change it.
 func copyOf(req *tikvrpc.Request) *tikvrpc.Request {
 	body := reflect.New(reflect.TypeOf(req.Req).Elem())
 	body.Elem().Set(reflect.ValueOf(req.Req).Elem())
@@ -207,7 +190,7 @@ func copyOf(req *tikvrpc.Request) *tikvrpc.Request {
 	return &twin
 }
 
-// drawWait returns a time from 80 ms to `longest`. Short ones are likelier.
+// drawWait returns a random duration from 80 ms to `longest`. Short durations are likelier.
 func drawWait(longest time.Duration) time.Duration {
 	const shortest = 80 * time.Millisecond
 	return time.Duration(float64(shortest) * math.Pow(float64(longest/shortest), faults.draw()))

@@ -27,6 +27,7 @@ type replica struct {
 	peer  *metapb.Peer
 }
 
+// switchboard turns the faults on and off, holds requests, and counts the faults of the current round.
 type switchboard struct {
 	used, on   atomic.Bool
 	round      sync.RWMutex // see whileOn
@@ -37,12 +38,21 @@ type switchboard struct {
 	changed    chan struct{}   // closed when `held` changes
 	waiting    int             // requests that are held now
 	leaders    sync.Map        // by region, the replica that has served the last write
-	former     sync.Map        // and the one that did before
+	former     sync.Map        // by region, the leader before the current one
 	counts     map[string]int  // by "FAULT REQUEST"
-	afterwards []requestFault  // those that came after the last reply of their transaction
+	afterwards []requestFault  // the faults that came after the last reply of their transaction
 }
 
-// whileOn lets a fault happen only within a round, so that the report of that round counts it.
+// noteLeader records the replica that has served a write. If it is on another store than the region's last leader,
+// that one becomes the former leader.
+func (s *switchboard) noteLeader(region uint64, leader replica) {
+	if before, ok := s.leaders.Swap(region, leader); ok && before.(replica).store != leader.store {
+		s.former.Store(region, before)
+	}
+}
+
+// whileOn calls `happen` only during a round of faults, and reports whether it did. The round cannot end meanwhile, so
+// its report counts the fault.
 func (s *switchboard) whileOn(happen func()) bool {
 	s.round.RLock()
 	defer s.round.RUnlock()
@@ -81,7 +91,9 @@ func (s *switchboard) disturb(ctx context.Context, r *request, answer *reply) er
 	for name, count := range s.counts {
 		answer.values = append(answer.values, []byte(name), []byte(strconv.Itoa(count)))
 	}
-	answer.faults, s.afterwards, s.counts = s.afterwards, nil, map[string]int{}
+	answer.faults = s.afterwards
+	s.afterwards = nil
+	s.counts = map[string]int{}
 	return nil
 }
 
@@ -109,7 +121,7 @@ func (s *switchboard) setHeld(_ context.Context, r *request, answer *reply) erro
 	return nil
 }
 
-// hold waits as long as such requests are held, and returns how long that was.
+// hold blocks while the nemesis holds requests with this name in this region or at this store. It returns the wait.
 func (s *switchboard) hold(ctx context.Context, name string, region uint64, store string) (took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,6 +15,8 @@ import (
 	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/tikvrpc"
+
+	"quorumquake.invalid/client-go/steps"
 )
 
 // script is a source of random numbers that returns its own, and then those that cause no fault.
@@ -50,7 +52,7 @@ func beginDisturbed(t *testing.T, store *committer, flags int, draws ...float64)
 	switchOn(t, draws...)
 	began.client.wrap()
 	began.client.faulty.follow(began.kvTxn.StartTS(), &began.witness)
-	began.witness.fate.isDrawn, began.witness.fate.isDisturbed = true, true
+	began.witness.faultPlan.isDrawn, began.witness.faultPlan.isDisturbed = true, true
 	return began
 }
 
@@ -80,7 +82,7 @@ func TestAnAbandonedTransactionSendsNothingMore(t *testing.T) {
 	} {
 		store := &committer{answer: succeeds}
 		began := beginDisturbed(t, store, 0)
-		began.witness.fate.writesLeft = each.before
+		began.witness.faultPlan.writesLeft = each.before
 		answer := commitOf(began, 0)
 		if answer.word != "aborted" || answer.said != "" || done(answer) != each.done {
 			t.Errorf("before request %d: %q, said %q, %q", each.before, answer.word, answer.said, done(answer))
@@ -139,7 +141,7 @@ func TestBriefLocksAreLegal(t *testing.T) {
 		1:    {StartVersion: start, LockTtl: 3000, MaxCommitTs: limit},
 		2001: {StartVersion: start, LockTtl: 3000, MaxCommitTs: limit, ForUpdateTs: start},
 	} {
-		if shortenLocks(tikvrpc.NewRequest(tikvrpc.CmdPrewrite, prewrite), 1); prewrite.LockTtl != want {
+		if steps.ShortenLocks(tikvrpc.NewRequest(tikvrpc.CmdPrewrite, prewrite), 1); prewrite.LockTtl != want {
 			t.Errorf("the lifetime is %d ms, not %d", prewrite.LockTtl, want)
 		}
 	}

@@ -109,7 +109,7 @@ type client struct {
 	mu        sync.Mutex
 	kv        *txnkv.Client
 	raw       *rawkv.Client  // instead of `kv`
-	faulty    *faultyClient  // the RPC client of either
+	faulty    *faultyClient  // the RPC client of `kv` or `raw`
 	open      sync.WaitGroup // its transactions that have not ended
 }
 
@@ -170,6 +170,6 @@ func (c *client) close(context.Context, *request, *reply) error {
 	if faults.underWay.Load() == 0 {
 		return connection.Close()
 	}
-	time.AfterFunc(latest+lateTimeout, func() { _ = connection.Close() }) // a late request outlives its client
+	time.AfterFunc(longestLateness+lateTimeout, func() { _ = connection.Close() }) // a late request outlives its client
 	return nil
 }

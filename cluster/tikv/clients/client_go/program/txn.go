@@ -47,7 +47,7 @@ func (t *txn) begin(r *request) {
 	if t.forUpdateTS, t.failure = t.connection.GetTimestamp(ctx); t.failure != nil {
 		return
 	}
-	t.witness.fate.startTS = t.forUpdateTS
+	t.witness.faultPlan.startTS = t.forUpdateTS
 	t.client.faulty.follow(t.forUpdateTS, &t.witness)
 	t.failure = t.start(t.forUpdateTS, r.flags)
 }
@@ -182,7 +182,7 @@ func (t *txn) rollback(context.Context, *request, *reply) error {
 	defer t.client.open.Done()
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	t.witness.fate.take(true) // the harness does not read this reply
+	t.witness.faultPlan.take(true) // the harness does not read this reply
 	if t.kvTxn == nil || !t.kvTxn.Valid() {
 		return nil
 	}

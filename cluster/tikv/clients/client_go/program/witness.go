@@ -13,7 +13,7 @@ import (
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 )
 
-// source is the store that answered a read, and as what.
+// source is the store that answered a read, and the kind of read: leader, follower or stale.
 type source struct{ store, servedAs string }
 
 // witness watches the requests that client-go sends to TiKV for one transaction or snapshot.
@@ -22,12 +22,12 @@ type source struct{ store, servedAs string }
 // transaction can have been committed. client-go's own answer to that has been wrong before, for example when a later
 // error hid a lost response (tidb#21355, client-go#1297, client-go#2062), and a wrong `fail` looks like a bug in TiKV.
 type witness struct {
-	leads   func(*tikvrpc.Request) bool // whether the receiver of a request leads the region
-	fate    fate                        // what the faults of single requests do to it
-	mu      sync.Mutex
-	reads   []source
-	lock    *kvrpcpb.LockInfo // the lock of another transaction that the last request has met; nil: none
-	commits []any             // *kvrpcpb.PrewriteRequest and *kvrpcpb.CommitRequest that may have taken effect
+	leads     func(*tikvrpc.Request) bool // whether the receiver of a request leads the region
+	faultPlan txnFaultPlan                // the faults of the transaction's requests
+	mu        sync.Mutex
+	reads     []source
+	lock      *kvrpcpb.LockInfo // the lock of another transaction that the last request has met; nil: none
+	commits   []any             // *kvrpcpb.PrewriteRequest and *kvrpcpb.CommitRequest that may have taken effect
 }
 
 // Name implements interceptor.RPCInterceptor.
@@ -56,7 +56,7 @@ func (w *witness) Wrap(next interceptor.RPCInterceptorFunc) interceptor.RPCInter
 	}
 }
 
-// noteUnanswered takes a request that may take effect, but whose answer a fault withholds.
+// noteUnanswered records a prewrite or commit that may take effect, but whose answer a fault withholds.
 func (w *witness) noteUnanswered(req *tikvrpc.Request) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -65,10 +65,11 @@ func (w *witness) noteUnanswered(req *tikvrpc.Request) {
 	}
 }
 
-// report adds to a reply what the faults have done since the one before.
-func (w *witness) report(answer *reply, isLast bool) { answer.faults = w.fate.take(isLast) }
+// report adds to a reply the request faults that were injected since the previous reply.
+func (w *witness) report(answer *reply, isLast bool) { answer.faults = w.faultPlan.take(isLast) }
 
-// noteLock remembers which lock a request has met. The others, by which client-go asks for its owner, change nothing.
+// noteLock records the lock that a get, prewrite or lock request has met, or that it met none. It ignores other
+// requests, such as the status checks by which client-go resolves that lock.
 func (w *witness) noteLock(resp *tikvrpc.Response) {
 	var failures []*kvrpcpb.KeyError
 	switch r := resp.Resp.(type) {
@@ -101,7 +102,7 @@ func (w *witness) metLock() *kvrpcpb.LockInfo {
 	return w.lock
 }
 
-// takeReads returns who answered the reads since the last call.
+// takeReads returns the stores that answered the reads since the last call.
 func (w *witness) takeReads() []source {
 	w.mu.Lock()
 	defer w.mu.Unlock()

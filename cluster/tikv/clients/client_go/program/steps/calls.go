@@ -62,8 +62,8 @@ func (t *txn) close() {
 }
 
 func (t *txn) call(step Step, value []byte, out *Outcome) error {
-	if t.faults.diedAt() != nil {
-		return abandonment{}
+	if t.faults.abandonedAt() != nil {
+		return errAbandoned
 	}
 	if t.kv == nil {
 		if err := t.begin(); err != nil {
@@ -79,7 +79,7 @@ func (t *txn) call(step Step, value []byte, out *Outcome) error {
 	case "lock", "shared-lock", "fair-lock", "lock-if-exists":
 		return t.lock(step, out)
 	case "commit":
-		return t.commit(step.How, out)
+		return t.commit(step.Mode, out)
 	case "rollback":
 		return t.kv.Rollback()
 	default:
@@ -90,7 +90,8 @@ func (t *txn) call(step Step, value []byte, out *Outcome) error {
 
 // write buffers a write. As in TiDB, a pessimistic transaction locks the key first, and an insert marks it.
 func (t *txn) write(step Step, value []byte, out *Outcome) error {
-	key, buffer := t.key(step.Keys[0]), t.kv.GetMemBuffer()
+	key := t.key(step.Keys[0])
+	buffer := t.kv.GetMemBuffer()
 	var marks []kv.FlagsOp
 	if step.Call == "insert" {
 		if own, err := buffer.Get(forever, key); err != nil {
@@ -113,11 +114,13 @@ func (t *txn) write(step Step, value []byte, out *Outcome) error {
 	return buffer.SetWithFlags(key, value, marks...)
 }
 
-// lock locks keys at a new timestamp, and after a conflict at the next. An optimistic transaction only notes them.
+// lock locks the step's keys at a new timestamp, and retries after a write conflict. An optimistic transaction only
+// records the keys, and locks them when it commits.
 func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 	keys := t.keys(step.Keys)
 	if !t.isPessimistic {
-		out.TS, out.Locked = t.kv.StartTS(), step.Keys
+		out.TS = t.kv.StartTS()
+		out.Locked = step.Keys
 		return t.kv.LockKeys(forever, kv.NewLockCtx(0, lifetimeMS, time.Now()), keys...)
 	}
 	var attempt *kv.LockCtx
@@ -127,7 +130,7 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 		}
 		attempt = kv.NewLockCtx(out.TS, lifetimeMS, time.Now())
 		attempt.InShareMode, attempt.LockOnlyIfExists = step.Call == "shared-lock", step.Call == "lock-if-exists"
-		if step.How == "values" {
+		if step.Mode == "values" {
 			attempt.InitReturnValues(len(keys))
 		}
 		if marks != nil {
@@ -151,7 +154,8 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 	}
 	out.TS = max(out.TS, attempt.MaxLockedWithConflictTS)
 	for i, key := range keys {
-		found, name := attempt.Values[string(key)], step.Keys[i:i+1]
+		found := attempt.Values[string(key)]
+		name := step.Keys[i : i+1]
 		if found.Exists || found.AlreadyLocked || !attempt.LockOnlyIfExists {
 			out.Locked += name
 		}
@@ -162,14 +166,14 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 	return nil
 }
 
-func (t *txn) commit(how string, out *Outcome) error {
-	t.kv.SetEnableAsyncCommit(how == "async" || how == "one-phase") // as in TiDB, one phase falls back to async commit
-	t.kv.SetEnable1PC(how == "one-phase")
+func (t *txn) commit(mode string, out *Outcome) error {
+	t.kv.SetEnableAsyncCommit(mode == "async" || mode == "one-phase") // as in TiDB, one phase falls back to async commit
+	t.kv.SetEnable1PC(mode == "one-phase")
 	var done transaction.TxnInfo // stays empty if there was nothing to commit
 	t.kv.SetCommitCallback(func(info string, _ error) { _ = json.Unmarshal([]byte(info), &done) })
 	err := t.kv.Commit(t.faults.asSender())
-	// A dead client says nothing. But client-go sends a rollback only when the commit has failed.
-	switch last := t.faults.diedAt(); {
+	// The outcome of an abandoned commit is unknown, unless client-go was rolling it back: then it had failed.
+	switch last := t.faults.abandonedAt(); {
 	case err == nil:
 		out.TS = done.CommitTS
 	case tikverr.IsErrorUndetermined(err) || (last != nil && !last.isRollback):
@@ -182,7 +186,7 @@ func (t *txn) commit(how string, out *Outcome) error {
 
 // readAlone reads outside of a transaction.
 func (r *run) readAlone(step Step, out *Outcome) (err error) {
-	switch step.How {
+	switch step.Mode {
 	case "highest":
 		return r.read(step, r.client.GetSnapshot(math.MaxUint64), nil, out)
 	case "earlier", "stale":
@@ -204,19 +208,20 @@ func (r *run) readAlone(step Step, out *Outcome) (err error) {
 func (r *run) read(step Step, snapshot *txnsnapshot.KVSnapshot, own *transaction.KVTxn, out *Outcome) error {
 	keys := r.keys(step.Keys)
 	snapshot.CleanCache(keys)
-	snapshot.SetIsStalenessReadOnly(step.How == "stale")
+	snapshot.SetIsStalenessReadOnly(step.Mode == "stale")
 	snapshot.SetReplicaRead(kv.ReplicaReadLeader)
-	if strings.HasSuffix(step.How, "follower") {
+	if strings.HasSuffix(step.Mode, "follower") {
 		snapshot.SetReplicaRead(kv.ReplicaReadFollower)
 	}
-	if strings.HasPrefix(step.How, "read-committed") {
+	if strings.HasPrefix(step.Mode, "read-committed") {
 		snapshot.SetIsolationLevel(txnsnapshot.RC)
 	}
 	get, batchGet := snapshot.Get, snapshot.BatchGet
 	if own != nil {
 		get, batchGet = own.Get, own.BatchGet
 	}
-	found, err := map[string]kv.ValueEntry{}, error(nil)
+	found := map[string]kv.ValueEntry{}
+	var err error
 	switch step.Call {
 	case "get":
 		if found[string(keys[0])], err = get(forever, keys[0]); tikverr.IsErrNotFound(err) {
@@ -248,7 +253,8 @@ func (r *run) scan(step Step, snapshot *txnsnapshot.KVSnapshot, own *transaction
 		snapshot.SetScanBatchSize(256)
 	}
 	if isReverse {
-		iterate, from, to = backward, to, from
+		iterate = backward
+		from, to = to, from
 	}
 	var asked sync.Map // the regions
 	snapshot.SetRPCInterceptor(interceptor.NewRPCInterceptor("scan", func(next send) send {

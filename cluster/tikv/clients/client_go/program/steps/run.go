@@ -20,13 +20,15 @@ import (
 const (
 	allKeys     = "abcd" // a and b lie in one region, c and d in the next
 	initialKeys = "ac"   // they begin with the value 0; the others are absent
-	lifetimeMS  = 1000   // of locks, so that nobody waits long for a dead client
+	lifetimeMS  = 1000   // the lifetime of locks; short, so that no call waits long for an abandoned transaction
 )
 
 // Step is a call of client-go, a fault of a transaction's requests, or an order to the servers.
 type Step struct {
-	Who             int // the number of the transaction; 0: none
-	Call, Keys, How string
+	Txn  int    `json:"who"` // the number of the transaction; 0: none
+	Call string `json:"call"`
+	Keys string `json:"keys"`
+	Mode string `json:"how"`
 }
 
 // Program has the steps, and the numbers of the transactions that are pessimistic. A write writes the number of its step.
@@ -80,7 +82,7 @@ func Connect(pd []string, prefix string, ownCluster bool, options ...txnkv.Clien
 	return in, nil
 }
 
-// run is a program on its keys.
+// run is one execution of a program, on keys that no other execution uses.
 type run struct {
 	*Interpreter
 	program  Program
@@ -156,7 +158,8 @@ func (r *run) start(i int, step Step) <-chan struct{} {
 	out := &r.outcomes[i]
 	timed := func(call func() error) func() {
 		return func() {
-			out.Began, out.Status = int64(time.Since(r.began)), "ok"
+			out.Began = int64(time.Since(r.began))
+			out.Status = "ok"
 			if err := call(); err != nil {
 				out.Error = r.describe(err)
 				if out.Status == "ok" {
@@ -170,12 +173,12 @@ func (r *run) start(i int, step Step) <-chan struct{} {
 		timed(func() error { return r.order(step) })()
 		return r.after(nil, func() {})
 	}
-	if step.Who == 0 {
+	if step.Txn == 0 {
 		return r.after(nil, timed(func() error { return r.readAlone(step, out) }))
 	}
-	t := r.txn(step.Who)
+	t := r.txn(step.Txn)
 	if slices.Contains([]string{"hold", "release", "lose", "abandon", "short-lifetime"}, step.Call) {
-		timed(func() error { t.faults.add(step.Call, step.How, r.keys(step.Keys)); return nil })()
+		timed(func() error { t.faults.add(step.Call, step.Mode, r.keys(step.Keys)); return nil })()
 		return r.after(t.last, func() {})
 	}
 	t.last = r.after(t.last, timed(func() error { return t.call(step, fmt.Append(nil, i+1), out) }))
@@ -207,14 +210,14 @@ func (r *run) after(before <-chan struct{}, work func()) <-chan struct{} {
 	return done
 }
 
-func (r *run) txn(who int) *txn {
-	if r.txns[who] == nil {
-		r.txns[who] = &txn{
+func (r *run) txn(number int) *txn {
+	if r.txns[number] == nil {
+		r.txns[number] = &txn{
 			run:           r,
 			faults:        newFaults(),
-			isPessimistic: slices.Contains(r.program.Pessimistic, who),
-			isPipelined:   slices.Contains(r.program.Steps, Step{Who: who, Call: "commit", How: "pipelined"}),
+			isPessimistic: slices.Contains(r.program.Pessimistic, number),
+			isPipelined:   slices.Contains(r.program.Steps, Step{Txn: number, Call: "commit", Mode: "pipelined"}),
 		}
 	}
-	return r.txns[who]
+	return r.txns[number]
 }

@@ -34,12 +34,13 @@ func Show(program Program, ownCluster bool, found []Outcome, wrong []int) {
 		fmt.Printf("attempt %d\n", attempt)
 		shows := alike(steps, found, outcomes, wrong)
 		for i, out := range outcomes {
-			mark, step := " ", steps[i]
+			step := steps[i]
+			mark := " "
 			if shows && slices.Contains(wrong, i+1) {
 				mark = "!"
 			}
-			call := step.Call + " " + step.Keys + " " + step.How
-			fmt.Printf("%s %2d  T%d  %-30s %-4s %q ts=%d %s\n", mark, i+1, step.Who, call, out.Status, out.Values, out.TS, out.Error)
+			call := step.Call + " " + step.Keys + " " + step.Mode
+			fmt.Printf("%s %2d  T%d  %-30s %-4s %q ts=%d %s\n", mark, i+1, step.Txn, call, out.Status, out.Values, out.TS, out.Error)
 		}
 		if shows {
 			fmt.Println("The finding has shown, in the steps with !.")
@@ -49,13 +50,19 @@ func Show(program Program, ownCluster bool, found []Outcome, wrong []int) {
 	fmt.Println("The finding did not show.")
 }
 
+// commitOrder says where a commit lies relative to a step, by timestamps and in real time.
+type commitOrder struct{ beforeStartTS, beforeStepTS, hadReturned bool }
+
 // alike says whether two runs have the same answers, and each step on the same side of each commit. The answers alone
 // are not enough: an old value is right if the commit has a higher timestamp.
 func alike(steps []Step, one, other []Outcome, wrong []int) bool {
 	for i := range steps {
-		side := func(commit, out Outcome) [3]bool {
-			hadReturned := slices.Contains(wrong, i+1) && commit.Ended < out.Began
-			return [3]bool{commit.TS <= out.StartTS, commit.TS <= out.TS, hadReturned}
+		side := func(commit, out Outcome) commitOrder {
+			return commitOrder{
+				beforeStartTS: commit.TS <= out.StartTS,
+				beforeStepTS:  commit.TS <= out.TS,
+				hadReturned:   slices.Contains(wrong, i+1) && commit.Ended < out.Began,
+			}
 		}
 		for j, step := range steps {
 			if step.Call == "commit" && side(one[j], one[i]) != side(other[j], other[i]) {

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
-	"github.com/tikv/client-go/v2/oracle"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/tikvrpc"
 )
@@ -23,58 +21,18 @@ const (
 	patience = 400 * time.Millisecond // a request that takes longer waits for a lock
 )
 
-// abandonment is the error of each request of a dead client. client-go never repeats a cancelled request.
-type abandonment struct{}
+const errAbandoned = Abandonment("the transaction was abandoned")
 
-func (abandonment) Error() string { return "the transaction was abandoned" }
-func (abandonment) Cause() error  { return context.Canceled }
-func (abandonment) Unwrap() error { return context.Canceled }
-
-// request is what the faults know of a request to TiKV.
-type request struct {
-	name       string // read, lock, prewrite, or decision for a commit or a rollback
-	startTS    uint64
-	keys       [][]byte
-	isRollback bool
-	lifetime   *uint64 // of its locks, in milliseconds after startTS
-	leastMS    uint64
+// requestNames has the names by which the steps of a program aim their faults (REQUESTS in harness/core/steps.py).
+var requestNames = RequestNames{
+	tikvrpc.CmdGet: "read", tikvrpc.CmdBatchGet: "read", tikvrpc.CmdScan: "read",
+	tikvrpc.CmdPessimisticLock: "lock", tikvrpc.CmdPrewrite: "prewrite", tikvrpc.CmdFlush: "prewrite",
+	tikvrpc.CmdCommit: "decision", tikvrpc.CmdBatchRollback: "decision", tikvrpc.CmdPessimisticRollback: "decision",
+	tikvrpc.CmdTxnHeartBeat: "heartbeat", // no step aims at it, but an abandoned transaction must not send it
 }
 
-func requestOf(req *tikvrpc.Request) request {
-	keysOf := func(mutations []*kvrpcpb.Mutation) (keys [][]byte) {
-		for _, each := range mutations {
-			keys = append(keys, each.Key)
-		}
-		return keys
-	}
-	switch r := req.Req.(type) {
-	case *kvrpcpb.GetRequest:
-		return request{name: "read", startTS: r.Version, keys: [][]byte{r.Key}}
-	case *kvrpcpb.BatchGetRequest:
-		return request{name: "read", startTS: r.Version, keys: r.Keys}
-	case *kvrpcpb.ScanRequest:
-		return request{name: "read", startTS: r.Version}
-	case *kvrpcpb.PessimisticLockRequest:
-		return request{name: "lock", startTS: r.StartVersion, keys: keysOf(r.Mutations), lifetime: &r.LockTtl}
-	case *kvrpcpb.FlushRequest:
-		return request{name: "prewrite", startTS: r.StartTs, keys: keysOf(r.Mutations), lifetime: &r.LockTtl}
-	case *kvrpcpb.PrewriteRequest:
-		about := request{name: "prewrite", startTS: r.StartVersion, keys: keysOf(r.Mutations), lifetime: &r.LockTtl}
-		if r.ForUpdateTs != 0 && r.MaxCommitTs != 0 { // such a lock must outlive its max_commit_ts (tidb#33641)
-			about.leastMS = uint64(oracle.ExtractPhysical(r.MaxCommitTs)-oracle.ExtractPhysical(r.StartVersion)) + 1
-		}
-		return about
-	case *kvrpcpb.CommitRequest:
-		return request{name: "decision", startTS: r.StartVersion, keys: r.Keys}
-	case *kvrpcpb.BatchRollbackRequest:
-		return request{name: "decision", startTS: r.StartVersion, keys: r.Keys, isRollback: true}
-	case *kvrpcpb.PessimisticRollbackRequest:
-		return request{name: "decision", startTS: r.StartVersion, keys: r.Keys, isRollback: true}
-	case *kvrpcpb.TxnHeartBeatRequest:
-		return request{name: "heartbeat", startTS: r.StartVersion}
-	}
-	return request{}
-}
+// unsentRequest describes the first request that an abandoned transaction did not send.
+type unsentRequest struct{ isRollback bool }
 
 // fault waits for a request of one kind; with a key, for one that has this key.
 type fault struct {
@@ -89,14 +47,15 @@ type faults struct {
 	waiting  []fault
 	released chan struct{}
 	lost     int
-	death    *request // the first one that the client did not send
+	unsent   *unsentRequest // nil until the transaction is abandoned
 }
 
 func newFaults() *faults { return &faults{released: make(chan struct{})} }
 
 type senderKey struct{}
 
-// asSender marks the requests of a call. Its rollback of another transaction's lock has the start_ts of that one.
+// asSender returns a context that marks requests as sent by this transaction. The start_ts does not always show the
+// sender: the rollback of another transaction's lock carries the start_ts of the lock's owner.
 func (f *faults) asSender() context.Context { return context.WithValue(forever, senderKey{}, f) }
 
 func (f *faults) add(call, request string, keys [][]byte) {
@@ -117,10 +76,11 @@ func (f *faults) release() {
 	f.released = make(chan struct{})
 }
 
-func (f *faults) diedAt() *request {
+// abandonedAt returns the first request that the transaction did not send, or nil if it is not abandoned.
+func (f *faults) abandonedAt() *unsentRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.death
+	return f.unsent
 }
 
 func (f *faults) lostAnswers() int {
@@ -129,43 +89,45 @@ func (f *faults) lostAnswers() int {
 	return f.lost
 }
 
-// meet applies the faults to a request. It returns what the request must wait for, and whether its answer gets lost.
-func (f *faults) meet(r request) (held <-chan struct{}, isLost bool, _ error) {
+// apply applies the transaction's faults to a request, and shortens its locks. It returns a channel to wait for if the
+// request is held, whether to discard the answer, and errAbandoned if the request must not be sent.
+func (f *faults) apply(req *tikvrpc.Request, info RequestInfo) (held <-chan struct{}, isLost bool, _ error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	find := func(call string) int {
 		return slices.IndexFunc(f.waiting, func(each fault) bool {
 			isAimedAt := func(key []byte) bool { return bytes.Equal(key, each.keys[0]) }
-			hasKey := len(each.keys) == 0 || slices.ContainsFunc(r.keys, isAimedAt)
-			return each.call == call && hasKey && (each.request == "" || each.request == r.name)
+			hasKey := len(each.keys) == 0 || slices.ContainsFunc(info.Keys, isAimedAt)
+			return each.call == call && hasKey && (each.request == "" || each.request == info.Name)
 		})
 	}
-	if f.death == nil && find("abandon") >= 0 {
-		f.death = &r
+	if f.unsent == nil && find("abandon") >= 0 {
+		isRollback := req.Type == tikvrpc.CmdBatchRollback || req.Type == tikvrpc.CmdPessimisticRollback
+		f.unsent = &unsentRequest{isRollback}
 	}
-	if f.death != nil {
-		return nil, false, abandonment{}
+	if f.unsent != nil {
+		return nil, false, errAbandoned
 	}
-	if r.lifetime != nil {
-		ms := uint64(time.Since(f.began).Milliseconds()) + lifetimeMS
-		if find("short-lifetime") >= 0 {
-			ms = 1 // 0 would mean that the lock is gone
-		}
-		*r.lifetime = min(*r.lifetime, max(ms, r.leastMS))
+	ms := uint64(time.Since(f.began).Milliseconds()) + lifetimeMS
+	if find("short-lifetime") >= 0 {
+		ms = 1 // 0 would mean that the lock is gone
 	}
+	ShortenLocks(req, ms)
 	if find("hold") >= 0 {
 		held = f.released
 	}
 	if i := find("lose"); i >= 0 {
-		f.waiting, f.lost, isLost = slices.Delete(f.waiting, i, i+1), f.lost+1, true
+		f.waiting = slices.Delete(f.waiting, i, i+1)
+		f.lost++
+		isLost = true
 	}
 	return held, isLost, nil
 }
 
-// traffic is about the requests that were sent since a step began.
+// traffic counts the unanswered requests that were sent since a step began, and records when the last answer came.
 type traffic struct{ underWay, quietSince atomic.Int64 }
 
-// wire stands before the whole RPC client, so it also sees what client-go sends in the background.
+// wire applies the faults. It wraps the whole RPC client, so it also sees what client-go sends in the background.
 type wire struct {
 	tikv.Client
 	txns    sync.Map // the *faults of each transaction by its start_ts
@@ -191,10 +153,10 @@ func (w *wire) SendRequest(
 ) (_ *tikvrpc.Response, err error) {
 	var held <-chan struct{}
 	var isLost bool
-	about := requestOf(req)
+	info := requestNames.Decode(req)
 	sender := ctx.Value(senderKey{})
-	if f, ok := w.txns.Load(about.startTS); ok && (sender == nil || sender == f) {
-		if held, isLost, err = f.(*faults).meet(about); err != nil {
+	if f, ok := w.txns.Load(info.StartTS); ok && (sender == nil || sender == f) {
+		if held, isLost, err = f.(*faults).apply(req, info); err != nil {
 			return nil, err
 		}
 	}
@@ -227,7 +189,8 @@ func (w *wire) settle(start func() <-chan struct{}) {
 	for began := time.Now(); time.Since(began) < patience; {
 		select {
 		case <-done:
-			done, enough = nil, tick
+			done = nil
+			enough = tick
 		case <-time.After(tick):
 		}
 		if now.underWay.Load() == 0 && time.Since(w.began)-time.Duration(now.quietSince.Load()) >= enough {

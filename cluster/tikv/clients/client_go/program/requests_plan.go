@@ -6,18 +6,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/tikv/client-go/v2/tikvrpc"
+
+	"quorumquake.invalid/client-go/steps"
 )
 
-// subject is what the faults know of a request.
-type subject struct {
-	name    string // as in cluster/api/requests.py; empty: the faults leave the request alone
-	keys    [][]byte
-	startTS uint64 // of the transaction that sends it; 0: the request does not say
-}
-
-var requestNames = map[tikvrpc.CmdType]string{
+// requestNames has the names that histories store (REQUEST_KINDS in cluster/api/requests.py).
+var requestNames = steps.RequestNames{
 	tikvrpc.CmdGet: "read", tikvrpc.CmdBatchGet: "read", tikvrpc.CmdRawGet: "read", tikvrpc.CmdRawBatchGet: "read",
 	tikvrpc.CmdScan: "scan", tikvrpc.CmdRawScan: "scan", tikvrpc.CmdTxnHeartBeat: "heartbeat",
 	tikvrpc.CmdPessimisticLock: "lock", tikvrpc.CmdPrewrite: "prewrite", tikvrpc.CmdCommit: "commit",
@@ -27,35 +22,19 @@ var requestNames = map[tikvrpc.CmdType]string{
 	tikvrpc.CmdRawBatchPut: "write", tikvrpc.CmdRawBatchDelete: "write",
 }
 
-func subjectOf(req *tikvrpc.Request) subject {
-	about := subject{name: requestNames[req.Type]}
-	switch r := req.Req.(type) {
-	case interface{ GetKey() []byte }:
-		about.keys = [][]byte{r.GetKey()}
-	case interface{ GetKeys() [][]byte }:
-		about.keys = r.GetKeys()
-	case interface{ GetMutations() []*kvrpcpb.Mutation }:
-		about.keys = mapped(r.GetMutations(), (*kvrpcpb.Mutation).GetKey)
-	case *kvrpcpb.RawBatchPutRequest:
-		about.keys = mapped(r.Pairs, (*kvrpcpb.KvPair).GetKey)
-	case *kvrpcpb.TxnHeartBeatRequest:
-		about.keys = [][]byte{r.PrimaryLock}
-	case *kvrpcpb.CheckTxnStatusRequest:
-		about.keys = [][]byte{r.PrimaryKey}
+// requestInfo decodes a request for the faults. A read gets no start_ts, because its timestamp may belong to a snapshot.
+func requestInfo(req *tikvrpc.Request) steps.RequestInfo {
+	info := requestNames.Decode(req)
+	if info.Is("read", "scan") {
+		info.StartTS = 0
 	}
-	// A check or a resolution has the start_ts of another transaction.
-	if r, ok := req.Req.(interface{ GetStartVersion() uint64 }); ok && !about.is("status-check", "resolution") {
-		about.startTS = r.GetStartVersion()
-	}
-	return about
+	return info
 }
-
-func (s subject) is(names ...string) bool { return slices.Contains(names, s.name) }
 
 // requestFault is what was done to one request; see RequestFault in cluster/api/requests.py.
 type requestFault struct {
 	fault, request string
-	key            []byte // the first one
+	key            []byte // the first key of the request
 	ms             int64
 	startTS        uint64
 }
@@ -63,23 +42,32 @@ type requestFault struct {
 // aims are the kinds of requests at which the faults of a transaction can aim. Those that decide its outcome come often.
 var aims = []string{"prewrite", "prewrite", "prewrite", "commit", "commit", "commit", "lock", "status-check", "write"}
 
-// fate decides what happens to the requests of one transaction or snapshot, and remembers it.
-type fate struct {
+// briefLifetimesMS are the lifetimes from which brief locks draw. 0 would mean that the lock is gone.
+var briefLifetimesMS = []uint64{1, 1, 30, 100}
+
+// A transaction is abandoned at one of its non-read requests, counted from 1.
+const (
+	earliestAbandoned = 2 // the first request gets through, so that there is a lock to leave behind
+	latestAbandoned   = 6
+)
+
+// txnFaultPlan draws the faults for the requests of one transaction or snapshot, and records them.
+type txnFaultPlan struct {
 	mu          sync.Mutex
 	startTS     uint64
 	isDrawn     bool
 	isDisturbed bool
 	aim         string        // the kind of request at which its faults aim
-	hits        int           // its faults so far
-	lifetimeMS  atomic.Uint64 // of its locks; 0: client-go decides
-	writesLeft  int           // it is abandoned before its request with this number that is no read; 0: never
+	hits        int           // the number of faults so far
+	lifetimeMS  atomic.Uint64 // the lifetime of the transaction's locks; 0: client-go decides
+	writesLeft  int           // counts down non-read requests; the transaction is abandoned when it drops to 0
 	isAbandoned atomic.Bool
-	hasEnded    bool // no reply can take its faults any more
+	hasEnded    bool // the transaction has had its last reply, so later faults are reported to the nemesis
 	done        []requestFault
 }
 
 // next returns the fault of the next request, if it has one, and how long it takes.
-func (f *fate) next(about subject) (fault string, wait time.Duration) {
+func (f *txnFaultPlan) next(info steps.RequestInfo) (fault string, wait time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.isDrawn {
@@ -88,14 +76,15 @@ func (f *fate) next(about subject) (fault string, wait time.Duration) {
 	if !f.isDisturbed || f.isAbandoned.Load() {
 		return "", 0
 	}
-	isRead, share := about.is("read", "scan"), strayShare
+	isRead := info.Is("read", "scan")
 	if !isRead {
 		if f.writesLeft--; f.writesLeft == 0 {
 			f.isAbandoned.Store(true)
 			return "abandoned", 0
 		}
 	}
-	if about.name == f.aim {
+	share := strayShare
+	if info.Name == f.aim {
 		share = aimedShare
 	}
 	if f.hits == mostFaults || faults.draw() >= share {
@@ -108,38 +97,46 @@ func (f *fate) next(about subject) (fault string, wait time.Duration) {
 	case x < delayedShare+lostShare || isRead: // nothing shows a read that arrives late
 		return "lost", 0
 	default:
-		return "late", drawWait(latest)
+		return "late", drawWait(longestLateness)
 	}
 }
 
 // draw decides whether the transaction is disturbed, and how.
-func (f *fate) draw() {
-	f.isDrawn, f.isDisturbed = true, faults.draw() < disturbedShare
-	f.aim = aims[int(faults.draw()*float64(len(aims)))]
+func (f *txnFaultPlan) draw() {
+	f.isDrawn = true
+	f.isDisturbed = faults.draw() < disturbedShare
+	f.aim = aims[drawBelow(len(aims))]
 	if f.isDisturbed && f.startTS != 0 && faults.draw() < abandonedShare {
-		f.writesLeft = 2 + int(faults.draw()*5)
+		f.writesLeft = earliestAbandoned + drawBelow(latestAbandoned-earliestAbandoned+1)
 	}
 	if f.isDisturbed && (f.writesLeft > 0 || faults.draw() < briefShare) {
-		f.lifetimeMS.Store([]uint64{1, 1, 30, 100}[int(faults.draw()*4)]) // 0 would mean that the lock is gone
+		f.lifetimeMS.Store(briefLifetimesMS[drawBelow(len(briefLifetimesMS))])
 	}
 }
 
+// drawBelow returns a random number from 0 to n-1.
+func drawBelow(n int) int { return int(faults.draw() * float64(n)) }
+
 // note records a fault: for the next reply, or for the nemesis if the transaction has had its last one.
-func (f *fate) note(fault string, about subject, took time.Duration) {
+func (f *txnFaultPlan) note(fault string, info steps.RequestInfo, took time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	done := requestFault{fault, about.name, slices.Concat(about.keys[:min(len(about.keys), 1)]...), took.Milliseconds(), f.startTS}
+	done := requestFault{fault: fault, request: info.Name, ms: took.Milliseconds(), startTS: f.startTS}
+	if len(info.Keys) > 0 {
+		done.key = slices.Clone(info.Keys[0])
+	}
 	faults.count(done, f.hasEnded)
 	if !f.hasEnded {
 		f.done = append(f.done, done)
 	}
 }
 
-// take returns the faults since the last call.
-func (f *fate) take(isLast bool) []requestFault {
+// take returns the faults since the last call. `isLast` says that the transaction will have no further reply.
+func (f *txnFaultPlan) take(isLast bool) []requestFault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	done := f.done
-	f.done, f.hasEnded = nil, f.hasEnded || isLast
+	f.done = nil
+	f.hasEnded = f.hasEnded || isLast
 	return done
 }
