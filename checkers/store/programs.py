@@ -3,6 +3,10 @@
 A key is a list of versions. A commit adds its writes at its timestamp; one whose outcome is unknown does so at any
 later timestamp, or never. A program is valid if one such choice keeps all rules. An error breaks none.
 
+For example, a transaction writes the keys a and c, and its client is abandoned during the commit. A later batch get
+returns the new a and the old c. If the commit lies before the timestamp of that read, c is wrong. If it lies after it,
+or never happens, a is wrong. No choice explains both answers, so the program is invalid.
+
 =====================  ==================================================  ============================================
 call                   promise                                             where it is written
 =====================  ==================================================  ============================================
@@ -51,23 +55,32 @@ class Violation(msgspec.Struct, frozen=True):
     by_library: bool = False
 
     def anomaly_in(self, trace: Trace) -> str:
-        """Return the name of the anomaly. In a shrunk program, a lost answer is the cause of the wrong one."""
+        """Return the name of the anomaly: ``wrong-retry`` if TiKV answered a retried call wrongly, else the rule.
+
+        A shrunk program keeps a lost answer only if the retry causes the violation.
+        """
         outcome = trace.outcomes[self.steps[0] - 1]
         return "wrong-retry" if outcome.repeated and outcome.status == "ok" and not self.by_library else self.rule
 
 
 @dataclass
-class _Txn:
-    who: int
+class _ProgramTxn:
+    id: int
     start_ts: int
     writes: dict[str, str] = field(default_factory=dict)
     since: dict[str, int] = field(default_factory=dict)  # from when on nobody else may write each key
     inserts: set[str] = field(default_factory=set)
-    number: int = 0  # of its commit
+    number: int = 0  # of the step that commits it
     commit: Outcome | None = None
 
+    def drop_deleted_inserts(self) -> None:
+        """Forget the writes of keys that were inserted and deleted: an optimistic commit only checks their absence."""
+        for key in self.inserts:
+            if self.writes[key] == ABSENT:
+                del self.writes[key], self.since[key]
 
-class _Read(NamedTuple):
+
+class _ReturnedValue(NamedTuple):
     number: int
     step: Step
     outcome: Outcome
@@ -83,10 +96,10 @@ class _Read(NamedTuple):
         return Violation(rule, steps, f"Step {self.number} returned {what}, {why}.{blame}", by_library)
 
 
-class _Version(NamedTuple):
+class _ModelVersion(NamedTuple):
     time: Time
     value: str
-    txn: _Txn | None = None
+    txn: _ProgramTxn | None = None
 
     @property
     def number(self) -> int:
@@ -100,14 +113,19 @@ class _Version(NamedTuple):
 def judge(trace: Trace) -> Violation | None:
     """Return the first rule that a program has broken; None if it is valid."""
     txns, reads = _replay(trace)
-    if found := next(itertools.chain(_disorder(trace), _future_commits(trace)), None):
+    if found := next(itertools.chain(_wrong_scans(trace), _stale_snapshots(trace)), None):
         return found
     found = _least_violations(trace, txns, reads)
     return _cause(trace, txns, reads, found) if found else None
 
 
-def _cause(trace: Trace, txns: Sequence[_Txn], reads: Sequence[_Read], found: list[Violation]) -> Violation:
-    """Return the false failure that explains what was found, or else the first violation that none explains."""
+def _cause(
+    trace: Trace, txns: Sequence[_ProgramTxn], reads: Sequence[_ReturnedValue], found: list[Violation]
+) -> Violation:
+    """Return the violation to report: a ``false-failure`` if failed commits that took effect explain all ``found``.
+
+    Otherwise return the first violation that such commits do not explain.
+    """
     seen = {(each.key, each.value) for each in reads if each.own is None and each.value != ABSENT}
     failed = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "fail"]
     # Only its requests or its values point at a failed commit: an absent key does not say who has deleted it.
@@ -128,19 +146,24 @@ def _cause(trace: Trace, txns: Sequence[_Txn], reads: Sequence[_Read], found: li
     return found[0]
 
 
-def _replay(trace: Trace) -> tuple[list[_Txn], list[_Read]]:
+def _replay(trace: Trace) -> tuple[list[_ProgramTxn], list[_ReturnedValue]]:
     """Return what each transaction would commit, and each value that a call has returned."""
-    txns: dict[int, _Txn] = {}
-    reads: list[_Read] = []
+    txns: dict[int, _ProgramTxn] = {}
+    reads: list[_ReturnedValue] = []
     for number, step, outcome in trace.rows():
-        txn = txns.setdefault(step.who, _Txn(step.who, outcome.start_ts)) if outcome.start_ts else _Txn(0, 0)
+        txn = (
+            txns.setdefault(step.txn, _ProgramTxn(step.txn, outcome.start_ts))
+            if outcome.start_ts
+            else _ProgramTxn(0, 0)
+        )
         if step.call == "commit":
-            txn.number, txn.commit = number, outcome
+            txn.number = number
+            txn.commit = outcome
         if outcome.status != "ok":
             continue
         values = dict.fromkeys(step.keys if step.call in SCANS else "", ABSENT) | dict(outcome.values)
         own = txn.writes if step.call in READS else {}
-        reads += [_Read(number, step, outcome, key, value, own.get(key)) for key, value in values.items()]
+        reads += [_ReturnedValue(number, step, outcome, key, value, own.get(key)) for key, value in values.items()]
         for key in outcome.locked:
             txn.since.setdefault(key, outcome.ts)
         if step.call in WRITES:
@@ -149,37 +172,41 @@ def _replay(trace: Trace) -> tuple[list[_Txn], list[_Read]]:
             txn.writes[step.keys] = ABSENT if step.call == "delete" else str(number)
             txn.since.setdefault(step.keys, txn.start_ts)
     for txn in txns.values():
-        for key in txn.inserts if txn.who not in trace.program.pessimistic else ():
-            if txn.writes[key] == ABSENT:  # inserted and deleted: the commit only checks that the key is absent
-                del txn.writes[key], txn.since[key]
+        if txn.id not in trace.program.pessimistic:
+            txn.drop_deleted_inserts()
     return list(txns.values()), reads
 
 
-def _disorder(trace: Trace) -> Iterator[Violation]:
+def _wrong_scans(trace: Trace) -> Iterator[Violation]:
     for number, step, outcome in trace.rows():
         keys = [key for key, _ in outcome.values]
         if step.call in SCANS and keys != sorted(set(keys) & set(step.keys), reverse="reverse" in step.call):
             yield Violation("wrong-scan", (number,), f"Step {number} scanned {step.keys} and returned {''.join(keys)}.")
 
 
-def _future_commits(trace: Trace) -> Iterator[Violation]:
-    """A snapshot that is taken after a commit has returned must not lie before it."""
+def _stale_snapshots(trace: Trace) -> Iterator[Violation]:
+    """Yield a violation for each snapshot that was taken after a commit had returned, but has a lower timestamp."""
     rows = trace.rows()
     first = {outcome.start_ts: number for number, _, outcome in reversed(rows) if outcome.start_ts}
     for number, step, outcome in rows:
-        is_fresh = number in first.values() if step.who else step.call in READS and step.how in ("", "follower")
+        is_fresh = number in first.values() if step.txn else step.call in READS and step.mode in ("", "follower")
         ts = (outcome.start_ts or outcome.ts) if is_fresh else 0
-        for other, call, done in rows if ts else ():
+        if not ts:
+            continue
+        for other, call, done in rows:
             if call.call == "commit" and done.status == "ok" and done.ended < outcome.began and done.ts > ts:
                 why = f"Step {number} began after the commit of step {other} had returned, but at a lower timestamp."
                 yield Violation("stale-snapshot", (number, other), why)
 
 
 def _least_violations(
-    trace: Trace, txns: Sequence[_Txn], reads: Sequence[_Read], doubted: Sequence[_Txn] = ()
+    trace: Trace, txns: Sequence[_ProgramTxn], reads: Sequence[_ReturnedValue], doubted: Sequence[_ProgramTxn] = ()
 ) -> list[Violation]:
-    """Return what is broken under the best choice for the unknown commits. ``doubted`` are unknown, too."""
-    known = {txn.who: (txn.commit.ts, 0) for txn in txns if txn.commit and txn.commit.status == "ok"}
+    """Try every outcome of the unknown commits, and return the shortest list of violations.
+
+    The commits of the ``doubted`` transactions count as unknown, although they reported a failure.
+    """
+    known = {txn.id: (txn.commit.ts, 0) for txn in txns if txn.commit and txn.commit.status == "ok"}
     unknown = [txn for txn in txns if txn.writes and txn.commit and txn.commit.status == "info"] + list(doubted)
     least: list[Violation] | None = None
     for choice in _choices(unknown, trace.outcomes):
@@ -191,56 +218,65 @@ def _least_violations(
     return least or []
 
 
-def _choices(unknown: Sequence[_Txn], outcomes: Sequence[Outcome]) -> Iterator[dict[int, Time]]:
-    """Yield each way in which some of these transactions can commit: after all timestamps from before the call."""
+def _choices(unknown: Sequence[_ProgramTxn], outcomes: Sequence[Outcome]) -> Iterator[dict[int, Time]]:
+    """Yield the possible commit times, by transaction number, for each subset and order of the unknown commits.
+
+    A commit lies after every timestamp that a step had returned before the commit was called.
+    """
     taken = [(ts, outcome.ended) for outcome in outcomes for ts in (outcome.ts, outcome.start_ts)]
-    least = {txn.who: max(ts for ts, at in taken if txn.commit and at <= txn.commit.began) for txn in unknown}
+    least = {txn.id: max(ts for ts, at in taken if txn.commit and at <= txn.commit.began) for txn in unknown}
     stamps = sorted({ts for ts, _ in taken if any(ts >= each for each in least.values())})
     for size in range(len(unknown) + 1):
         for order in itertools.permutations(unknown, size):
             for after in itertools.combinations_with_replacement(stamps, size):
                 pairs = list(zip(order, after, strict=True))
-                if all(ts >= least[txn.who] for txn, ts in pairs):
-                    yield {txn.who: (ts, rank) for rank, (txn, ts) in enumerate(pairs, start=1)}
+                if all(ts >= least[txn.id] for txn, ts in pairs):
+                    yield {txn.id: (ts, rank) for rank, (txn, ts) in enumerate(pairs, start=1)}
 
 
-def _violations(txns: Sequence[_Txn], reads: Sequence[_Read], commits: Mapping[int, Time]) -> Iterator[Violation]:
-    versions = {key: [_Version((0, 0), value)] for key, value in INITIAL.items()}
-    committed = sorted((txn for txn in txns if txn.who in commits), key=lambda txn: commits[txn.who])
+def _violations(
+    txns: Sequence[_ProgramTxn], reads: Sequence[_ReturnedValue], commits: Mapping[int, Time]
+) -> Iterator[Violation]:
+    versions = {key: [_ModelVersion((0, 0), value)] for key, value in INITIAL.items()}
+    committed = sorted((txn for txn in txns if txn.id in commits), key=lambda txn: commits[txn.id])
     for txn in committed:
         for key, value in txn.writes.items():
-            versions[key].append(_Version(commits[txn.who], value, txn))
+            versions[key].append(_ModelVersion(commits[txn.id], value, txn))
     yield from filter(None, (_judge_read(read, versions[read.key]) for read in reads))
     for txn in committed:
-        yield from _judge_commit(txn, commits[txn.who], versions)
+        yield from _judge_commit(txn, commits[txn.id], versions)
 
 
-def _judge_read(read: _Read, versions: Sequence[_Version]) -> Violation | None:
-    step, outcome = read.step, read.outcome
+def _judge_read(read: _ReturnedValue, versions: Sequence[_ModelVersion]) -> Violation | None:
+    step = read.step
+    outcome = read.outcome
     if read.own is not None:
         return None if read.value == read.own else read.wrong("internal", "although its transaction wrote otherwise")
     possible = [each for each in versions if not each.txn or (each.txn.commit or outcome).began < outcome.ended]
     if read.value != ABSENT and all(each.value != read.value for each in possible):
         return read.wrong("uncommitted-read", "which no transaction had committed")
-    if step.how.startswith("read-committed") or (step.how == "highest" and step.call != "get"):
+    if step.mode.startswith("read-committed") or (step.mode == "highest" and step.call != "get"):
         return None
-    if step.how == "highest":
+    if step.mode == "highest":
         *_, newest = (each for each in versions if not each.txn or _acknowledged(each.txn, before=outcome.began))
     else:
         *_, newest = (each for each in versions if each.time <= (outcome.ts, 0))
-    if step.how == "highest" or step.call in LOCKS:
+    if step.mode == "highest" or step.call in LOCKS:
         right = [each.value for each in possible if each.time >= newest.time]
-        rule, why = "outdated-answer", f"although that key had {newest}"
+        rule = "outdated-answer"
+        why = f"although that key had {newest}"
     else:
-        right, rule, why = [newest.value], "wrong-snapshot", f"but at its timestamp that key had {newest}"
+        right = [newest.value]
+        rule = "wrong-snapshot"
+        why = f"but at its timestamp that key had {newest}"
     return None if read.value in right else read.wrong(rule, why, newest.number)
 
 
-def _acknowledged(txn: _Txn, before: float = float("inf")) -> bool:
+def _acknowledged(txn: _ProgramTxn, before: float = float("inf")) -> bool:
     return txn.commit is not None and txn.commit.status == "ok" and txn.commit.ended < before
 
 
-def _judge_commit(txn: _Txn, time: Time, versions: Mapping[str, Sequence[_Version]]) -> Iterator[Violation]:
+def _judge_commit(txn: _ProgramTxn, time: Time, versions: Mapping[str, Sequence[_ModelVersion]]) -> Iterator[Violation]:
     for key, since in txn.since.items():
         for other in versions[key]:
             if other.txn is not txn and (since, 0) < other.time <= time:

@@ -25,7 +25,7 @@ SOURCES: Final = ("", "follower", "earlier", "stale", "highest", "read-committed
 COMMITS: Final = ("", "async", "one-phase", "pipelined")
 REQUESTS: Final = ("decision", "prewrite", "lock", "read")  # a decision is a commit or a rollback
 
-_WAYS: Final = {
+_MODES: Final = {
     **dict.fromkeys(READS, SOURCES),
     **dict.fromkeys((*WRITES, *ENDS, *FAULTS, *ORDERS), ("",)),
     **dict.fromkeys(LOCKS, ("", "values")),
@@ -40,24 +40,26 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     """A call of client-go, a fault of the requests of a transaction, or an order to the servers.
 
     Attributes:
-        who: the number of the transaction, from 1; 0 for an order, and for a read outside of transactions.
+        txn: the number of the transaction, from 1; 0 for an order, and for a read outside of transactions.
         call: what it does. A write writes the number of its step, from 1.
         keys: the names of its keys, in order. A fault with a key waits for a request that has it.
-        how: one of ``SOURCES`` for a read, ``COMMITS`` for a commit, ``REQUESTS`` for a fault; ``values`` for a lock.
+        mode: one of ``SOURCES`` for a read, ``COMMITS`` for a commit, ``REQUESTS`` for a fault; ``values`` for a lock.
     """
 
-    who: int
+    txn: int = msgspec.field(name="who")  # the names in JSON are released
     call: str
     keys: str = ""
-    how: str = ""
+    mode: str = msgspec.field(default="", name="how")
 
     @property
     def kinds(self) -> set[str]:
-        """The words for it in a signature, and in ``--without``."""
-        return {self.call, *([self.how] if self.how and self.call not in FAULTS else [])}
+        """The step's call and, except for a fault, its mode: the words that signatures and ``--without`` use."""
+        if self.mode and self.call not in FAULTS:
+            return {self.call, self.mode}
+        return {self.call}
 
     def is_well_formed(self) -> bool:
-        """Whether its call takes such keys and such a way."""
+        """Whether the step's keys, mode and transaction number are valid for its call."""
         if self.call in _ONE_KEY:
             has_keys = len(self.keys) == 1
         elif self.call in SCANS:
@@ -66,17 +68,17 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
             has_keys = len(self.keys) <= 1
         else:
             has_keys = bool(self.keys) == (self.call in (*READS, *LOCKS))
-        in_txn = self.call not in ORDERS and (self.call not in READS or self.how in ("", "follower"))
+        in_txn = self.call not in ORDERS and (self.call not in READS or self.mode in ("", "follower"))
         return (
             has_keys
             and self.keys == "".join(key for key in KEYS if key in self.keys)
-            and self.how in _WAYS.get(self.call, ())
-            and (0 < self.who <= MOST_TXNS and in_txn if self.who else self.call in (*READS, *ORDERS))
+            and self.mode in _MODES.get(self.call, ())
+            and (0 < self.txn <= MOST_TXNS and in_txn if self.txn else self.call in (*READS, *ORDERS))
         )
 
 
 CLOSING: Final = Step(0, "batch-get", KEYS)  # follows each program, when its transactions have ended
-KINDS: Final = frozenset({*_WAYS, *SOURCES, *COMMITS, "values"} - {""})
+KINDS: Final = frozenset({*_MODES, *SOURCES, *COMMITS, "values"} - {""})
 
 
 class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -91,23 +93,24 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return frozenset(kind for step in self.steps for kind in step.kinds)
 
     def without(self, kinds: Iterable[str]) -> Program:
-        """Return it without the steps of these kinds, and without those that client-go does not allow there."""
+        """Return the program without the steps of these kinds, and without steps that client-go would not allow."""
         unwanted = set(kinds)
         steps = [step for step in self.steps if step.is_well_formed() and not step.kinds & unwanted]
-        pipelined = {step.who for step in steps if step.how == "pipelined"}
+        pipelined = {step.txn for step in steps if step.mode == "pipelined"}
         kept: list[Step] = []
         ended: set[int] = set()
         for step in steps:
-            if step.who in self.pessimistic:
-                is_allowed = step.how != "pipelined"
-            elif step.who in pipelined:
+            if step.txn in self.pessimistic:
+                is_allowed = step.mode != "pipelined"
+            elif step.txn in pipelined:
                 is_allowed = step.call not in (*LOCKS, *SCANS)
             else:
                 is_allowed = step.call not in LOCKS or step.kinds == {"lock"}
-            if is_allowed and (step.who not in ended or step.call in FAULTS):
+            if is_allowed and (step.txn not in ended or step.call in FAULTS):
                 kept.append(step)
-                ended |= {step.who} if step.call in ENDS else set()
-        return Program(tuple(kept), tuple(sorted({step.who for step in kept}.intersection(self.pessimistic))))
+                if step.call in ENDS:
+                    ended.add(step.txn)
+        return Program(tuple(kept), tuple(sorted({step.txn for step in kept}.intersection(self.pessimistic))))
 
 
 class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -118,7 +121,7 @@ class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
         began: when the call began, in nanoseconds since the program did.
         ended: when it returned.
         error: the text of its error.
-        start_ts: of its transaction.
+        start_ts: the start timestamp of its transaction.
         ts: the timestamp of its snapshot, its lock or its commit; 0 if it has none.
         values: the keys and values that it returned. A scan leaves out absent keys.
         locked: the keys that it has locked.

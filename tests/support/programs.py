@@ -31,7 +31,7 @@ def carry_out(program, wrong_value=lambda *_: False):
     versions, txns, outcomes = [(0, INITIAL)], {}, []
     steps = (*program.steps, CLOSING)
     for now, step in enumerate(steps, start=1):
-        start, writes = txns.setdefault(step.who, (now, {})) if step.who else (now, {})
+        start, writes = txns.setdefault(step.txn, (now, {})) if step.txn else (now, {})
         seen = next(state for ts, state in reversed(versions) if ts <= start)
         status, said = "ok", {}
         if step.call in READS:
@@ -45,12 +45,12 @@ def carry_out(program, wrong_value=lambda *_: False):
         elif step.call in WRITES:
             writes[step.keys] = "" if step.call == "delete" else str(now)
         elif step.call == "commit":
-            others = [other for who, (_, other) in txns.items() if who != step.who and other.get("ts", 0) > start]
+            others = [other for who, (_, other) in txns.items() if who != step.txn and other.get("ts", 0) > start]
             if any(other.keys() & writes.keys() for other in others):
                 status = "fail"
             else:
                 versions.append((now, versions[-1][1] | writes))
                 said = {"ts": now}
                 writes["ts"] = now
-        outcomes.append(Outcome(status, 2 * now, 2 * now + 1, start_ts=start if step.who else 0, **said))
+        outcomes.append(Outcome(status, 2 * now, 2 * now + 1, start_ts=start if step.txn else 0, **said))
     return Trace(program, tuple(outcomes))

@@ -24,10 +24,13 @@ _ONLY_OURS: Final = (*ORDERS, "open-scan", "open-reverse-scan")
 def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[str] = ()) -> dict[str, str]:
     """Return the kinds of steps that stores of these versions must not get, each with the reason.
 
-    The user knows that the stores have the ``vouched`` kinds. That counts where a version does not say.
+    Args:
+        versions: the versions that the stores report.
+        own_cluster: whether the harness has created the cluster. Other clusters get no step that could harm them.
+        vouched: the kinds that the user says the stores have. That counts only where a version leaves it open.
 
     Raises:
-        UsageError: a store is too old for one of those.
+        UsageError: a store is too old for a vouched kind.
     """
     reasons: dict[str, str] = {}
     for kind, since in SINCE.items():
@@ -44,9 +47,12 @@ def left_out(versions: Sequence[str], *, own_cluster: bool, vouched: Collection[
 
 
 def _has(version: str, since: tuple[int, int, int]) -> bool:
+    """Whether a store of this version certainly has a call that came with the release ``since``."""
     match = NUMBERS.fullmatch(version.partition("+")[0])
     if match is None:
         return False
     numbers = tuple(map(int, match.group(1, 2, 3)))
+    if not match[4]:  # a release, not a preview
+        return numbers >= since
     # 9.0.0-beta.1 is older than 8.5.6, so a preview tells nothing about a call that came in a patch release.
-    return numbers > since and not since[2] if match[4] else numbers >= since
+    return numbers > since and since[2] == 0

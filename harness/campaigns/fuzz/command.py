@@ -25,7 +25,7 @@ from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
 from quorumquake.harness.campaigns.fuzz.calls import SINCE, left_out
-from quorumquake.harness.campaigns.fuzz.search import Search
+from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
 from quorumquake.harness.config.given_options import fields_of, run_fields
@@ -47,7 +47,12 @@ _OPTIONAL: Final = KINDS - {"get", "put", "lock", "commit", "values"}
 
 
 def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
-    """Search for programs that break a promise, or repeat the one in a file.
+    """Search for programs that break a promise, or repeat one program; print the result and return the exit code.
+
+    Args:
+        file: the ``program.json`` of a finding to repeat; None starts a search.
+        typed: the options from the command line, by name.
+        junit_file: where to write the result as JUnit XML, if anywhere.
 
     Raises:
         UsageError: the cluster is no real TiKV, or the file is no finding, or has a call that the cluster lacks.
@@ -65,7 +70,7 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
     of_cluster = {"cluster": RUN["cluster"], **ACCESS, **SERVERS}
     words = [word for name, each in of_cluster.items() if name in given for word in each.words(given[name])]
     words += FUZZ["with"].words(options.vouched or None)
-    session = _Session(spec, options, words)
+    session = _FuzzSession(spec, options, words)
     say(f"repeating {file}" if file else f"fuzzing for {length(spec.time_limit_ns)}, seed {spec.seed}")
     for note in facilities_of(session.cluster).notes():
         say(note)
@@ -92,11 +97,15 @@ def _read_program(file: Path) -> Program:
     return program
 
 
-class _Session:
-    """The cluster runs in the event loop. The search runs in a thread, because Hypothesis does not await."""
+class _FuzzSession:
+    """One use of ``quorumquake fuzz``: its cluster, interpreters, search and folder of results.
+
+    The cluster runs in the event loop. The search runs in a thread, because Hypothesis does not await.
+    """
 
     def __init__(self, spec: RunSpec, options: FuzzOptions, words: list[str]) -> None:
-        self._spec, self._access = spec, Access.of(spec)
+        self._spec = spec
+        self._access = Access.of(spec)
         self._known = read_known(Path(spec.known)) if spec.known else ()
         self._vouched = options.vouched
         self._is_ours = spec.cluster_choice.owned
@@ -105,13 +114,13 @@ class _Session:
         self._interpreters = Interpreters(build_program(say), self._prefix, spec.concurrency, own_cluster=self._is_ours)
         self._folder = RunFolder.create(Path(spec.out), "fuzz", f"seed{spec.seed}")
         self._stop = StopRequest(patient=True)
-        self._search = Search(self._run, self._must_stop, say, self._keep)
+        self._search = FuzzSearch(self._run, self._must_stop, say, self._keep)
         self._result = FuzzResult(spec.cluster, spec.seed, str(self._folder.path), spec.client_anomalies, words)
         self._result.left_out = dict.fromkeys(options.without, "--without")
         self._began_ns = time.time_ns()
 
     async def carry_out(self, program: Program | None) -> None:
-        """Start the cluster, search or repeat, and leave nothing behind."""
+        """Start the cluster, repeat ``program`` or search if it is None, then save the logs and stop the cluster."""
         self._loop = asyncio.get_running_loop()
         try:
             await self.cluster.start(self._interpreters.borders, say)
@@ -144,7 +153,8 @@ class _Session:
             await api.close()
         self._result.versions = versions
         self._result.left_out |= left_out(versions, own_cluster=self._is_ours, vouched=self._vouched)
-        for kind in sorted(program.kinds.intersection(self._result.left_out)) if program else ():
+        if program and (missing := program.kinds.intersection(self._result.left_out)):
+            kind = min(missing)
             raise UsageError(f"the program needs {kind}, which is left out: {self._result.left_out[kind]}")
 
     def _work(self, program: Program | None) -> None:
@@ -157,7 +167,7 @@ class _Session:
         return self._stop.requested or bool(self._result.crashes or self._result.failure)
 
     def _run(self, programs: Sequence[Program]) -> list[Trace | None]:
-        """Carry out programs, and record them."""
+        """Run programs from the search's thread, append their traces to ``programs.jsonl``, and return the traces."""
         traces = asyncio.run_coroutine_threadsafe(self._run_and_watch(programs), self._loop).result()
         try:
             with (self._folder.path / "programs.jsonl").open("ab") as file:
@@ -206,9 +216,13 @@ class _Session:
 
     def write(self) -> FuzzResult:
         """Return the result, and write it as JSON and as a page."""
-        result, search = self._result, self._search
-        result.findings, result.steps = search.findings, dict(sorted(search.steps.items()))
-        result.drawn, result.judged, result.interrupted = search.drawn, search.judged, self._stop.requested
+        result = self._result
+        search = self._search
+        result.findings = search.findings
+        result.steps = dict(sorted(search.steps.items()))
+        result.drawn = search.drawn
+        result.judged = search.judged
+        result.interrupted = self._stop.requested
         result.took_s = round(time.monotonic() - search.began, 1)
         result.median_s = round(statistics.median(search.seconds or [0]), 3)
         result.errors = dict(self._interpreters.errors)

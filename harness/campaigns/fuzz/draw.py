@@ -1,4 +1,4 @@
-"""Lets Hypothesis draw programs. A choice that stands in a list several times comes more often."""
+"""Lets Hypothesis draw programs, by the weights in ``weights.py``."""
 
 from __future__ import annotations
 
@@ -9,28 +9,13 @@ from typing import Final, TypeVar
 import hypothesis
 from hypothesis import strategies as st
 
-from quorumquake.harness.core.steps import (
-    COMMITS,
-    KEYS,
-    LOCKS,
-    MOST_TXNS,
-    ORDERS,
-    READS,
-    SCANS,
-    SOURCES,
-    WRITES,
-    Program,
-    Step,
-)
+from quorumquake.harness.campaigns.fuzz.weights import WEIGHTS
+from quorumquake.harness.core.steps import KEYS, LOCKS, MOST_TXNS, ORDERS, READS, SCANS, WRITES, Program, Step
 
 T = TypeVar("T")
 
-_READS: Final = ("get",) * 16 + ("batch-get",) * 8 + ("scan", "reverse-scan") * 4 + ("open-scan", "open-reverse-scan")
-_OPTIMISTIC: Final = (*WRITES * 4, "read", "read", "read", "lock")
-_PESSIMISTIC: Final = (*WRITES, "put", "put", "read", "read", *LOCKS * 2)
-_COMMITS: Final = (*COMMITS, "", "async", "async", "one-phase")
-_SOURCES: Final = (*SOURCES, "", "", "", "highest")
-_EXAMPLES: Final = 4  # for each program that is kept
+_EXAMPLES: Final = 4  # that Hypothesis draws for each wanted program, because most are discarded
+_LEAST_NEW_TXNS: Final = 2  # a program with fewer new transactions is only a variation of an earlier one
 
 # Without a database of examples, a deadline or a profile, the seed alone decides what is drawn.
 SETTINGS: Final = hypothesis.settings(
@@ -44,9 +29,10 @@ SETTINGS: Final = hypothesis.settings(
 
 
 def draw_programs(seed: int, number: int, left_out: Collection[str]) -> list[Program]:
-    """Return about so many programs, which have no steps of the kinds in ``left_out``.
+    """Draw about ``number`` random programs that have no steps of the kinds in ``left_out``.
 
-    Most examples of Hypothesis are variations of the one before. They are not worth the time of a real cluster.
+    Most examples of Hypothesis are variations of the one before. They are discarded, because they are not worth the
+    time of a real cluster.
     """
     drawn: list[Program] = []
     seen: set[tuple[Step, ...]] = set()
@@ -55,8 +41,8 @@ def draw_programs(seed: int, number: int, left_out: Collection[str]) -> list[Pro
     @hypothesis.settings(SETTINGS, max_examples=number * _EXAMPLES, phases=[hypothesis.Phase.generate])
     @hypothesis.given(st.composite(lambda draw: _Draw(draw, left_out).program())())
     def collect(program: Program) -> None:
-        txns = {tuple(step for step in program.steps if step.who == who) for who in range(1, MOST_TXNS + 1)} - {()}
-        if len(txns - seen) >= 2:
+        txns = {tuple(step for step in program.steps if step.txn == txn) for txn in range(1, MOST_TXNS + 1)} - {()}
+        if len(txns - seen) >= _LEAST_NEW_TXNS:
             drawn.append(program)
             seen.update(txns)
 
@@ -70,7 +56,7 @@ def _position(length: int) -> st.SearchStrategy[int]:
 
 
 def _is_sent(call: str, key: str, before: Sequence[Step]) -> bool:
-    """Whether a call can get past the checks that client-go makes by itself."""
+    """Whether client-go would accept a call on this key after the transaction's steps ``before``."""
     if call == "shared-lock":
         return any(step.call in (*WRITES, *LOCKS) for step in before)  # it needs a primary key
     writes = [step.call for step in before if step.call in WRITES and step.keys == key]
@@ -78,78 +64,99 @@ def _is_sent(call: str, key: str, before: Sequence[Step]) -> bool:
 
 
 class _Draw:
+    """Draws one program, and takes each random choice from Hypothesis."""
+
     def __init__(self, draw: st.DrawFn, left_out: Collection[str]) -> None:
-        self._draw, self._left_out = draw, left_out
+        self._draw = draw
+        self._left_out = left_out
 
     def _one(self, choices: Sequence[T]) -> T:
-        choices = [each for each in choices if each not in self._left_out] or choices  # see ``program``
+        """Draw one of the choices, and avoid the kinds of steps that are left out."""
+        choices = [each for each in choices if each not in self._left_out] or choices  # ``program`` drops such steps
         return choices[self._draw(_position(len(choices)))]
 
     def _chance(self, percent: int) -> bool:
         return self._draw(_position(100)) >= 100 - percent
 
     def program(self) -> Program:
-        """Draw the steps of each transaction, interleave them, and drop those that are left out."""
-        numbers = range(1, self._one(range(2, MOST_TXNS + 1)) + 1)
-        pessimistic = tuple(who for who in numbers if self._chance(45))
-        scripts = [self._transaction(who, is_pessimistic=who in pessimistic) for who in numbers]
-        if (orders := [each for each in ORDERS if each not in self._left_out]) and self._chance(4):
+        """Draw the steps of each transaction, interleave them, and drop the steps whose kinds are left out."""
+        numbers = range(1, self._one(WEIGHTS.txns) + 1)
+        pessimistic = tuple(txn for txn in numbers if self._chance(WEIGHTS.pessimistic_percent))
+        scripts = [self._transaction(txn, is_pessimistic=txn in pessimistic) for txn in numbers]
+        orders = [each for each in ORDERS if each not in self._left_out]
+        if orders and self._chance(WEIGHTS.server_order_percent):
             order = self._one(orders)
             scripts.append([Step(0, order, "" if order == "merge" else self._one(KEYS))])
         steps: list[Step] = []
         script: list[Step] = []
-        stays = self._one((50, 80, 95))  # with many switches, most transactions end in a conflict
+        same_txn_percent = self._one(WEIGHTS.same_txn_percents)
         while scripts := [each for each in scripts if each]:
-            if not script or not self._chance(stays):
+            if not script or not self._chance(same_txn_percent):
                 script = scripts[self._one(range(len(scripts)))]
             steps.append(script.pop(0))
         return Program(tuple(steps), pessimistic).without(self._left_out)
 
-    def _transaction(self, who: int, *, is_pessimistic: bool) -> list[Step]:
-        steps = self._calls(who, is_pessimistic=is_pessimistic)
-        is_stopped = any(step.call in ("hold", "abandon") for step in steps)  # only then do others meet its locks
-        return [Step(who, "short-lifetime"), *steps] if self._chance(65 if is_stopped else 20) else steps
+    def _transaction(self, txn: int, *, is_pessimistic: bool) -> list[Step]:
+        """Draw all steps of a transaction, sometimes with a first step that makes its locks expire at once."""
+        steps = self._calls(txn, is_pessimistic=is_pessimistic)
+        is_stopped = any(step.call in ("hold", "abandon") for step in steps)
+        percent = WEIGHTS.short_lifetime_if_stopped_percent if is_stopped else WEIGHTS.short_lifetime_percent
+        return [Step(txn, "short-lifetime"), *steps] if self._chance(percent) else steps
 
-    def _calls(self, who: int, *, is_pessimistic: bool) -> list[Step]:
+    def _calls(self, txn: int, *, is_pessimistic: bool) -> list[Step]:
+        """Draw the reads, writes and locks of a transaction and its commit or rollback, some of them with faults."""
         steps: list[Step] = []
         key = self._one(KEYS)
-        for _ in range(self._one(range(2, 7))):
-            key = key if self._chance(35) else self._one(KEYS)  # two calls on one key meet in client-go's buffer
-            calls = [call for call in (_PESSIMISTIC if is_pessimistic else _OPTIMISTIC) if _is_sent(call, key, steps)]
-            step = self._call(who, self._one(calls), key)
-            request = "read" if step.call in READS else "lock" if is_pessimistic else ""
-            if request and self._chance(25):
-                steps += self._disturbed(step, self._one(("lose",) * 6 + ("hold",) * 3 + ("abandon",)), request, key)
+        choices = WEIGHTS.pessimistic_calls if is_pessimistic else WEIGHTS.optimistic_calls
+        for _ in range(self._one(WEIGHTS.calls_per_txn)):
+            if not self._chance(WEIGHTS.same_key_percent):
+                key = self._one(KEYS)
+            calls = [call for call in choices if _is_sent(call, key, steps)]
+            step = self._call(txn, self._one(calls), key)
+            sends_request = step.call in READS or is_pessimistic
+            if sends_request and self._chance(WEIGHTS.call_fault_percent):
+                request = "read" if step.call in READS else "lock"
+                steps += self._disturbed(step, self._one(WEIGHTS.call_faults), request, key)
             else:
                 steps.append(step)
-        if self._chance(8):
-            return [*steps, Step(who, "rollback")]
-        ways = [each for each in _COMMITS if not (is_pessimistic and each == "pipelined")]
-        commit = Step(who, "commit", how=self._one(ways))
+        if self._chance(WEIGHTS.rollback_percent):
+            return [*steps, Step(txn, "rollback")]
+        modes = [each for each in WEIGHTS.commit_modes if not (is_pessimistic and each == "pipelined")]
+        commit = Step(txn, "commit", mode=self._one(modes))
         keys = [step.keys for step in steps if step.call in WRITES] or [key]
-        if not self._chance(85):
+        if not self._chance(WEIGHTS.commit_fault_percent):
             return [*steps, commit]
-        fault = self._one(("hold",) * 4 + ("abandon",) * 3 + ("lose",))
-        return steps + self._disturbed(commit, fault, "decision" if self._chance(60) else "prewrite", *keys)
+        fault = self._one(WEIGHTS.commit_faults)
+        request = "decision" if self._chance(WEIGHTS.decision_fault_percent) else "prewrite"
+        return steps + self._disturbed(commit, fault, request, *keys)
 
     def _disturbed(self, step: Step, fault: str, request: str, *keys: str) -> list[Step]:
-        """Set a fault before a call. While a request is held, someone reads the keys."""
-        steps = [Step(step.who, fault, self._one(("", self._one(keys))), request), step]
+        """Return ``step`` with a fault before it. A hold is followed by reads of some ``keys``, and by a release.
+
+        Args:
+            step: the call to disturb.
+            fault: one of ``AIMED_FAULTS``.
+            request: the kind of request that gets the fault.
+            keys: the keys of the call; the fault may aim at one of them.
+        """
+        steps = [Step(step.txn, fault, self._one(("", self._one(keys))), request), step]
         if fault == "hold":
-            steps += [self._call(0, "read", key) for key in sorted(set(keys)) if self._chance(75)]
-            steps.append(Step(step.who, "release"))
+            percent = WEIGHTS.read_while_held_percent
+            steps += [self._call(0, "read", key) for key in sorted(set(keys)) if self._chance(percent)]
+            steps.append(Step(step.txn, "release"))
         return steps
 
-    def _call(self, who: int, call: str, key: str) -> Step:
+    def _call(self, txn: int, call: str, key: str) -> Step:
+        """Draw the keys and the mode of a call that includes ``key``. For the call ``read``, also draw its kind."""
         if call in WRITES:
-            return Step(who, call, key)
+            return Step(txn, call, key)
         if call == "lock-if-exists":
-            return Step(who, call, key, "values")
+            return Step(txn, call, key, "values")
         if call in LOCKS:
-            keys = {key, self._one(KEYS)} if self._chance(25) else {key}
-            return Step(who, call, "".join(sorted(keys)), self._one(("", "values", "values")))
-        call = self._one(_READS)
+            keys = {key, self._one(KEYS)} if self._chance(WEIGHTS.second_lock_key_percent) else {key}
+            return Step(txn, call, "".join(sorted(keys)), self._one(WEIGHTS.lock_modes))
+        call = self._one(WEIGHTS.read_calls)
         keys = key if call == "get" else "".join(sorted({key, self._one(KEYS), self._one(KEYS)}))
         if call in SCANS:
             keys = KEYS[KEYS.index(keys[0]) : None if "open" in call else KEYS.index(keys[-1]) + 1]
-        return Step(who, call, keys, self._one(("", "", "follower") if who else _SOURCES))
+        return Step(txn, call, keys, self._one(WEIGHTS.txn_read_modes if txn else WEIGHTS.snapshot_read_modes))

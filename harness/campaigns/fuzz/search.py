@@ -16,15 +16,17 @@ from quorumquake.harness.core.steps import ORDERS, Program, Trace
 from quorumquake.harness.core.text import count
 from quorumquake.reports.fuzz import Finding
 
-REPETITIONS: Final = 10
+REPETITIONS: Final = 10  # runs of a finding's program, which show how reliably it fails
 _BATCH: Final = 100  # programs that are drawn at a time
-_TRIALS: Final = 3  # of each program while shrinking, since the timing differs
+_LEAST_BATCH: Final = 10  # near the time limit; enough to keep several interpreters busy
+_TRIALS: Final = 3  # runs of each program while shrinking, since the timing differs
+_RELIABLE: Final = 2  # a program fails reliably if it fails in this many trials, which is most of them
 SHRINK_S: Final = 300.0  # for one program; then the simplest one that has failed so far is the finding
 
 
 @dataclass
-class Search:
-    """A search and what it has found so far.
+class FuzzSearch:
+    """The fuzzer's search for programs that break a promise, with its findings and statistics so far.
 
     Attributes:
         run: carries out programs, several at a time; None stands for one that did not run to its end.
@@ -52,7 +54,8 @@ class Search:
         batches = itertools.count()
         while not self.must_stop() and (spent := time.monotonic() - self.began) < limit_s:
             # Near the end, draw only as many as there is time for.
-            size = min(_BATCH, max(10, round((limit_s - spent) * (self.drawn / spent if self.drawn else 1))))
+            per_second = self.drawn / spent if self.drawn else 1
+            size = min(_BATCH, max(_LEAST_BATCH, round((limit_s - spent) * per_second)))
             programs = draw_programs(seed << 32 | next(batches), size, left_out)
             for trace in self._count(self.run(programs)):
                 if violation := judge(trace):
@@ -69,17 +72,19 @@ class Search:
                 self._count_for(None, Finding(trace, violation, shown, len(failures)))
 
     def _count(self, traces: Sequence[Trace | None]) -> list[Trace]:
+        """Add the traces to the statistics; return only the traces of the programs that ran to their end."""
         done = [trace for trace in traces if trace]
         self.drawn += len(done) if self.must_stop() else len(traces)
         for trace in done:
-            self.judged += trace.outcomes[-1].status == "ok"
+            if trace.outcomes[-1].status == "ok":
+                self.judged += 1
             self.steps.update(kind for _, step, out in trace.rows()[:-1] if out.status == "ok" for kind in step.kinds)
             if trace.program.kinds.isdisjoint(ORDERS):
                 self.seconds.append(trace.outcomes[-1].ended / 1e9)
         return done
 
     def _triage(self, trace: Trace, violation: Violation) -> None:
-        """Count a failure for an earlier finding, or shrink it.
+        """Count a failed program for an earlier finding that it matches, or else shrink it into a finding.
 
         A program with the steps of an earlier finding may fail for a second reason. So it runs again without each of
         their kinds, and whatever still fails is examined by itself.
@@ -99,16 +104,18 @@ class Search:
                 self._triage(other, found)
 
     def _failures(self, program: Program, like: Violation, times: int) -> tuple[list[tuple[Trace, Violation]], int]:
-        """Return the runs of a program that break the same rule, and how many ran."""
+        """Run a program ``times`` times; return the runs that break the rule of ``like``, and the number that ended."""
         judged = [(trace, judge(trace)) for trace in self.run([program] * times) if trace]
         return [(trace, found) for trace, found in judged if found and _alike(found, like)], len(judged)
 
     def _shrink(self, trace: Trace, violation: Violation) -> None:
+        """Shrink a failed program, and record it as a new finding or count it for one with the same signature."""
         found_s = round(time.monotonic() - self.began, 1)
         self.say(f"a program of {len(trace.program.steps)} steps shows {violation.rule}; shrinking it")
         examples = {trace.program: (trace, violation)}
         # A smaller program must fail as reliably as this one, or shrinking would end at one that hardly ever does.
-        needed = 2 if len(self._failures(trace.program, violation, _TRIALS)[0]) >= 2 else 1
+        repeated, _ = self._failures(trace.program, violation, _TRIALS)
+        needed = _RELIABLE if len(repeated) >= _RELIABLE else 1
 
         def fails(program: Program) -> bool:
             if time.monotonic() - self.began > found_s + SHRINK_S:

@@ -9,13 +9,16 @@ from __future__ import annotations
 import functools
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from quorumquake.harness.core.steps import AIMED_FAULTS, COMMITS, LOCKS, READS, REQUESTS, WRITES, Program, Step
 
 Fails = Callable[[Program], bool]
+
+# For each key that is absent at first, the key of its region that has a value, so that no transaction has to create it.
+_PRESENT_NEIGHBOUR: Final = {"b": "a", "d": "c"}
 
 
 class _Edit(NamedTuple):
@@ -29,17 +32,17 @@ def shrink(program: Program, fails: Fails) -> list[Program]:
     """Return ever simpler programs that fail. Each has no step too many, and the last one has the plainest steps."""
     fails = functools.cache(fails)
     found: list[Program] = []
-    whos = sorted({step.who for step in program.steps})
-    txns = [[i for i, step in enumerate(program.steps) if step.who == who] for who in whos]
-    program = _edited(program, [_Edit(dict.fromkeys(txn)) for txn in txns], fails)
+    numbers = sorted({step.txn for step in program.steps})
+    positions = [[i for i, step in enumerate(program.steps) if step.txn == txn] for txn in numbers]
+    program = _edited(program, [_Edit(dict.fromkeys(of_txn)) for of_txn in positions], fails)
     while True:
         program = _edited(program, [_Edit({i: None}) for i in range(len(program.steps))], fails)
         found.append(program)
         edits = [_Edit({i: plain}) for i, step in enumerate(program.steps) for plain in _plainer(step)]
-        edits += [_Edit({}, who) for who in program.pessimistic]
-        for absent, present in ("ba", "dc"):  # then no transaction has to create the key
-            steps = enumerate(replace(step, keys=present) if step.keys == absent else None for step in program.steps)
-            edits.append(_Edit({i: step for i, step in steps if step}))
+        edits += [_Edit({}, txn) for txn in program.pessimistic]
+        for absent, present in _PRESENT_NEIGHBOUR.items():
+            on_absent = [(i, step) for i, step in enumerate(program.steps) if step.keys == absent]
+            edits.append(_Edit({i: replace(step, keys=present) for i, step in on_absent}))
         if (program := _edited(program, edits, fails)) == found[-1]:
             return found
 
@@ -67,22 +70,22 @@ def _apply(program: Program, edits: Sequence[_Edit]) -> Program:
 
 
 def _plainer(step: Step) -> Iterator[Step]:
-    """Yield the steps that could do the same with less, the plainest first. So one bug ends in one signature."""
+    """Yield simpler replacements for a step, the simplest first, so that one bug always shrinks to one signature."""
     others: list[Step] = []
     if step.call in (*WRITES, *LOCKS):
-        others = [Step(step.who, call, key) for call in ("put", "lock") for key in step.keys]
-        others += [Step(step.who, "lock", step.keys, step.how)]
-        others += [replace(step, keys=key, how=how) for how in ("", step.how) for key in step.keys]
+        others = [Step(step.txn, call, key) for call in ("put", "lock") for key in step.keys]
+        others += [Step(step.txn, "lock", step.keys, step.mode)]
+        others += [replace(step, keys=key, mode=mode) for mode in ("", step.mode) for key in step.keys]
     elif step.call in READS:
         calls = ("get", "scan", step.call.replace("open-", ""), step.call)
-        others = [Step(step.who, call, key, how) for call in calls for how in ("", step.how) for key in step.keys]
-        others += [replace(step, how="")]
+        others = [Step(step.txn, call, key, mode) for call in calls for mode in ("", step.mode) for key in step.keys]
+        others += [replace(step, mode="")]
     elif step.call == "commit":
-        others = [replace(step, how=how) for how in COMMITS]
+        others = [replace(step, mode=mode) for mode in COMMITS]
     elif step.call in AIMED_FAULTS:
-        requests = REQUESTS[:2] if step.how in REQUESTS[:2] else (step.how,)
+        requests = REQUESTS[:2] if step.mode in REQUESTS[:2] else (step.mode,)
         others = [
-            Step(step.who, call, key, how) for call in AIMED_FAULTS for how in requests for key in ("", step.keys)
+            Step(step.txn, call, key, mode) for call in AIMED_FAULTS for mode in requests for key in ("", step.keys)
         ]
     for other in dict.fromkeys(others):
         if other == step:

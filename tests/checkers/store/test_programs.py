@@ -22,10 +22,10 @@ def trace_of(text, pessimistic=()):
     for number, line in enumerate(text.split(";"), start=1):
         call, _, said = line.partition(":")
         step, words = step_of(call), said.split()
-        start = starts.setdefault(step.who, 10 * number) if step.who else 0
-        is_locking = "lock" in step.call or (step.who in pessimistic and step.call in ("put", "insert", "delete"))
-        at_start = step.call in READS or (is_locking and step.who not in pessimistic)
-        ts = 0 if step.how == "highest" else start if start and at_start else 10 * number
+        start = starts.setdefault(step.txn, 10 * number) if step.txn else 0
+        is_locking = "lock" in step.call or (step.txn in pessimistic and step.call in ("put", "insert", "delete"))
+        at_start = step.call in READS or (is_locking and step.txn not in pessimistic)
+        ts = 0 if step.mode == "highest" else start if start and at_start else 10 * number
         outcomes.append(
             Outcome(
                 next((word for word in words if word in ("fail", "info")), "ok"),

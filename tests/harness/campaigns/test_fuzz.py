@@ -10,7 +10,7 @@ import pytest
 from quorumquake.checkers.store.programs import Violation
 from quorumquake.harness.campaigns.fuzz.calls import left_out
 from quorumquake.harness.campaigns.fuzz.draw import draw_programs
-from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, Search
+from quorumquake.harness.campaigns.fuzz.search import REPETITIONS, SHRINK_S, FuzzSearch
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode, UsageError
@@ -68,7 +68,7 @@ def test_every_kind_of_step_is_drawn():
 
 def test_shrinking_drops_steps_and_makes_the_rest_plain():
     def fails(program):
-        calls = [step.call for step in program.steps if step.who == 2]
+        calls = [step.call for step in program.steps if step.txn == 2]
         return "commit" in calls and bool({"put", "delete"} & set(calls))
 
     program = program_of("1 put a; 2 get c; 2 delete c; 2 hold decision; 2 commit one-phase; 0 scan ab stale", [2])
@@ -97,7 +97,7 @@ def search_with(wrong_value, batches):
         return [carry_out(program, wrong_value) for program in programs]
 
     said = []
-    search = Search(run, lambda: sum(" s: " in line for line in said) == batches, said.append, lambda _: None)
+    search = FuzzSearch(run, lambda: sum(" s: " in line for line in said) == batches, said.append, lambda _: None)
     search.explore(1, 3600, ["lock", "shared-lock", "fair-lock", "lock-if-exists"])
     return search
 
@@ -112,7 +112,7 @@ def test_a_sound_store_has_no_finding():
 @pytest.mark.long
 def test_two_bugs_that_break_the_same_rule_are_two_findings_although_the_frequent_one_comes_first():
     def wrong_value(step, before):
-        return step.how == "follower" or (step.how == "stale" and any(each.call == "delete" for each in before))
+        return step.mode == "follower" or (step.mode == "stale" and any(each.call == "delete" for each in before))
 
     findings = search_with(wrong_value, batches=1).findings
     assert {(each.signature, len(each.trace.program.steps), each.shown) for each in findings} == {
@@ -128,7 +128,7 @@ def test_a_search_that_must_stop_keeps_one_failure_as_it_is():
         ran.append(programs)
         return [None if ran[1:] else carry_out(each, lambda step, _: step.call == "get") for each in programs]
 
-    search = Search(run, lambda: bool(ran), print, lambda _: None)
+    search = FuzzSearch(run, lambda: bool(ran), print, lambda _: None)
     search.explore(1, 10, ())
     assert [each.signature for each in search.findings] == ["uncommitted-read in get by TiKV [not shrunk]"]
     assert search.findings[0].programs > 1
@@ -141,7 +141,7 @@ def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
         return [carry_out(each, lambda step, _: step.call == "get") for each in programs]
 
     kept = []
-    search = Search(run, lambda: bool(kept), print, kept.append)
+    search = FuzzSearch(run, lambda: bool(kept), print, kept.append)
     search.explore(1, 10, ())
     assert (kept[0].shown, len(kept[0].trace.program.steps) > 1) == (REPETITIONS, True)
     assert kept[0].signature.startswith("uncommitted-read in get by TiKV, partly shrunk [")

@@ -1,4 +1,4 @@
-"""The processes that carry out the programs of ``quorumquake fuzz``, and the same interpreter as a file for others."""
+"""Runs the programs of ``quorumquake fuzz`` in Go processes, and writes a finding as a standalone Go program."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _decode: Final = msgspec.json.Decoder(tuple[Outcome, ...] | str).decode
 
 
 class Interpreters:
-    """Lanes that each run one program at a time, in a process of their own and below a prefix of their own.
+    """A pool of Go processes, called lanes. Each runs one fuzz program at a time, below a key prefix of its own.
 
     Attributes:
         borders: where regions must begin, so that each lane has two.
@@ -49,12 +49,13 @@ class Interpreters:
         self.failure = ""
 
     def connect(self, addresses: Sequence[str], access: Access, log: Path) -> None:
-        """Say where the cluster is. Each process starts at its first program."""
+        """Store PD's addresses, the access options and the log file. Each process connects at its first program."""
         self._arguments = [*access.words(), ",".join(addresses)]
-        self._environment, self._log = go_environment(addresses[0]), log
+        self._environment = go_environment(addresses[0])
+        self._log = log
 
     async def run(self, programs: Sequence[Program], must_stop: Callable[[], bool]) -> list[Trace | None]:
-        """Return the trace of each program, or None if it did not run to its end."""
+        """Run the programs on all lanes; return the trace of each, or None for one that did not run to its end."""
         traces: list[Trace | None] = [None] * len(programs)
         waiting = iter(enumerate(programs))
 
@@ -114,7 +115,14 @@ class Interpreters:
 
 
 def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bool) -> str:
-    """Return a Go program that repeats a trace, and says whether it ends alike. ``wrong`` are numbers of steps."""
+    """Return the source of a standalone Go program that repeats a trace and reports whether the anomaly shows again.
+
+    Args:
+        trace: the fuzz program and the outcomes that were found.
+        wrong: the numbers of the steps that show the anomaly.
+        about: the text for the comment at the top.
+        own_cluster: whether the program may split and move regions.
+    """
     files = sorted(path for path in (CLIENT.sources / "steps").glob("*.go") if not path.name.endswith("_test.go"))
     parts = [_IMPORTS.split(path.read_text(), maxsplit=1) for path in files]
     imports = sorted({line for _, block, _ in parts for line in block.splitlines() if line})
@@ -124,7 +132,7 @@ def go_source(trace: Trace, wrong: Sequence[int], about: str, *, own_cluster: bo
         for out in trace.outcomes
     )
     steps = "".join(
-        f"\t\t{{{step.who}, {', '.join(map(json.dumps, (step.call, step.keys, step.how)))}}}, // step {number}\n"
+        f"\t\t{{{step.txn}, {', '.join(map(json.dumps, (step.call, step.keys, step.mode)))}}}, // step {number}\n"
         for number, step in enumerate(trace.program.steps, start=1)
     )
     changes = " It splits a region, and may move others: use a cluster for tests." if own_cluster else ""
