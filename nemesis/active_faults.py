@@ -36,7 +36,7 @@ _OF_NODES: Final = ("process", *CLOCKS, *DISKS, "membership")  # the kinds of re
 
 
 class ActiveFault(msgspec.Struct):
-    """A planned fault in force, with those of its effects that are in force, in the order of injection."""
+    """A fault that has been injected, with its effects that are not undone yet, in the order of injection."""
 
     id: int
     kind: str
@@ -54,7 +54,7 @@ class ActiveFaults:
         self.by_id: dict[int, ActiveFault] = {}
         self._faults = faults
         self._effects: list[tuple[int, Effect]] = []  # of all faults, each with the fault's id, in order of injection
-        self._waiting: list[tuple[int, Effect]] = []  # those of them that are not in force yet
+        self._waiting: list[tuple[int, Effect]] = []  # the registered effects that are not in force yet
         self._locks: dict[Resource | str, asyncio.Lock] = {}  # of nodes, and of resources that belong to no node
         self._strobes: dict[str, Strobe] = {}
         self._strobe_errors: dict[Effect, str] = {}  # of strobes that have ended, while their effects are in force
@@ -131,11 +131,14 @@ class ActiveFaults:
             return await self._change(effect, [effect], self._effects_on(effect.resource))
 
     def _lock_of(self, resource: Resource) -> asyncio.Lock:
-        """The lock for a resource. Those of one node share it: a process that starts gets new clocks, for example."""
+        """Return a resource's lock. All resources of a node share one, because a restart also resets its clocks."""
         return self._locks.setdefault(resource[1] if resource[0] in _OF_NODES else resource, asyncio.Lock())
 
     async def _restore_clocks(self, node: str, steps: Sequence[Effect] | None = None) -> list[tuple[str, Evidence]]:
-        """Inject the clock faults in force on a node again; ``steps`` replaces those of its monotonic clock."""
+        """Inject a node's clock faults again after a restart; return the evidence for each clock.
+
+        If ``steps`` is given, the monotonic clock gets these effects instead of the ones in force.
+        """
         parts: list[tuple[str, Evidence]] = []
         for resource in ((clock, node) for clock in CLOCKS):
             effects = self._effects_on(resource) if steps is None or resource[0] != "monotonic" else steps
@@ -188,7 +191,7 @@ class ActiveFaults:
         return Evidence(evidence.verified, {**evidence.measured, "flips": strobe.flips}) if strobe else evidence
 
     async def _change_resource(self, resource: Resource, before: list[Effect], after: list[Effect]) -> Evidence:
-        """Reconcile a resource. Where clocks belong to processes, take restarts into account."""
+        """Change a resource's effects from ``before`` to ``after``; restore the clock faults that a restart resets."""
         what, node = resource[0], resource[-1]
         if not self._faults.restart_resets_clocks:
             return await reconcile(self._faults, resource, before, after)
@@ -216,7 +219,10 @@ class ActiveFaults:
         return evidence
 
     async def _restart(self, node: str, steps: Sequence[Effect]) -> Evidence:
-        """Restart a process whose monotonic clock may or may not have been stepped: a new one has true time."""
+        """Restart a node to reset a monotonic clock in an unknown state, then restore its clock faults and its pause.
+
+        ``steps`` are the effects that the monotonic clock must have afterwards.
+        """
         await self._faults.kill(node)
         parts = [("started", await self._faults.start(node))]
         parts += await self._restore_clocks(node, steps)
@@ -240,7 +246,7 @@ async def _all_evidence(parts: Sequence[tuple[str, Coroutine[Any, Any, Evidence]
 class Strobe:
     """Switches a node's wall clock between true and wrong time until it is stopped.
 
-    It counts its ``flips``, and keeps the first ``error`` that kept it from one.
+    ``flips`` counts the switches, and ``error`` has the first error that prevented a switch.
     """
 
     def __init__(self, faults: Faults, effect: Skewed, must_rest: Callable[[], bool]) -> None:
@@ -273,6 +279,6 @@ class Strobe:
             return False
 
     async def stop(self) -> None:
-        """Wait for a flip that is under way, and end."""
+        """Stop switching the clock, and wait for a switch that is under way."""
         self._stopped.set()
         await self._task

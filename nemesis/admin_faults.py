@@ -12,7 +12,7 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.effects import Shuffling
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import Plan, complete_key
+from quorumquake.nemesis.targets import FaultParams, complete_key
 
 REPLICAS: Final = 3  # of a region, by default
 ATTEMPTS: Final = 3
@@ -30,8 +30,8 @@ class PdTransfer(InstantFault):
     real_ms = 10_000
     calm_ms = 100
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
-        """Ask the leader to resign."""
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
+        """Ask PD's leader to resign; return that member and the evidence."""
         leader = situation.faults.pd_leader()
         if leader is None:
             raise NotApplicable("PD has no leader just now")
@@ -39,31 +39,31 @@ class PdTransfer(InstantFault):
 
 
 class _RegionFault(InstantFault):
-    """A request to PD that concerns the region of one key: the method of ``Faults`` that ``needs`` names."""
+    """The base of faults that change the region of one key, by the method of ``Faults`` that ``needs`` names."""
 
     wording = _MOVE
     needs_majority = True
     real_ms = 10_000
     attempt_s: ClassVar[float] = ATTEMPT_S  # how long one attempt may take
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
-        """Draw the key."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the number of the key whose region changes."""
         return {"key": stream.below(max(1, topology.keys))}
 
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
-        """Without a key, it concerns the first possible one."""
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Return a plan with the key that the scenario names, or else with the first key."""
         return {"key": complete_key(given, topology)}
 
     def max_count(self, topology: Topology) -> int | None:
-        """Impossible without keys."""
+        """Return 0 if the workload has no keys; otherwise None, for no limit."""
         return None if topology.keys else 0
 
     def timeout_s(self, topology: Topology) -> float:
-        """Time for all attempts."""
+        """Return a time limit that is long enough for all attempts."""
         return max(super().timeout_s(topology), ATTEMPTS * self.attempt_s)
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
-        """Try the region of the drawn key, then those of the following keys."""
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
+        """Request the change for the region of the drawn key; after a failure, try the regions of the next keys."""
         keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
         return await _first_success(situation, keys, getattr(situation.faults, self.needs[0]), self.attempt_s)
 
@@ -85,7 +85,7 @@ class RegionTransfer(_RegionFault):
     attempt_s = MOVE_S
 
     def max_count(self, topology: Topology) -> int | None:
-        """Impossible if every store has a replica of every region."""
+        """Return 0 if there are no keys, or no store is free to take a replica; otherwise None, for no limit."""
         return super().max_count(topology) if len(topology.stores) > REPLICAS else 0
 
 
@@ -105,16 +105,19 @@ class Split(_RegionFault):
     needs = ("split_region",)
     calm_ms = 300  # then a merge is possible, wherever the replicas are
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a key. If a region starts there at the moment of injection, the next possible key is used."""
         return {"key": stream.choice([key for key in range(topology.keys) if key not in topology.boundaries])}
 
     def max_count(self, topology: Topology) -> int | None:
-        """Once for each key at which no region starts."""
+        """Allow one split for each key at which no region starts."""
         return topology.keys - len(topology.boundaries)
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
-        """Split at the first possible key. With ``behind``, split just behind it, where no split has been."""
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
+        """Split at the drawn key, or at the next key where no region starts yet.
+
+        A plan with ``behind`` splits at a new key just after the drawn one.
+        """
         if plan.get("behind"):
             new = b"%s~%d" % (situation.keys[plan["key"]], plan["id"])  # all attempts together add one region at most
             return await _first_success(situation, [new], situation.faults.split_region, self.attempt_s)
@@ -173,14 +176,14 @@ class Shuffle(LastingFault):
     needs_majority = True
     parameters = (Parameter("what", choice(*SHUFFLED), default=SHUFFLED[0]),)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:  # noqa: ARG002
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:  # noqa: ARG002
         """Draw what PD moves."""
         return {"what": stream.choice(SHUFFLED)}
 
-    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:  # noqa: ARG002
-        """Never short, because PD's schedulers are slow."""
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
+        """Make no shuffle short, and most of them long, because PD's schedulers are slow."""
         return (0, 30, 70)
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:  # noqa: ARG002
-        """Start the scheduler."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:  # noqa: ARG002
+        """Return the effect that runs PD's shuffle scheduler. It has no target nodes."""
         return Injection([], [Shuffling(plan["what"])])

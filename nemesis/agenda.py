@@ -9,8 +9,8 @@ from __future__ import annotations
 import bisect
 import itertools
 from collections.abc import Callable
-from operator import itemgetter
-from typing import Final
+from operator import attrgetter
+from typing import Final, NamedTuple
 
 from quorumquake.harness.core.op import INVOKE, Op
 from quorumquake.harness.core.planned import LONG_RUN, PlannedFault
@@ -19,25 +19,32 @@ from quorumquake.nemesis.admin_faults import Merge, Split
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.situation import Topology
 
-Entry = tuple[int, int, int, Op]  # its time, 0 for a stop and 1 for a start, the id of its fault, the operation
-
-_ORDER = itemgetter(0, 1, 2)
+_ORDER = attrgetter("time", "is_start", "fault_id")
 
 AFTER_NS: Final = 10 * SECOND  # from a merge to the next split, and between two splits
 FAILURES: Final = 16  # attempts at merges in a row, after which there may be nothing left to merge
 
 
+class AgendaEntry(NamedTuple):
+    """The start or the stop of a fault, with the time at which it is due."""
+
+    time: int
+    is_start: bool
+    fault_id: int
+    op: Op
+
+
 class Agenda:
-    """Operations in the order of their times. At the same time stops come first, then the lowest id.
+    """The pending starts and stops of faults, by time. At the same time stops come first, then the lowest id.
 
     ``queue_of`` names the queue of an overdue start. If the first of a queue must wait, so must all others in it.
     """
 
     def __init__(self, queue_of: Callable[[Op], object]) -> None:
         self._queue_of = queue_of
-        self._stops: list[Entry] = []
-        self._starts: list[Entry] = []  # not yet due
-        self._queues: dict[object, list[Entry]] = {}  # of the starts that are due; none is empty
+        self._stops: list[AgendaEntry] = []
+        self._starts: list[AgendaEntry] = []  # not yet due
+        self._queues: dict[object, list[AgendaEntry]] = {}  # of the starts that are due; none is empty
 
     def __bool__(self) -> bool:
         """Whether any operation is left."""
@@ -50,40 +57,41 @@ class Agenda:
 
     def add(self, time: int, op: Op, *, stop: bool = False) -> None:
         """Add the start of a fault, or its stop."""
-        bisect.insort(self._stops if stop else self._starts, (time, int(not stop), op.value["id"], op), key=_ORDER)
+        entry = AgendaEntry(time, is_start=not stop, fault_id=op.value["id"], op=op)
+        bisect.insort(self._stops if stop else self._starts, entry, key=_ORDER)
 
     def stop_now(self) -> None:
         """Make all stops due."""
-        self._stops = sorted(((0, *entry[1:]) for entry in self._stops), key=_ORDER)
+        self._stops = sorted((entry._replace(time=0) for entry in self._stops), key=_ORDER)
 
-    def due(self, now: int, is_too_late: Callable[[Op], bool]) -> list[Entry]:
-        """Discard the starts that are too late. Return the stops that are due and the first of each queue, in order."""
-        while self._starts and self._starts[0][0] <= now:
+    def due(self, now: int, is_too_late: Callable[[Op], bool]) -> list[AgendaEntry]:
+        """Discard the starts that are too late; return the due stops and the first due start of each queue, by time."""
+        while self._starts and self._starts[0].time <= now:
             entry = self._starts.pop(0)
-            bisect.insort(self._queues.setdefault(self._queue_of(entry[3]), []), entry, key=_ORDER)
-        found = [entry for entry in self._stops if entry[0] <= now]
+            bisect.insort(self._queues.setdefault(self._queue_of(entry.op), []), entry, key=_ORDER)
+        found = [entry for entry in self._stops if entry.time <= now]
         if self._queues:
             for queue in self._queues.values():
-                while queue and is_too_late(queue[0][3]):
+                while queue and is_too_late(queue[0].op):
                     del queue[0]
                 found += queue[:1]
             self._queues = {name: queue for name, queue in self._queues.items() if queue}
             found.sort(key=_ORDER)
         return found
 
-    def remove(self, entry: Entry) -> None:
+    def remove(self, entry: AgendaEntry) -> None:
         """Remove an entry that ``due`` has just returned."""
-        if not entry[1]:
+        if not entry.is_start:
             self._stops.remove(entry)
             return
-        name = self._queue_of(entry[3])
+        name = self._queue_of(entry.op)
         del self._queues[name][0]
         if not self._queues[name]:
             del self._queues[name]
 
     def following(self, now: int) -> int | None:
-        """Return the time of the first operation that was not due in the last call of ``due``, at ``now``."""
-        times = [entry[0] for entry in (*self._starts[:1], *self._stops) if entry[0] > now]
+        """Return the time of the next operation after ``now``, or None. Call ``due`` with the same ``now`` first."""
+        times = [entry.time for entry in (*self._starts[:1], *self._stops) if entry.time > now]
         return min(times, default=None)
 
 
@@ -105,11 +113,12 @@ class LateSplits:
         self._failures = 0  # in a row
 
     def observe(self, op: Op) -> None:
-        """Receive an operation of a client."""
-        self._invoked += op.type == INVOKE
+        """Count a client's operation if it is an invocation. The count shows whether the run is long."""
+        if op.type == INVOKE:
+            self._invoked += 1
 
     def after(self, fault: PlannedFault, now: int, *, verified: bool) -> list[PlannedFault]:
-        """Return the splits to add, because an attempt at a fault has ended ``now``."""
+        """Record an attempt at a fault that has ended ``now``; return the new splits that make up for merges."""
         if fault.kind != Merge.kind or self._used_up_at is None:
             return []
         self._failures = 0 if verified else self._failures + 1

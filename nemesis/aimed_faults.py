@@ -21,7 +21,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.effects import Late
 from quorumquake.nemesis.fault import InstantFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import Plan, complete_key
+from quorumquake.nemesis.targets import FaultParams, complete_key
 
 CHANGES: Final = ("transfer", "snapshot", "split", "merge")  # snapshot: a new replica leads as soon as it has the data
 EVERY_NS: Final = 15 * SECOND  # for each kind
@@ -30,23 +30,27 @@ SEARCH_S: Final = 5.0  # for a region that can change, and has such a request
 AGAIN_S: Final = 0.3  # between two passes over the regions
 CHANGE_S: Final = 8.0  # then the fault ends, and a later change does not count
 POLL_S: Final = 0.01
+SAMPLED_KEYS: Final = 8  # about this many keys are tried in a pass, because each costs a request to PD
 
 _Order = Callable[[float], Coroutine[Any, Any, Evidence]]
 
 
 class Trap(NamedTuple):
-    """What is in force while a region changes."""
+    """The delays and held requests that are in force while a region changes, and their timing."""
 
     late: Sequence[Late] = ()  # the delayed links
     caught: Sequence[str] = ()  # the kinds of requests to the region that are held; the order waits for one of them
-    shielded: str = ""  # the store whose other requests wait from then on, also those for the regions that it leads
-    before_s: float = 0  # from then to the order
+    shielded: str = ""  # after the catch, other kinds of requests to this store and its other regions wait too
+    before_s: float = 0  # from the catch to the order
     release_s: float | None = None  # from the order to the release of ``caught``; None: when PD reports the change
-    after_s: float = 0  # from then until the fault may end
+    after_s: float = 0  # from the release until the fault may end
 
 
 class _Aimed(InstantFault):
-    """Sets a trap, orders a change, and lifts the trap. It is verified if PD reports the change in between."""
+    """The base of faults that delay links or hold requests (a ``Trap``) while they make a region change.
+
+    Such a fault is verified if PD reports the change while the trap is in force.
+    """
 
     wording = ("fault at a change of a region", "faults at changes of regions")
     needs = (AIM_AT_CHANGES, DISTURB_REQUESTS, QUEUED_DELAY)
@@ -59,45 +63,47 @@ class _Aimed(InstantFault):
     first_ns: ClassVar[int]
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """They are due at regular times, and take the calm phases between the other faults."""
+        """Return a start every ``EVERY_NS``, each without a duration. A due fault waits until the cluster is calm."""
         return [(start, 0) for start in range(min(self.first_ns, limit_ns // 4), limit_ns, EVERY_NS)]
 
     def why_impossible(self, topology: Topology) -> str:
-        """A leader needs another store to hand over to."""
+        """Return why the cluster cannot have the fault, such as a lack of a second store; empty if it can."""
         return super().why_impossible(topology) or ("it needs two stores" if len(topology.stores) < 2 else "")
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
-        """Draw the key and the change."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw a key, and the kind of change that its region gets."""
         return {"key": stream.below(max(1, topology.keys)), "change": stream.choice(self.changes)}
 
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
-        """Without a key, it concerns the first one."""
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values. The defaults are the first key and a leader transfer."""
         return self.with_parameters(given, topology, {"key": complete_key(given, topology)})
 
     def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
-        """PD may take long to give a change up."""
+        """Return a generous time limit, because PD may take long to give a change up."""
         return CHANGE_S
 
     @abstractmethod
-    def trap(self, place: Place, heir: str, topology: Topology) -> Trap:
-        """Return the trap for a change after which ``heir`` leads the keys."""
+    def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:
+        """Return the trap for a change after which ``next_leader`` leads the keys."""
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
-        """Try the region of the drawn key, and then others, until the trap has caught a request."""
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
+        """Change the region of the drawn key inside a trap. Try other regions if the trap catches no request."""
         requests = situation.requests
         if requests is None:
             raise NotApplicable("the clients do not run in processes of their own")
         keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
-        async for key, place in _places(cast("Aims", situation.faults), keys[:: max(1, len(keys) // 8)]):
-            change, heir = _choose(plan["change"], place, plan["id"])
+        async for key, place in _places(cast("Aims", situation.faults), keys[:: max(1, len(keys) // SAMPLED_KEYS)]):
+            change, next_leader = _choose_change(plan["change"], place, plan["id"])
             at = b"%s~%d" % (key, plan["id"]) if change == "split" else key  # where no split has been
-            order = partial(_order, change, at, heir, situation.faults)
+            order = partial(_order_change, change, at, next_leader, situation.faults)
             try:
-                found = await _spring(self.trap(place, heir, situation.topology), place, situation, requests, order)
+                found = await _inject_during_change(
+                    self.trap(place, next_leader, situation.topology), place, situation, requests, order
+                )
             finally:
                 await requests.hold(())
             if found is not None:
-                targets = list(dict.fromkeys([place.leader, heir]))
+                targets = list(dict.fromkeys([place.leader, next_leader]))
                 return targets, Evidence(found.verified, {"change": change, **found.measured})
         raise NotApplicable("no region had a leader, a follower and a request to hold")
 
@@ -119,10 +125,15 @@ async def _places(aims: Aims, keys: Sequence[bytes]) -> AsyncIterator[tuple[byte
         await asyncio.sleep(AGAIN_S)
 
 
-async def _spring(
+async def _inject_during_change(
     trap: Trap, place: Place, situation: Situation, requests: ClientRequests, order: _Order
 ) -> Evidence | None:
-    """Order the change inside the trap; return None if the trap has caught nothing."""
+    """Delay the trap's links and hold its requests, call ``order`` to change the region, and lift the trap.
+
+    Returns:
+        Evidence that is verified if PD reported the change inside the trap. None if the trap waited in vain for a
+            request to hold; the region is then unchanged.
+    """
     clock = asyncio.get_running_loop()
     caught = [f"{kind} in {place.region}" for kind in trap.caught]
     others = [kind for kind in REQUEST_KINDS if trap.shielded and kind not in trap.caught]
@@ -148,20 +159,30 @@ async def _spring(
     return Evidence(evidence.verified and is_inside, measured)
 
 
-def _choose(change: str, place: Place, number: int) -> tuple[str, str]:
-    """Return the change, or a transfer if the region cannot have it at once; and who will lead the keys after it."""
-    heirs = {"snapshot": place.spare, "split": [place.leader], "merge": [place.neighbour] * bool(place.neighbour)}
-    stores = heirs.get(change) or place.followers
-    return change if heirs.get(change) else "transfer", stores[number % len(stores)]
+def _choose_change(change: str, place: Place, number: int) -> tuple[str, str]:
+    """Return the change to make, and the store that will lead the region's keys after it.
+
+    A change that the region cannot have now becomes a leader transfer. ``number`` picks among the possible stores.
+    """
+    if change == "split":
+        return change, place.leader
+    if change == "merge" and place.neighbour:
+        return change, place.neighbour
+    if change == "snapshot" and place.spare:
+        return change, place.spare[number % len(place.spare)]
+    return "transfer", place.followers[number % len(place.followers)]
 
 
-async def _order(change: str, key: bytes, heir: str, faults: Faults, began: float) -> Evidence:
-    """Order the change. The evidence says when PD reported it, counted from the start of the trap."""
+async def _order_change(change: str, key: bytes, next_leader: str, faults: Faults, began: float) -> Evidence:
+    """Split or merge the region of ``key``, or make ``next_leader`` its leader. An error gives unverified evidence.
+
+    The evidence says how long after ``began``, the start of the trap, PD reported the change.
+    """
     try:
         if change in ("split", "merge"):
             evidence = await (faults.split_region if change == "split" else faults.merge_region)(key)
         else:
-            evidence = await cast("Aims", faults).hand_over(key, heir)
+            evidence = await cast("Aims", faults).hand_over(key, next_leader)
     except Exception as error:  # noqa: BLE001 (PD refuses, for instance because the region is moving already)
         return Evidence(verified=False, measured={"error": str(error)})
     took_ms = round(1000 * (asyncio.get_running_loop().time() - began))
@@ -169,7 +190,7 @@ async def _order(change: str, key: bytes, heir: str, faults: Faults, began: floa
 
 
 async def _catch(requests: ClientRequests, held: Sequence[str]) -> bool:
-    """Hold these requests; return whether one of them soon waits."""
+    """Hold the requests that ``held`` names; return whether a client sends one within ``CATCH_S``."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(CATCH_S):
             while not await requests.hold(held):  # noqa: ASYNC110
@@ -185,9 +206,10 @@ class DeafLeader(_Aimed):
     first_ns = 2 * SECOND
     LATE_MS: ClassVar = 800  # well below the time until an election, also with the settings of --deep
 
-    def trap(self, place: Place, heir: str, topology: Topology) -> Trap:  # noqa: ARG002
-        """TCP needs one round trip to adapt to the delay."""
-        others, late_s = tuple(store for store in topology.stores if store != place.leader), self.LATE_MS / 1000
+    def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
+        """Delay messages from the other stores to the leader, starting one round trip early so that TCP adapts."""
+        others = tuple(store for store in topology.stores if store != place.leader)
+        late_s = self.LATE_MS / 1000
         return Trap([Late(others, place.leader, self.LATE_MS)], before_s=late_s, after_s=late_s)
 
 
@@ -198,10 +220,13 @@ class LateHeir(_Aimed):
     first_ns = 7 * SECOND
     LATE_MS: ClassVar = 1_500
 
-    def trap(self, place: Place, heir: str, topology: Topology) -> Trap:  # noqa: ARG002
-        """The report of the change is late too, so the writes do not wait for it."""
-        late = [Late(topology.pds, heir, self.LATE_MS)]
-        return Trap(late, ("prewrite", "write"), heir, before_s=0.2, release_s=0.4, after_s=0.4)
+    def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
+        """Delay PD's messages to the next leader, and hold the region's writes until shortly after the order.
+
+        PD's report of the change is late too, so the writes do not wait for it.
+        """
+        late = [Late(topology.pds, next_leader, self.LATE_MS)]
+        return Trap(late, caught=("prewrite", "write"), shielded=next_leader, before_s=0.2, release_s=0.4, after_s=0.4)
 
 
 class OpenLocks(_Aimed):
@@ -212,6 +237,6 @@ class OpenLocks(_Aimed):
     changes = (*["snapshot"] * 6, "split", "merge")
     first_ns = 12 * SECOND
 
-    def trap(self, place: Place, heir: str, topology: Topology) -> Trap:  # noqa: ARG002
-        """It needs no delay."""
+    def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
+        """Hold the region's commits, rollbacks and lock resolutions, and delay no link."""
         return Trap(caught=("commit", "rollback", "resolution"))

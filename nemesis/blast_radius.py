@@ -52,7 +52,8 @@ def narrow(schedule: Schedule, file: HostsFile, rest_ns: int) -> Schedule:
         raise UsageError(f"on this cluster, faults come one after another: these need --time-limit {least_s}s or more")
     rest_ns = min(rest_ns, (share - SHORTEST_NS) // 2)
     end = limit - len(final) * share - (share // 2 if first else 0)
-    faults, free_at = [fault for fault in schedule.faults if not fault.duration], 0
+    faults = [fault for fault in schedule.faults if not fault.duration]
+    free_at = 0
     for fault in (*first, *again):
         duration = min(fault.duration, share - rest_ns) if fault in first else fault.duration
         start = free_at + rest_ns
@@ -65,7 +66,7 @@ def narrow(schedule: Schedule, file: HostsFile, rest_ns: int) -> Schedule:
 
 
 def require_allowed(schedule: Schedule, file: HostsFile) -> None:
-    """Check the schedule of a scenario. If its lasting faults overlap, each waits for the one before.
+    """Check that the hosts file allows each fault of a scenario. Overlapping faults pass: they will run in turn.
 
     Raises:
         UsageError: the file does not allow one of its faults.
@@ -88,7 +89,7 @@ def _hit(kind: str, targets: Sequence[str], file: HostsFile) -> list[str]:
 
 
 def _why_not(fault: PlannedFault, file: HostsFile) -> str:
-    """Return why the file may not allow a fault, whoever leads at its time."""
+    """Return why the hosts file forbids a fault on its targets, or on any node that may lead by then; else empty."""
     if fault.kind not in OF_NODES:
         return ""
     role = _ROLE_OF.get(fault.plan["on"])
@@ -114,7 +115,7 @@ def _aim(fault: PlannedFault, file: HostsFile) -> PlannedFault:
 
 
 async def admit(kind: str, injection: Injection, hosts: UserHosts) -> None:
-    """Let a lasting fault begin, and complete its targets.
+    """Check that a lasting fault may begin on the user's hosts, and set ``injection.targets`` to all nodes it hits.
 
     Raises:
         NotApplicable: the file does not allow these targets, or the cluster is degraded.

@@ -32,7 +32,7 @@ from quorumquake.nemesis.blast_radius import admit
 from quorumquake.nemesis.effects import Dead, Effect, merge_evidence
 from quorumquake.nemesis.fault import Fault, InstantFault, LastingFault
 from quorumquake.nemesis.registry import FAULTS
-from quorumquake.nemesis.requests import answer
+from quorumquake.nemesis.replica_steps import perform_replica_step
 from quorumquake.nemesis.schedule import Schedule
 from quorumquake.nemesis.schedule_generator import ScheduleGenerator
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
@@ -54,7 +54,7 @@ class HealResult(msgspec.Struct):
 
 
 class NemesisClient:
-    """The nemesis's ``harness.core.interfaces.Client``. It can carry out several operations at a time.
+    """The client that injects and undoes faults for the nemesis. It can carry out several operations at a time.
 
     Args:
         cluster: the cluster whose faults it injects.
@@ -63,8 +63,8 @@ class NemesisClient:
         split_keys: the keys at which regions start from the beginning.
         journal: records every fault before it is injected; None if no fault can outlive this process.
         clients: the processes of the clients; None if the clients run in this process.
-        requests: their single requests.
-        others: what carries out further operations, by their names.
+        requests: controls the faults of the clients' single requests.
+        others: the handlers of further operations, by the name of the operation.
 
     Attributes:
         verified: how many instant faults of each kind were verified.
@@ -89,9 +89,11 @@ class NemesisClient:
         self._keys = keys
         self._boundaries = set(self._topology.boundaries)
         self._journal = journal
-        self._clients, self._requests = clients, requests
+        self._clients = clients
+        self._requests = requests
         facilities = facilities_of(cluster)
-        self._proxy, self._hosts = facilities.proxy, facilities.hosts
+        self._proxy = facilities.proxy
+        self._hosts = facilities.hosts
         self.verified: Counter[str] = Counter()
         self._real = not cluster.deterministic
         self._timeout_factor = REAL_TIMEOUT_FACTOR if self._real else 1.0
@@ -102,11 +104,11 @@ class NemesisClient:
 
     @property
     def threads(self) -> int:
-        """How many operations it may have to carry out at a time: one of each kind."""
+        """The number of nemesis operations that may run at a time: one for each kind of fault and each handler."""
         return max(1, len({fault.kind for fault in self._schedule.faults})) + len(self._others)
 
     def generator(self) -> ScheduleGenerator:
-        """The operations of the main phase. It must also receive those of the clients."""
+        """Return a generator of the scheduled faults. Its ``update`` must also receive the clients' operations."""
         return ScheduleGenerator(
             self._schedule,
             real=self._real,
@@ -115,12 +117,12 @@ class NemesisClient:
         )
 
     def further(self, schedule: Schedule) -> Generator:
-        """The operations of another schedule, for a main phase that goes on. It has the same kinds of faults."""
+        """Extend the main phase by another schedule with the same kinds of faults; return its generator."""
         self._longer_ns += round(schedule.limit_ns)
         return ScheduleGenerator(schedule, real=self._real, one_at_a_time=self._hosts is not None)
 
     def healing(self) -> Generator:
-        """The single operation that ends all faults."""
+        """Return a generator of the single operation that ends all faults."""
         return at_times([(0, Op(-1, 0, NEMESIS, INFO, HEAL_ALL, {}))])
 
     def in_force(self) -> list[ActiveFault]:
@@ -139,7 +141,7 @@ class NemesisClient:
 
     async def _dispatch(self, op: Op) -> Performed:
         if op.f in REQUESTS:
-            return [], await answer(op.f, op.value, self._faults)
+            return [], await perform_replica_step(op.f, op.value, self._faults)
         verb, _, kind = op.f.partition("-")
         if verb == "start" and isinstance(fault := FAULTS.get(kind), LastingFault):
             return await self._start(fault, dict(op.value))
@@ -219,7 +221,7 @@ class NemesisClient:
         await self.heal_all()
 
     async def _begin(self, fault: Fault, fault_id: int) -> ActiveFault:
-        """Begin an attempt: undo what a failed attempt of the same fault may have left in force."""
+        """Undo the leftovers of a fault's last attempt, require a majority if it needs one, and return a new record."""
         if fault_id in self._active.by_id:
             await self._undo(self._active.by_id[fault_id])
         self._require_majority(fault)
@@ -267,7 +269,7 @@ class NemesisClient:
             raise
         if not evidence.verified:
             await self._undo_leftovers(active)
-        self.verified[fault.kind] += evidence.verified
+        self.verified[fault.kind] += int(evidence.verified)
         return targets, evidence
 
     async def _restart(self, active: ActiveFault, node: str, *, graceful: bool = False) -> Evidence:
@@ -343,14 +345,21 @@ class NemesisClient:
 
 
 async def carry_out(op: Op, work: Awaitable[Performed], why_not: Callable[[Evidence], str]) -> Op:
-    """Do the work of an operation and return its completion. ``why_not`` gives the error if it is not verified."""
+    """Await ``work``, and return the completion of the nemesis operation with its targets, evidence and error.
+
+    An exception becomes the error of the completion. For unverified evidence, ``why_not`` returns the error.
+    """
     try:
         targets, evidence = await work
         error = "" if evidence.verified else why_not(evidence)
     except NotApplicable as reason:
-        targets, evidence, error = [], Evidence(verified=False), str(reason)
+        targets = []
+        evidence = Evidence(verified=False)
+        error = str(reason)
     except Exception as failure:  # noqa: BLE001 (the run goes on, and heals at its end)
-        targets, evidence, error = [], Evidence(verified=False), f"{type(failure).__name__}: {failure}"
+        targets = []
+        evidence = Evidence(verified=False)
+        error = f"{type(failure).__name__}: {failure}"
     return _completion(op, {**op.value, "targets": targets, "evidence": msgspec.to_builtins(evidence)}, error)
 
 

@@ -14,13 +14,13 @@ from quorumquake.harness.core.op import COMMIT_DEADLINE_US, Op, transactions_in
 from quorumquake.nemesis.effects import Unreachable
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault
 from quorumquake.nemesis.situation import NotApplicable, Situation
-from quorumquake.nemesis.targets import Plan, find_available_targets
+from quorumquake.nemesis.targets import FaultParams, find_available_targets
 
 # Of the usual duration. The request that decides is the last one, so most deadlines are late; the first ones still end
 # commits that have become faster.
 PERCENTS: Final = (80, 95, 65, 90, 75, 100, 50, 85, 70, 25)
 EXPIRED: Final = 2  # commits that one fault ends
-HURRY_S: Final = 4.0  # for them
+HURRY_S: Final = 4.0  # the longest wait for these commits
 
 DELAY_S: Final = 0.02  # longer than an announcement takes
 SETTLE_S: Final = 0.1  # for data to reach the proxy
@@ -38,7 +38,7 @@ class HurriedClients(Protocol):
 
 
 class CommitDeadline(InstantFault):
-    """Commits get a deadline of about their own duration, one after another, until it has ended some of them."""
+    """Gives one commit after another a deadline near its usual duration, until some commits have timed out."""
 
     kind = "commit-deadline"
     wording = ("commit that ran out of time", "commits that ran out of time")
@@ -46,11 +46,15 @@ class CommitDeadline(InstantFault):
     in_all = False
     real_ms = 1_000
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
-        """Hurry commits. The evidence has the number of ``hurried`` operations, and the deadlines that expired."""
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
+        """Give commits tight deadlines until ``EXPIRED`` of them have timed out, or ``HURRY_S`` has passed.
+
+        The evidence has the number of ``hurried`` operations, and the deadlines that expired.
+        """
         clients = cast("HurriedClients", situation.clients)
         percents = itertools.islice(itertools.cycle(PERCENTS), plan["id"] % len(PERCENTS), None)
-        hurried, expired = 0, []
+        hurried = 0
+        expired = []
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(HURRY_S):
                 while len(expired) < EXPIRED:
@@ -72,8 +76,11 @@ class ClientPartition(LastingFault):
     aims_at = (("region-leader", 2), ("pds", 1))  # a store without leaders gets no requests
     recovery_ms = (2_000, 4_000, 8_000)
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """Aim at nodes that run. A store that has joined during the run is not behind the proxy."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return the effect that cuts the clients off from targets that run and are behind the proxy.
+
+        A store that has joined during the run is not behind the proxy.
+        """
         routes = situation.proxy.routes if situation.proxy else {}
         others = [node for node in situation.topology.servers if node not in routes]
         targets = find_available_targets(plan, situation, [*situation.down, *others])
@@ -93,9 +100,10 @@ class _ConnectionFault(InstantFault):
     needs = (CUT_CONNECTIONS,)
     real_ms = 1_000
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
         """Catch a commit in the proxy, and disturb it."""
-        proxy, clients = situation.proxy, situation.clients
+        proxy = situation.proxy
+        clients = situation.clients
         if proxy is None or clients is None:
             raise NotApplicable("the clients do not connect through the proxy")
         async with proxy.turn:
@@ -115,7 +123,7 @@ class _ConnectionFault(InstantFault):
 
 
 async def _catch(direction: Direction) -> int:
-    """Hold the data of one direction until some waits; return the number of bytes."""
+    """Hold one direction of the proxy, and wait up to ``PATIENCE_S`` for data; return the number of held bytes."""
     direction.hold()
     for _ in range(round(PATIENCE_S / SETTLE_S)):
         await asyncio.sleep(SETTLE_S)
@@ -130,7 +138,7 @@ class LostCommit(_ConnectionFault):
     kind = "lost-commit"
 
     async def disturb(self, proxy: Proxy) -> dict[str, int]:
-        """Cut both sides."""
+        """Cut the connections to the clients and to the servers, so that the held commit is lost."""
         return {"connections_cut": proxy.cut()}
 
 
@@ -151,7 +159,7 @@ class LateCommit(_ConnectionFault):
     kind = "late-commit"
 
     async def disturb(self, proxy: Proxy) -> dict[str, int]:
-        """Cut the side of the clients, and wait."""
+        """Cut only the connections to the clients, and hold the commit for ``LATE_S`` more."""
         cut = proxy.cut(only_clients=True)
         await asyncio.sleep(LATE_S)
         return {"connections_cut": cut}
@@ -164,7 +172,7 @@ class Stall(_ConnectionFault):
     wording = ("stalled connection", "stalled connections")
 
     async def disturb(self, proxy: Proxy) -> dict[str, int]:
-        """Hold both directions."""
+        """Hold requests and replies for ``STALL_S``; return the number of bytes that waited."""
         proxy.replies.hold()
         await asyncio.sleep(STALL_S)
         return {"stalled_bytes": proxy.requests.waiting + proxy.replies.waiting}

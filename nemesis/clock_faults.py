@@ -17,7 +17,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.effects import Drifting, Severed, Skewed, Stepped
 from quorumquake.nemesis.fault import LONG_MS, Injection, LastingFault, Parameter
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import Plan, find_clock_targets, find_targets
+from quorumquake.nemesis.targets import FaultParams, find_clock_targets, find_targets
 
 OFFSETS_MS = (100, 250, 500, 1_000, 2_000, 5_000, 10_000, 15_000, 20_000, 30_000, 60_000, 120_000, 300_000)
 # The TSO follows the clock of PD's leader ahead, but never falls back (pd/pkg/tso/tso.go: UpdateTimestamp): it stands
@@ -26,6 +26,8 @@ OFFSETS_MS = (100, 250, 500, 1_000, 2_000, 5_000, 10_000, 15_000, 20_000, 30_000
 PD_AHEAD_MS = 10_000
 PERIODS_MS = (50, 100, 200, 500, 1_000, 2_000)
 RATES_PPM = (500, 2_000, 5_000, 10_000, 20_000)
+STROBE_ONE_IN: Final = 3  # skews; the others jump once, as a clock does that is set wrongly
+BEYOND_LEASE_MS: Final = OFFSETS_MS[-6:]  # 15 s and more, which is longer than a lease
 MOST_MS: Final = 86_400_000
 
 
@@ -43,21 +45,21 @@ class ClockSkew(LastingFault):
         Parameter("beside", choice("partition")),
     )
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
-        """Draw the targets and the offset of each. A period makes it a strobe."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the targets, an offset for each, and sometimes a period at which the clocks jump back and forth."""
         targets = super().draw(stream, topology)
         offsets = [_draw_offset_ms(stream, node in topology.pds) for node in targets["nodes"]]
-        plan: Plan = {**targets, "offsets_ms": offsets}
-        if stream.chance(1, 3):
+        plan: FaultParams = {**targets, "offsets_ms": offsets}
+        if stream.chance(1, STROBE_ONE_IN):
             plan["period_ms"] = stream.choice(PERIODS_MS)
         return plan
 
-    def draw_beside_partition(self, stream: Stream, partition: Plan) -> Plan:
+    def draw_beside_partition(self, stream: Stream, partition: FaultParams) -> FaultParams:
         """Draw a skew for the region's leader that a partition cuts off: back by more than the length of a lease."""
         targets = {"on": "isolated", "nodes": partition["nodes"], "key": partition["key"]}
-        return {**targets, "offsets_ms": [-stream.choice(OFFSETS_MS[-6:])], "beside": "partition"}
+        return {**targets, "offsets_ms": [-stream.choice(BEYOND_LEASE_MS)], "beside": "partition"}
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Skew the clocks of the targets."""
         period = plan.get("period_ms", 0) * MILLISECOND
         pds = situation.topology.pds
@@ -68,7 +70,7 @@ class ClockSkew(LastingFault):
         return Injection(list(offsets), [Skewed(node, ms * MILLISECOND, period) for node, ms in offsets.items()])
 
 
-def _value_per_node(plan: Plan, situation: Situation, values: Sequence[int]) -> dict[str, int]:
+def _value_per_node(plan: FaultParams, situation: Situation, values: Sequence[int]) -> dict[str, int]:
     """The drawn value of each target. A node that replaces the targets gets the first value."""
     drawn = dict(zip(find_targets(plan, situation), values, strict=True))
     return {node: drawn.get(node, values[0]) for node in find_clock_targets(plan, situation)}
@@ -92,17 +94,17 @@ class ClockDrift(LastingFault):
     aims_at = (("one", 2), ("some", 3), ("all", 1), ("pd-leader", 1), ("region-leader", 2))
     parameters = (Parameter("ppm", whole_number(-RATES_PPM[-1], RATES_PPM[-1]), default=RATES_PPM[-1], each_node=True),)
 
-    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:  # noqa: ARG002
-        """Often long, because a wrong rate takes time to have an effect."""
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
+        """Make many drifts long, because a wrong rate takes time to have an effect."""
         return (30, 30, 40)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the targets and the rate of each."""
         targets = super().draw(stream, topology)
         rates = [stream.choice(RATES_PPM) * stream.choice((1, -1)) for _ in targets["nodes"]]
         return {**targets, "ppm": rates}
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Change the rates of the targets' clocks."""
         rates = _value_per_node(plan, situation, plan["ppm"])
         return Injection(list(rates), [Drifting(node, ppm) for node, ppm in rates.items()])
@@ -125,16 +127,16 @@ class ClockStep(LastingFault):
     parameters = (Parameter("back_ms", whole_number(1, MOST_MS), default=60_000),)
     steps_ms: ClassVar[tuple[int, ...]] = (20_000, 30_000, 45_000, 60_000)  # to draw from
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the region, and how far the clock steps back."""
         return {**super().draw(stream, topology), "back_ms": stream.choice(self.steps_ms)}
 
-    def draw_duration_ns(self, stream: Stream, plan: Plan) -> int:  # noqa: ARG002
+    def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:  # noqa: ARG002
         """Draw a duration that is longer than an election."""
         return stream.choice(LONG_MS) * MILLISECOND
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """Cut the links, then step the clock."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return effects that cut the targets off from all other servers, and then step their monotonic clocks back."""
         targets = find_clock_targets(plan, situation)
         rest = [node for node in situation.topology.servers if node not in targets]
         steps = [Stepped(node, -plan["back_ms"] * MILLISECOND) for node in targets]
@@ -156,7 +158,7 @@ class StaleLease(ClockStep):
     steps_ms = (60_000,)
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """Once in every run, and again every 45 s if there is time for the full duration."""
+        """Return starts and durations: one fault early in the run, and one more every 45 s while a full one fits."""
         first = min(FIRST_NS, limit_ns // 4)
         times = [(first, min(DURATION_NS, limit_ns - MILLISECOND - first))]
         return times + [

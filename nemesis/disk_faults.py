@@ -11,7 +11,7 @@ from quorumquake.nemesis.effects import Dead, Filled, Slowed, Stalled
 from quorumquake.nemesis.fault import Injection, LastingFault, Parameter
 from quorumquake.nemesis.process_faults import Kill, Pause
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import AT_ONE_NODE, Plan, find_available_targets, find_targets
+from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams, find_available_targets, find_targets
 
 AFTER_START_MS: Final = (500, 2_000, 4_000, 8_000)  # while a server recovers, and before the kernel writes back
 RESERVE_MS: Final = (3_000, 6_000, 12_000)  # TiKV looks at its disk every second, and tells PD every 10 s
@@ -22,8 +22,8 @@ class _DiskFault(LastingFault):
     in_all = False
     recovery_ms = Pause.recovery_ms
 
-    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:
-        """Without a majority nothing happens, so the faults of several servers are shorter."""
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:
+        """Make faults of several servers shorter than faults of one, because nothing runs without a majority."""
         return (25, 40, 35) if plan["on"] in AT_ONE_NODE else (50, 50, 0)
 
 
@@ -38,16 +38,20 @@ class PowerLoss(_DiskFault):
     real_ms = 15_000
     parameters = (Parameter("after_start_ms", whole_number(0, 30_000)),)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
-        """Half the faults hit servers that have just started. Those of all nodes do not: stores would wait for PD."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the targets, and for half of the faults how soon after a restart the power fails.
+
+        A fault of all nodes has no such restart, because the stores would wait for PD.
+        """
         plan = super().draw(stream, topology)
         if plan["on"] != "all" and stream.chance(1, 2):
             plan["after_start_ms"] = stream.choice(AFTER_START_MS)
         return plan
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """A server that is down has unsynced writes, too. It is not started for this."""
-        targets, after_ms = find_targets(plan, situation), plan.get("after_start_ms", 0)
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return a power loss for each target. A server that is down loses its unsynced writes without a restart."""
+        targets = find_targets(plan, situation)
+        after_ms = plan.get("after_start_ms", 0)
         effects = [
             Dead(node, power_loss=True, after_start_ms=0 if node in situation.down else after_ms) for node in targets
         ]
@@ -55,7 +59,7 @@ class PowerLoss(_DiskFault):
 
 
 class StorePowerLoss(PowerLoss):
-    """The same for stores alone, because a PD that does not survive it ends every run."""
+    """A power loss that hits only stores, because a PD that does not survive one ends every run."""
 
     kind = "store-power-loss"
     wording = ("power loss of stores", "power losses of stores")
@@ -71,8 +75,8 @@ class DiskStall(_DiskFault):
     needs = ("stall_disk",)
     aims_at = (("one", 3), ("minority", 1), ("majority", 1), ("pd-leader", 2), ("region-leader", 4))
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """Aim at servers that run."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return effects that stall the disks of the targets that are running."""
         targets = find_available_targets(plan, situation, situation.down)
         return Injection(targets, [Stalled(node) for node in targets])
 
@@ -86,12 +90,12 @@ class DiskSlow(_DiskFault):
     aims_at = DiskStall.aims_at
     parameters = (Parameter("iops", whole_number(1, 100), 10),)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
-        """Draw the targets and the limit."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the targets and their limit of writes per second."""
         return {**super().draw(stream, topology), "iops": stream.choice(IOPS)}
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """Aim at servers that run."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return effects that limit the writes per second of the targets that are running."""
         targets = find_available_targets(plan, situation, situation.down)
         return Injection(targets, [Slowed(node, plan["iops"]) for node in targets])
 
@@ -107,15 +111,15 @@ class DiskFull(_DiskFault):
     real_ms = 15_000
     parameters = (Parameter("reserve_ms", whole_number(0, 30_000), RESERVE_MS[0]),)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the targets, and for how long a part of the reserve is left."""
         return {**super().draw(stream, topology), "reserve_ms": stream.choice(RESERVE_MS)}
 
-    def draw_duration_ns(self, stream: Stream, plan: Plan) -> int:
-        """The time in the reserve comes on top."""
+    def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:
+        """Draw how long the disk is full, and add the time before that, in which some of the reserve is left."""
         return plan["reserve_ms"] * MILLISECOND + super().draw_duration_ns(stream, plan)
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """Aim at servers that run."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return effects that fill the disks of the targets that are running."""
         targets = find_available_targets(plan, situation, situation.down)
         return Injection(targets, [Filled(node, plan["reserve_ms"]) for node in targets])

@@ -84,7 +84,7 @@ class Stalled(_NodeEffect, frozen=True):
 
 
 class Slowed(_NodeEffect, frozen=True):
-    """The node may write to its disk only so many times a second."""
+    """The node may write to its disk only ``iops`` times a second."""
 
     acts_on = "disk-speed"
     iops: int
@@ -115,7 +115,7 @@ class Unreachable(msgspec.Struct, frozen=True, tag=True):
 
     @property
     def resource(self) -> Resource:
-        """Their links to all of these nodes: the cluster itself handles groups that overlap."""
+        """The clients' links to all these nodes, as one resource. The cluster itself handles groups that overlap."""
         return ("clients", *self.nodes)
 
 
@@ -132,7 +132,7 @@ class Degraded(msgspec.Struct, frozen=True, tag=True):
 
 
 class Late(msgspec.Struct, frozen=True, tag=True):
-    """What some nodes send to one node arrives late."""
+    """Messages from the nodes ``sources`` to ``node`` are delayed by ``ms`` milliseconds."""
 
     sources: tuple[str, ...]
     node: str
@@ -140,7 +140,7 @@ class Late(msgspec.Struct, frozen=True, tag=True):
 
     @property
     def resource(self) -> Resource:
-        """These links. No two faults delay single links at the same time."""
+        """The links from the sources to the node, as one resource. No two faults delay single links at a time."""
         return ("links", self.node, *self.sources)
 
 
@@ -151,7 +151,7 @@ class Shuffling(msgspec.Struct, frozen=True, tag=True):
 
     @property
     def resource(self) -> Resource:
-        """The scheduler in PD."""
+        """The resource that stands for this shuffle scheduler of PD."""
         return ("shuffle", self.what)
 
 
@@ -162,7 +162,7 @@ class Commanded(msgspec.Struct, frozen=True, tag=True):
 
     @property
     def resource(self) -> Resource:
-        """Whatever its commands change."""
+        """A resource named after the user's fault, which stands for whatever the fault's commands change."""
         return ("own", self.name)
 
 
@@ -174,12 +174,12 @@ class Armed(msgspec.Struct, frozen=True, tag=True):
 
     @property
     def resource(self) -> Resource:
-        """These points of these stores: the cluster itself handles sets that overlap."""
+        """These failpoints on these stores, as one resource. The cluster itself handles sets that overlap."""
         return ("failpoints", *self.nodes, *(f"{each.name}={each.action}" for each in self.points))
 
     @property
     def may_panic(self) -> bool:
-        """Whether the stores may end at any moment."""
+        """Whether one of the failpoints panics, so that the stores may exit at any moment."""
         return any(each.action == "panic" for each in self.points)
 
 
@@ -189,7 +189,7 @@ _LinkEffect = Severed | Unreachable | Degraded | Late
 Effect = Dead | Paused | _ClockEffect | _LinkEffect | Joined | Shuffling | _DiskEffect | Commanded | Armed
 
 CLOCKS: Final = ("wall", "rate", "monotonic")  # the resources that are clocks of a node
-DISKS: Final = ("disk-access", "disk-speed", "disk-space")  # and those of its disk
+DISKS: Final = ("disk-access", "disk-speed", "disk-space")  # the resources of a node's disk
 
 _TIMEOUT_S: Final = 60.0
 _MEMBERSHIP_TIMEOUT_S: Final = 240.0  # PD moves every region to a new store, or off one that leaves
@@ -312,7 +312,7 @@ async def _reconcile_network(faults: Faults, before: Sequence[Effect], after: Se
 
 
 def _degradations(effects: Sequence[Effect]) -> dict[str, Degradation]:
-    """The degradation of each node: that of the latest fault."""
+    """Return how each node's network is degraded. If several effects name a node, the latest one counts."""
     return {node: effect.how for effect in effects if isinstance(effect, Degraded) for node in effect.nodes}
 
 

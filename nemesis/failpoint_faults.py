@@ -19,7 +19,7 @@ from quorumquake.nemesis.effects import Armed
 from quorumquake.nemesis.fault import Injection, LastingFault, Parameter
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import Plan, find_available_targets
+from quorumquake.nemesis.targets import FaultParams, find_available_targets
 
 # Requests pass these all the time.
 BUSY: Final = (
@@ -55,6 +55,10 @@ POSTPONING: Final = (
 SLEEP_MS: Final = (20, 100, 400)
 MEAN_SLEEP_MS: Final = 4  # for each pass of a busy point, so that the store goes on serving
 PANIC_PERCENT: Final = 5  # of the passes of a busy point
+# How many points one fault draws. It takes more rare points than busy ones, because most rare points never fire.
+BUSY_SLEEPS: Final = 4
+BUSY_PANICS: Final = 2
+RARE_POINTS: Final = 6
 
 
 class _AtFailpoints(LastingFault):
@@ -64,12 +68,12 @@ class _AtFailpoints(LastingFault):
     parameters = (Parameter("points", NAMES),)
     allowed: ClassVar[tuple[str, ...]]
 
-    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:  # noqa: ARG002
-        """A rare point needs time."""
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
+        """Make no fault short, because a store needs time to reach a rare failpoint."""
         return (0, 60, 40)
 
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
-        """Accept only stores, and only reviewed points."""
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values. Raise UsageError unless it names only stores and reviewed points."""
         plan = super().complete(given, topology)
         if not plan.get("points"):
             raise UsageError(f'it needs points, such as points = ["{BUSY[0]}"]')
@@ -78,13 +82,13 @@ class _AtFailpoints(LastingFault):
             raise UsageError(f"only stores have failpoints, and {others[0]} is none")
         return {**plan, "points": list(plan["points"])}
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
-        """Without keys there is no leader to aim at, and the node that was drawn instead may be PD."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the target stores. Without keys there is no leader to aim at, so a random store takes its place."""
         plan = super().draw(stream, topology)
         return {**plan, "nodes": [stream.choice(topology.stores)]} if plan["on"] == "one" else plan
 
-    def arm(self, plan: Plan, situation: Situation, points: list[Failpoint]) -> Injection:
-        """Aim at stores that run."""
+    def arm(self, plan: FaultParams, situation: Situation, points: list[Failpoint]) -> Injection:
+        """Return the effect that sets ``points`` on the running target stores. Raise NotApplicable if no store runs."""
         running = find_available_targets(plan, situation, situation.down)
         if not (targets := [node for node in running if node in situation.topology.stores]):
             raise NotApplicable("every store is down already")
@@ -100,13 +104,16 @@ class FailpointDelay(_AtFailpoints):
     parameters = (*_AtFailpoints.parameters, Parameter("sleep_ms", whole_number(1, 2_000), SLEEP_MS[1]))
     allowed = (*BUSY, *RARE, *POSTPONING)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the targets, some points of each group, and the length of a sleep."""
-        points = [*stream.sample(BUSY, 4), *stream.sample(RARE, 6), stream.choice(POSTPONING)]
+        points = [*stream.sample(BUSY, BUSY_SLEEPS), *stream.sample(RARE, RARE_POINTS), stream.choice(POSTPONING)]
         return {**super().draw(stream, topology), "points": points, "sleep_ms": stream.choice(SLEEP_MS)}
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """The longer a sleep at a busy point, the fewer passes get one."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return the effect that makes the plan's failpoints sleep, or postpone their work.
+
+        The longer a sleep is, the fewer passes of a busy point get one.
+        """
         ms = plan["sleep_ms"]
         percent = min(100, max(1, 100 * MEAN_SLEEP_MS // ms))
         sleeps = {name: Failpoint(name, "sleep", percent if name in BUSY else 100, ms) for name in (*BUSY, *RARE)}
@@ -123,12 +130,12 @@ class FailpointPanic(_AtFailpoints):
     recovery_ms = Kill.recovery_ms
     allowed = (*BUSY, *RARE)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw either busy points or rare ones, because a busy one would always fire first."""
-        points = stream.sample(BUSY, 2) if stream.chance(1, 2) else stream.sample(RARE, 6)
+        points = stream.sample(BUSY, BUSY_PANICS) if stream.chance(1, 2) else stream.sample(RARE, RARE_POINTS)
         return {**super().draw(stream, topology), "points": points}
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """A rare point fires at its first pass."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return the effect that makes the plan's failpoints panic: rare ones at once, busy ones at a few passes."""
         points = [Failpoint(name, "panic", PANIC_PERCENT if name in BUSY else 100) for name in plan["points"]]
         return self.arm(plan, situation, points)

@@ -20,7 +20,14 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Effect
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import Aims, Plan, complete_targets, draw_targets, why_no_role, why_no_target
+from quorumquake.nemesis.targets import (
+    FaultParams,
+    WeightedAims,
+    complete_targets,
+    draw_targets,
+    why_no_role,
+    why_no_target,
+)
 
 # Two limits of TiKV decide what a fault can cause: a lock lives for 3 s, and an election takes 10 to 20 s.
 SHORT_MS = (1_000, 1_500, 2_000, 3_000)
@@ -33,7 +40,7 @@ Wording = tuple[str, str]  # a noun in the singular and in the plural
 
 
 class Injection(msgspec.Struct):
-    """What a lasting fault does.
+    """The targets and effects of a lasting fault, ready to be injected.
 
     Attributes:
         targets: the nodes that it is aimed at.
@@ -64,7 +71,12 @@ class Parameter(msgspec.Struct, frozen=True):
     aspect: str = ""
 
     def read(self, given: Mapping[str, Any], nodes: int, topology: Topology) -> Any:
-        """Check the value that a scenario gives; None if there is none.
+        """Return this parameter's checked value from a scenario, or its default; None if it has neither.
+
+        Args:
+            given: the values that the scenario gives for the fault.
+            nodes: the number of targets. With ``each_node``, the result is a list of this length.
+            topology: says in which ways the cluster can degrade its network.
 
         Raises:
             UsageError: it is wrong, or does not fit the ``nodes`` targets or the cluster.
@@ -123,7 +135,7 @@ class Fault(ABC):
     needs: ClassVar[tuple[str, ...]]
     needs_one_of: ClassVar[tuple[str, ...]] = ()
     needs_roles: ClassVar[tuple[str, ...]] = ()
-    aims_at: ClassVar[Aims] = ()
+    aims_at: ClassVar[WeightedAims] = ()
     beyond_assumptions: ClassVar[bool] = False
     in_all: ClassVar[bool] = True
     tried_again: ClassVar[bool] = True
@@ -135,10 +147,11 @@ class Fault(ABC):
     calm_ms: ClassVar[int] = 0
     parameters: ClassVar[tuple[Parameter, ...]] = ()
 
-    most, script = Replaced("max_count"), Replaced("fixed_times")
+    most = Replaced("max_count")
+    script = Replaced("fixed_times")
 
     def __init_subclass__(cls, **arguments: Any) -> None:
-        """Let a fault that was written for the first release carry out its methods under their names of today."""
+        """Give a subclass that uses the first release's method names the current names too, with a warning."""
         super().__init_subclass__(**arguments)
         given = vars(cls)
         if ("inject" in given and "resolve" not in given) or ("strike" in given and "perform" not in given):
@@ -154,11 +167,11 @@ class Fault(ABC):
             reasons += of_aims
         return next(filter(None, reasons), "")
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
-        """Draw a plan."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the parameters of one fault. By default these are only its targets, chosen by ``aims_at``."""
         return draw_targets(stream, topology, self.aims_at) if self.aims_at else {}
 
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
         """Make a plan from what a scenario says of it: check the values, and add those that are missing.
 
         Raises:
@@ -166,8 +179,8 @@ class Fault(ABC):
         """
         return self.with_parameters(given, topology, complete_targets(given, topology) if self.aims_at else {})
 
-    def with_parameters(self, given: Mapping[str, Any], topology: Topology, targets: Plan) -> Plan:
-        """Add the parameters to the targets of a plan; see ``complete``."""
+    def with_parameters(self, given: Mapping[str, Any], topology: Topology, targets: FaultParams) -> FaultParams:
+        """Return ``targets`` plus the fault's ``parameters``, with checked values from ``given`` or with defaults."""
         nodes = len(targets.get("nodes", ()))
         values = {each.name: each.read(given, nodes, topology) for each in self.parameters}
         return {**targets, **{name: value for name, value in values.items() if value is not None}}
@@ -184,21 +197,22 @@ class Fault(ABC):
 class LastingFault(Fault):
     """A fault with a start and a stop."""
 
-    inject, durations = Replaced("resolve"), Replaced("duration_percentages")
+    inject = Replaced("resolve")
+    durations = Replaced("duration_percentages")
 
-    def draw_duration_ns(self, stream: Stream, plan: Plan) -> int:
-        """Draw how long it lasts, from the same stream as the plan before."""
+    def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:
+        """Draw a short, middle or long duration for the fault, by the shares of ``duration_percentages``."""
         short, middle, _ = self.duration_percentages(plan)
         at = stream.below(100)
         durations = SHORT_MS if at < short else MIDDLE_MS if at < short + middle else LONG_MS
         return stream.choice(durations) * MILLISECOND
 
-    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:  # noqa: ARG002
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
         """How many percent of such faults are short, middle and long."""
         return (40, 40, 20)
 
     @abstractmethod
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Find the targets and the effects of a plan.
 
         Raises:
@@ -215,19 +229,21 @@ class InstantFault(Fault):
 
     exclusive: ClassVar[bool] = False
 
-    strike, budget_s, takes_ms = Replaced("perform"), Replaced("timeout_s"), Replaced("exclusive_ms")
+    strike = Replaced("perform")
+    budget_s = Replaced("timeout_s")
+    takes_ms = Replaced("exclusive_ms")
     may_leave = Replaced("Situation.restart", lambda _: lambda _plan, _situation: [])
 
     def exclusive_ms(self, topology: Topology) -> int:  # noqa: ARG002
-        """For how long the schedule plans no other fault."""
+        """Return for how long after this fault's start the schedule plans no other fault."""
         return 0
 
     def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
-        """How long it may take; ``Situation.timeout_factor`` extends this."""
+        """Return the time limit of ``perform``. The nemesis multiplies it by ``Situation.timeout_factor``."""
         return INSTANT_FAULT_S
 
     @abstractmethod
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Carry out the fault; return its targets and the evidence.
 
         Raises:

@@ -37,7 +37,7 @@ _ORDER: Final = (
 
 
 class JournalHealing(msgspec.Struct):
-    """The resources that are normal again, and a sentence for each other one and each problem with the journal."""
+    """The result of healing from a journal: the resources that are normal again, and a sentence for each failure."""
 
     undone: list[str] = []
     failures: list[str] = []
@@ -56,7 +56,7 @@ async def heal_from_journal(
 
     Args:
         entries: the open entries of the journal, the latest first (``harness.history.run_folder.open_entries``).
-        faults: those of the cluster. They need not know what was in force.
+        faults: the cluster's interface for faults. It need not know what was in force.
         mark_undone: called with the id of each entry whose resources are all normal again (``Journal.undone``).
     """
     healing = JournalHealing()

@@ -12,7 +12,7 @@ from quorumquake.harness.core.time import MILLISECOND
 from quorumquake.nemesis.effects import Joined
 from quorumquake.nemesis.fault import LONG_MS, Injection, InstantFault, LastingFault
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import Plan, complete_targets
+from quorumquake.nemesis.targets import FaultParams, complete_targets
 
 NODE_MS: Final = 8_000  # the usual time for the restart of one node
 NODE_S: Final = 13.0  # the longest time, including the wait for stable leaders; TiKV may take 40 s of 65 s to stop
@@ -35,23 +35,23 @@ class RollingRestart(InstantFault):
     real_ms = 40_000  # for one node
     recovery_ms = (4_000, 8_000)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
-        """Draw the order."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the order in which the nodes restart."""
         return {"on": "all", "nodes": stream.shuffle(topology.servers)}
 
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
-        """Without nodes, all restart."""
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's targets. If it names none, all nodes restart."""
         return complete_targets({"on": "all", **given}, topology)
 
     def exclusive_ms(self, topology: Topology) -> int:
-        """Some seconds for each node."""
+        """Return the usual time for restarting all nodes, in which the schedule plans no other fault."""
         return NODE_MS * len(topology.servers)
 
     def timeout_s(self, topology: Topology) -> float:
-        """Some seconds for each node."""
+        """Return the time limit for restarting all nodes."""
         return NODE_S * len(topology.servers)
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Restart the nodes that no other fault holds down, until one more would not be up by the end of the phase."""
         nodes = [node for node in plan["nodes"] if node not in situation.down]
         if not nodes:
@@ -60,7 +60,8 @@ class RollingRestart(InstantFault):
         slowest_s: dict[tuple[str, ...], float] = {}  # of the nodes restarted so far, for each role
         restarted: dict[str, Evidence] = {}
         for node in nodes:
-            began, peers = clock.time(), situation.topology.peers(node)
+            began = clock.time()
+            peers = situation.topology.peers(node)
             if restarted and began + slowest_s.get(peers, self.real_ms / 1000) > situation.ends_at:
                 break
             restarted[node] = await _restart(situation, node)
@@ -70,7 +71,7 @@ class RollingRestart(InstantFault):
 
 
 async def _restart(situation: Situation, node: str) -> Evidence:
-    """Restart a node and wait for stable leaders. These are not required, because other faults may prevent them."""
+    """Restart a node gracefully and wait for stable leaders. It counts without them: other faults may prevent them."""
     await situation.faults.look()
     led = len(situation.faults.leaders())
     evidence = await situation.restart(node, graceful=True)
@@ -82,7 +83,7 @@ async def _restart(situation: Situation, node: str) -> Evidence:
 
 
 async def _time_until_stable(situation: Situation, led: int, stable_s: float) -> float | None:
-    """Wait until PD and the regions, ``led`` in all, have leaders that do not change for ``stable_s``.
+    """Wait until there are at least ``led`` leaders of PD and regions, and none changes for ``stable_s``.
 
     Returns the seconds until the last change, or None if the leaders do not become stable in time.
     """
@@ -111,11 +112,11 @@ class StoreReplacement(LastingFault):
     needs_majority = True
     real_ms = 60_000
 
-    def draw_duration_ns(self, stream: Stream, plan: Plan) -> int:  # noqa: ARG002
+    def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:  # noqa: ARG002
         """Draw a long duration, because PD needs time to move regions."""
         return stream.choice(LONG_MS) * MILLISECOND
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:  # noqa: ARG002
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:  # noqa: ARG002
         """Add a store under the first unused name."""
         used = situation.topology.servers
         name = next(f"kv{i}" for i in range(1, len(used) + 2) if f"kv{i}" not in used)

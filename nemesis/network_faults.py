@@ -19,8 +19,8 @@ from quorumquake.nemesis.fault import MIDDLE_MS, Injection, LastingFault, Parame
 from quorumquake.nemesis.process_faults import Kill
 from quorumquake.nemesis.situation import PD, Situation, Topology
 from quorumquake.nemesis.targets import (
-    Aims,
-    Plan,
+    FaultParams,
+    WeightedAims,
     complete_targets,
     draw_targets,
     draw_weighted,
@@ -39,7 +39,7 @@ SHAPES = (
     ("bridge", 1),  # one server reaches both halves
 )
 # The targets of the shapes that cut off one node.
-SINGLE_NODE: dict[str, Aims] = {
+SINGLE_NODE: dict[str, WeightedAims] = {
     "alone": (("one", 1), ("pd-leader", 2), ("region-leader", 7)),
     "from-stores": (("region-leader", 1),),
     "one-way": (("one", 1), ("region-leader", 1)),
@@ -56,10 +56,10 @@ class Partition(LastingFault):
     parameters = (Parameter("again", whole_number(1)),)  # counts the repetitions of an unstable link
 
     def why_impossible(self, topology: Topology) -> str:
-        """A link needs two nodes."""
+        """Return a reason if the cluster has fewer than two nodes, and so no link to cut; otherwise empty."""
         return why_no_target("some", topology)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a shape and the nodes on one side of it."""
         shape = draw_weighted(stream, SHAPES)
         if not _cuts_a_link(shape, topology):
@@ -69,8 +69,8 @@ class Partition(LastingFault):
         lost = {"lost": stream.choice(("in", "out"))} if shape == "one-way" else {}
         return {"shape": shape, **lost, **draw_targets(stream, topology, SINGLE_NODE[shape])}
 
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
-        """Without a shape, the targets are cut off from all other servers."""
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's shape and targets. By default the targets lose all other servers."""
         shape = choice(*dict(SHAPES)).read(given.get("shape", "alone"), "shape")
         if not _cuts_a_link(shape, topology):
             raise UsageError(f"the cluster has too few servers for the shape {shape}")
@@ -81,19 +81,22 @@ class Partition(LastingFault):
             targets = {"on": shape, "nodes": existing_nodes(given.get("nodes", given.get("on")), topology)}
         return self.with_parameters(given, topology, {"shape": shape, **lost, **targets})
 
-    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:
-        """Leaders are cut off until the locks of their transactions expire, or until others are elected (PD: 6 s)."""
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:
+        """Return the shares of short, middle and long partitions, which depend on whether a leader is cut off.
+
+        A leader stays cut off until the locks of its transactions expire, or until another is elected (PD: 6 s).
+        """
         if plan["on"] == "region-leader" and plan["shape"] != "one-way":
             return (5, 45, 50)
         return (20, 70, 10) if plan["on"] == "pd-leader" else (45, 40, 15)
 
-    def draw_repetitions(self, stream: Stream, plan: Plan, duration_ns: int) -> int:
+    def draw_repetitions(self, stream: Stream, plan: FaultParams, duration_ns: int) -> int:
         """Draw how often the partition returns shortly after it healed, as unstable links do."""
         cuts_off_leader = plan["on"] == "region-leader" and duration_ns <= MIDDLE_MS[-1] * MILLISECOND
         return stream.choice((1, 2, 3)) if cuts_off_leader else 0
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """Cut the links of this shape."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Find the targets, and return the effect that cuts the links of the plan's shape around them."""
         targets = find_targets(plan, situation)
         return Injection(targets, [Severed(cut_of(plan, targets, situation.topology))])
 
@@ -116,7 +119,7 @@ def _draw_side(stream: Stream, topology: Topology, shape: str) -> list[str]:
     return sorted(order[: len(order) // 2]) if shape == "halves" else order
 
 
-def cut_of(plan: Plan, targets: Sequence[str], topology: Topology) -> Cut:
+def cut_of(plan: FaultParams, targets: Sequence[str], topology: Topology) -> Cut:
     """The links that a partition of this shape around ``targets`` cuts."""
     rest = [node for node in topology.servers if node not in targets]
     match plan["shape"]:
@@ -173,7 +176,7 @@ class Degrade(LastingFault):
         Parameter("kbit", whole_number(1), aspect="rate"),
     )
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the targets and what is wrong with their network."""
         how = stream.choice(_available_ways(topology))
         loss = stream.choice(LOSSES_PPM) if how in {"loss", "both"} else 0
@@ -184,7 +187,7 @@ class Degrade(LastingFault):
             plan[name] = stream.choice(values)
         return plan
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Degrade the network of the targets."""
         targets = find_targets(plan, situation)
         others = {name: plan[name] for name, _ in OTHER_ASPECTS.values() if name in plan}
@@ -193,10 +196,11 @@ class Degrade(LastingFault):
 
 
 def _available_ways(topology: Topology) -> list[str]:
-    """The aspects of which one is drawn, or ``both`` loss and delay. Reordering needs a delay."""
+    """Return the ways in which this cluster can degrade its network. ``both`` means loss and delay together."""
     ways = [aspect for aspect in ASPECTS if aspect in topology.aspects and aspect not in OTHER_ASPECTS]
     if len(ways) > 1:
         ways.append("both")
+    # Reordering needs a delay.
     return ways + [way for way in OTHER_ASPECTS if way in topology.aspects and (way != "reorder" or "delay" in ways)]
 
 
@@ -214,11 +218,11 @@ class Delay(LastingFault):
     aims_at = Degrade.aims_at
     parameters = (Parameter("delay_ms", whole_number(1, 2_000), default=100),)
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the targets and the delay."""
         return {**super().draw(stream, topology), "delay_ms": stream.choice(DELAYS_MS)}
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Delay the messages of the targets."""
         targets = find_targets(plan, situation)
         return Injection(targets, [Degraded(tuple(targets), Degradation(delay_ns=plan["delay_ms"] * MILLISECOND))])
@@ -235,23 +239,23 @@ class ZoneLoss(LastingFault):
     parameters = (Parameter("zone", text("ZONE")), Parameter("how", choice(*HOW), default=HOW[0]))
 
     def why_impossible(self, topology: Topology) -> str:
-        """It needs zones."""
+        """Return a reason if the cluster has no zones; otherwise empty."""
         return "" if topology.zones else "the cluster has no zones; add --zones"
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw the zone, and how it is lost."""
         return {"zone": stream.choice(list(topology.zones)), "how": stream.choice(HOW)}
 
-    def complete(self, given: Mapping[str, Any], topology: Topology) -> Plan:
-        """Check the zone. If none is named, the last one is lost."""
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values, and check its zone. By default the last zone is lost."""
         names = list(topology.zones)
         return super().complete({**given, "zone": choice(*names).read(given.get("zone", names[-1]), "zone")}, topology)
 
-    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:  # noqa: ARG002
-        """Most last until the other zones have elected leaders."""
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
+        """Make most losses long, so that they last until the other zones have elected leaders."""
         return (10, 30, 60)
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Kill the servers of the zone, or cut their links."""
         lost = list(situation.topology.zones[plan["zone"]])
         if plan["how"] == "dead":

@@ -9,35 +9,35 @@ from quorumquake.cluster.api import KILL_CLIENT, Evidence
 from quorumquake.nemesis.effects import Dead, Effect, Paused
 from quorumquake.nemesis.fault import Injection, InstantFault, LastingFault
 from quorumquake.nemesis.situation import NotApplicable, Situation
-from quorumquake.nemesis.targets import AT_ONE_NODE, Plan, find_available_targets
+from quorumquake.nemesis.targets import AT_ONE_NODE, FaultParams, find_available_targets
 
 
 class _ProcessFault(LastingFault):
-    """Something happens to the processes of one server or of several.
+    """The base of faults that kill, stop or freeze the processes of one or more servers.
 
     Attributes:
         single: the percentages of short, middle and long faults of one server.
-        several: the same for several servers. Without a majority nothing happens, so these faults are shorter.
-        immune: the states of a process in which this cannot happen to it.
+        several: these percentages for several servers. Nothing runs without a majority, so such faults are shorter.
+        immune: the states of a process in which the fault cannot hit it.
     """
 
     single: ClassVar[tuple[int, int, int]]
     several: ClassVar[tuple[int, int, int]] = (50, 50, 0)
     immune: ClassVar[tuple[str, ...]] = ("dead", "paused")
 
-    def duration_percentages(self, plan: Plan) -> tuple[int, int, int]:
-        """Depends on the number of servers."""
+    def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:
+        """Return the shares of short, middle and long faults: ``single`` for one target, otherwise ``several``."""
         return self.single if plan["on"] in AT_ONE_NODE else self.several
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:
-        """Aim at processes to which this can happen now."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return this fault's effect for each target whose process is not in an ``immune`` state."""
         immune = [node for node, state in situation.down.items() if state in self.immune]
         targets = find_available_targets(plan, situation, immune)
         return Injection(targets, [self.effect(node) for node in targets])
 
     @abstractmethod
     def effect(self, node: str) -> Effect:
-        """What happens to one process."""
+        """Return the effect that this fault has on the process of one node."""
 
 
 class Kill(_ProcessFault):
@@ -52,7 +52,7 @@ class Kill(_ProcessFault):
     immune = ("dead",)
 
     def effect(self, node: str) -> Effect:
-        """The process is dead."""
+        """Return the effect that kills the node's process."""
         return Dead(node)
 
 
@@ -68,7 +68,7 @@ class Stop(_ProcessFault):
     several = (70, 30, 0)
 
     def effect(self, node: str) -> Effect:
-        """The process has ended by itself."""
+        """Return the effect that stops the node's process by SIGTERM."""
         return Dead(node, graceful=True)
 
 
@@ -83,7 +83,7 @@ class Pause(_ProcessFault):
     single = (25, 35, 40)  # a leader that is frozen past an election does not know that it was deposed
 
     def effect(self, node: str) -> Effect:
-        """The process is frozen."""
+        """Return the effect that freezes the node's process."""
         return Paused(node)
 
 
@@ -94,8 +94,8 @@ class ClientKill(InstantFault):
     wording = ("killed client", "killed clients")
     needs = (KILL_CLIENT,)
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
-        """Kill a process that is busy."""
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
+        """Kill a client process during one of its commits."""
         if situation.clients is None:
             raise NotApplicable("the clients live in the harness's own process")
         return [], await situation.clients.kill()

@@ -25,7 +25,7 @@ from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLo
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
 from quorumquake.nemesis.request_faults import Requests
 from quorumquake.nemesis.situation import Situation, Topology
-from quorumquake.nemesis.targets import Plan
+from quorumquake.nemesis.targets import FaultParams
 
 T = TypeVar("T")
 
@@ -45,14 +45,14 @@ class Own(LastingFault):
 
     needs = ("own_fault",)
     recovery_ms = (4_000, 8_000)
-    tried_again = False  # nobody knows what half of it has done
+    tried_again = False  # a command that failed may have done a part of its work
 
     def __init__(self, kind: str) -> None:
         self._name = name = kind.removeprefix(OWN)
         vars(self).update(kind=kind, wording=(f"fault {name}", f"faults {name}"))
 
-    def resolve(self, plan: Plan, situation: Situation) -> Injection:  # noqa: ARG002
-        """Its targets are in the file; ``blast_radius.admit`` adds them."""
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:  # noqa: ARG002
+        """Return the effect that runs the user's commands. ``blast_radius.admit`` adds the targets from the file."""
         return Injection([], [Commanded(self._name)])
 
 
@@ -64,7 +64,7 @@ class Nemesis(msgspec.Struct, frozen=True):
     faults: tuple[Fault, ...]
 
     def __post_init__(self) -> None:
-        """Look up the kinds of faults that programs for the first release give instead of ``faults``."""
+        """Replace names in ``faults``, as the first release took them, by the faults themselves, with a warning."""
         if any(isinstance(each, str) for each in self.faults):
             warn_replaced("Nemesis(..., kinds)", "Nemesis(..., faults)")
             msgspec.structs.force_setattr(self, "faults", tuple(FAULTS[str(kind)] for kind in self.faults))
@@ -76,17 +76,17 @@ class Nemesis(msgspec.Struct, frozen=True):
 
     @property
     def beyond_assumptions(self) -> bool:
-        """Whether it exceeds what TiKV promises to survive."""
+        """Whether one of this nemesis's faults exceeds what TiKV promises to survive."""
         return any(fault.beyond_assumptions for fault in self.faults)
 
     @property
     def in_all(self) -> bool:
-        """Whether ``all`` includes it on a cluster that supports it."""
+        """Whether ``--nemesis all`` includes this nemesis on a cluster that supports it."""
         return not self.beyond_assumptions and all(fault.in_all for fault in self.faults)
 
 
 class _WithOwn(dict[str, T]):
-    """A table that also has the user's own faults, of which it knows only the names. It does not list them."""
+    """A dict that creates a value for any key ``own:NAME`` when it is looked up. Iteration omits these keys."""
 
     def __init__(self, make: Callable[[str], T], entries: Mapping[str, T]) -> None:
         super().__init__(entries)
@@ -271,7 +271,7 @@ def _why_missing(need: str, capabilities: Capabilities) -> str:
 
 
 def wording_of(kind: str) -> Wording:
-    """Return what one and several faults of any kind are called; the steps of an upgrade count as a kind."""
+    """Return the singular and plural noun for a kind of fault, or for the steps of an upgrade."""
     if kind == UPGRADE:
         return "upgraded server", "upgraded servers"
     return (FAULTS[kind].wording if kind in FAULTS else None) or (f"{kind} fault", f"{kind} faults")
@@ -288,5 +288,5 @@ def beyond_assumptions(kind: str) -> bool:
 
 
 def is_own(kind: object) -> bool:
-    """Return whether this is the kind, and also the nemesis, of an own fault."""
+    """Return whether a kind of fault, or a nemesis, is defined by the user's hosts file: ``own:NAME``."""
     return isinstance(kind, str) and kind.startswith(OWN)

@@ -12,7 +12,7 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.fault import InstantFault, Parameter
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
-from quorumquake.nemesis.targets import Plan
+from quorumquake.nemesis.targets import FaultParams
 
 ROUND_MS: Final = 8_000
 EVERY_NS: Final = 10 * SECOND  # between two rounds the late requests drain, and a fault that must be alone can begin
@@ -33,20 +33,20 @@ class Requests(InstantFault):
         Parameter("seed", whole_number(1), default=1),
     )
 
-    def draw(self, stream: Stream, topology: Topology) -> Plan:  # noqa: ARG002
-        """Draw the seed from which the clients draw."""
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:  # noqa: ARG002
+        """Draw a plan for a full round, with the seed from which the clients draw their request faults."""
         return {"for_ms": ROUND_MS, "seed": stream.between(1, 1 << 30)}
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """Rounds follow each other through the whole run, beside all other faults."""
+        """Return a start every ``EVERY_NS`` through the whole run, so that rounds run beside all other faults."""
         return [(start, 0) for start in range(min(FIRST_NS, limit_ns // 4), limit_ns, EVERY_NS)]
 
     def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
-        """Time for a round, and for its last late request."""
+        """Return a time limit that covers a round and the arrival of its last late request."""
         return ROUND_MS / 1000 + DRAIN_S
 
-    async def perform(self, plan: Plan, situation: Situation) -> tuple[list[str], Evidence]:
-        """Carry out a round. The evidence has what ``cluster.api.requests.Disturbed`` has."""
+    async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
+        """Let the clients disturb their requests for one round; return evidence that counts the injected faults."""
         requests = situation.requests
         if requests is None:
             raise NotApplicable("the clients do not run in processes of their own")

@@ -25,7 +25,7 @@ from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS, NEMESES, names_of
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, Elections, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
-from quorumquake.nemesis.targets import Plan, describe_targets
+from quorumquake.nemesis.targets import FaultParams, describe_targets
 
 PROOF_NS = 100 * MILLISECOND  # what the simulated cluster needs to prove most faults
 
@@ -105,7 +105,7 @@ def complete_schedule(faults: Iterable[PlannedFault], topology: Topology, limit_
     return Schedule(tuple(completed), limit_ns)
 
 
-def _complete(fault: PlannedFault, topology: Topology, limit_ns: int) -> Plan:
+def _complete(fault: PlannedFault, topology: Topology, limit_ns: int) -> FaultParams:
     if fault.kind not in FAULTS:
         raise unknown_name("kind of fault", fault.kind, FAULTS)
     if max(fault.start, fault.stop) > limit_ns:
@@ -215,10 +215,17 @@ def short_run_calm_ns(limit_ns: int) -> int:
 def choose_left_out(
     names: Sequence[str], optional: Collection[str], stream: Stream, *, limit_ns: int, election_ns: int
 ) -> tuple[str, ...]:
-    """Return the optional ones of these nemeses for which a run has no time. ``stream`` draws their order.
+    """Return the optional nemeses that a short run must leave out for lack of time.
 
     One fault of each disruptive nemesis that stays may take half of the run in all. The quick ones come first, and one
     of them stays in any case.
+
+    Args:
+        names: the nemeses of the run.
+        optional: the nemeses that may be left out.
+        stream: draws the order in which the optional nemeses get their time.
+        limit_ns: the length of the main phase.
+        election_ns: how long the clients need to recover after a leader has gone.
     """
     needs = {name: _need_ns(name, election_ns) for name in names}
     candidates = [name for name in stream.shuffle(list(NEMESES)) if name in optional and name in needs]
@@ -240,7 +247,7 @@ def _need_ns(name: str, election_ns: int) -> int:
 
 
 def tightened(schedule: Schedule) -> Schedule:
-    """Let each kind take effect, and the run end on time.
+    """Return the schedule adapted to a short run, so that each kind takes effect and the run ends on time.
 
     The first request of each kind to PD or to a client moves into the first half: it needs a cluster that serves, so it
     may take many attempts. A slow fault is not repeated if it may outlast the run.

@@ -16,25 +16,26 @@ from quorumquake.nemesis.network_faults import Partition
 from quorumquake.nemesis.process_faults import Kill, Pause, Stop
 from quorumquake.nemesis.registry import FAULTS
 from quorumquake.nemesis.situation import Topology
-from quorumquake.nemesis.targets import Plan
+from quorumquake.nemesis.targets import FaultParams
 
 REST_NS = 1 * SECOND  # between two lasting faults of one kind
 REPEAT_AFTER_NS = 3 * SECOND  # until a partition returns; by then clients have noticed that it healed
 SHORTEST_NS = 1 * SECOND  # no lasting fault is shorter
 SKEW_AFTER_NS = (1 * SECOND, 6 * SECOND)  # from the start of a partition to that of the clock skew beside it
 OVERLAP_ONE_IN = 4  # disruptive faults: another fault may begin before the cluster has recovered
+SKEW_CHANCE = (9, 10)  # that a cut-off leader also gets a clock skew, a pair that would rarely occur by chance
 MARGIN_NS = 1 * MILLISECOND  # from the last stop to the time limit
 
 
 class Elections(NamedTuple):
-    """How long the leader of a region, and that of PD, must be away to lose its office."""
+    """How long a region's leader and PD's leader must be away until another leader is elected."""
 
     region_ms: int
     pd_ms: int
 
 
 class ScheduleBuilder:
-    """Adds fault after fault to ``faults``."""
+    """Builds the list ``faults`` of a schedule one fault at a time, in rounds that contain every kind once."""
 
     def __init__(
         self,
@@ -99,7 +100,10 @@ class ScheduleBuilder:
         return bool(possible)
 
     def _first_possible(self, queued: Sequence[str]) -> str:
-        """The first of these kinds. The first pause precedes a fault that leaves no process to freeze."""
+        """Return the first queued kind, but put the run's first pause before a kill or stop of all nodes.
+
+        After such a fault, there would be no process to freeze.
+        """
         kind = queued[0]
         if Pause.kind in queued and not self._count[Pause.kind] and isinstance(FAULTS[kind], Kill | Stop):
             plan = FAULTS[kind].draw(self._streams("fault", kind, self._count[kind]), self._topology)
@@ -155,7 +159,7 @@ class ScheduleBuilder:
         if isinstance(fault, LastingFault) or fault.recovery_ms:
             self._plan_recovery(fault, stop, self._streams("fault", kind, number, "recovery"))
 
-    def _deposing_ns(self, fault: Fault, plan: Plan) -> int:
+    def _deposing_ns(self, fault: Fault, plan: FaultParams) -> int:
         """Return how long a fault must last to depose the leader at which it aims; 0 if it need not."""
         if self._elections is None or not fault.recovery_ms:
             return 0
@@ -188,12 +192,12 @@ class ScheduleBuilder:
     def _add_skew(self, partition: PlannedFault, stream: Stream) -> None:
         # It may begin late: a clock that is set back makes even an expired lease valid again.
         start = max(partition.start + stream.between(*SKEW_AFTER_NS), self._kind_free_at[ClockSkew.kind])
-        if stream.chance(9, 10) and start + SHORTEST_NS <= partition.stop:
+        if stream.chance(*SKEW_CHANCE) and start + SHORTEST_NS <= partition.stop:
             plan = ClockSkew().draw_beside_partition(stream, partition.plan)
             self._append(ClockSkew.kind, start, partition.stop - start, plan)
             self._kind_free_at[ClockSkew.kind] = partition.stop + REST_NS
 
-    def _append(self, kind: str, start: int, duration: int, plan: Plan) -> PlannedFault:
+    def _append(self, kind: str, start: int, duration: int, plan: FaultParams) -> PlannedFault:
         fault = PlannedFault(len(self.faults) + 1, kind, start, duration, plan)
         self.faults.append(fault)
         self._last_stop = max(self._last_stop, fault.stop)

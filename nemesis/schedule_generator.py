@@ -65,13 +65,13 @@ class ScheduleGenerator:
         self._real = real
         self._has_new_store = False
         self._disruptions: set[int] = set()  # the ids of the faults in force that disrupt or slow
-        self._clients = Clients()
+        self._clients = ClientRecovery()
         disruptive = {fault.kind for fault in schedule.faults if FAULTS[fault.kind].recovery_ms}
         # In a short run the wait is shorter, so that every kind occurs.
         self._patience = min(PATIENCE_NS, self._limit / 2 / max(len(disruptive), 1))
 
     def _queue_of(self, op: Op) -> object:
-        """Return all that ``_must_wait`` and ``_fits`` need to know of a start."""
+        """Return the key of a start's queue in the agenda. Starts with equal keys wait and expire for equal reasons."""
         fault = self._faults[op.value["id"]]
         return op.f, min(fault.duration, SHORTEST_NS), self._real and _takes_majority(fault)
 
@@ -85,7 +85,7 @@ class ScheduleGenerator:
             return PENDING
         due = self._agenda.due(now, lambda op: self._is_too_late(op, now))
         for entry in due:
-            op = entry[3]
+            op = entry.op
             if not self._must_wait(op, now):
                 self._agenda.remove(entry)
                 self._open[op.f] = (op, now)
@@ -107,7 +107,7 @@ class ScheduleGenerator:
         self._agenda.stop_now()
 
     def disturb(self, now: int) -> None:
-        """Let the next disruptive fault wait until the clients have recovered from something else."""
+        """Record a disruption from outside the schedule; the next disruptive fault waits until clients recover."""
         self._clients.disturb(now)
 
     def _is_too_late(self, op: Op, now: int) -> bool:
@@ -134,7 +134,8 @@ class ScheduleGenerator:
         is_held = self.held or (self._one_at_a_time and fault.duration > 0 and self._has_lasting())
         if is_held or any(_is_exclusive(other) for other in starting) or (starting and _is_exclusive(op)):
             return True
-        kind, others = FAULTS[fault.kind], [FAULTS[self._faults[op.value["id"]].kind] for op in starting]
+        kind = FAULTS[fault.kind]
+        others = [FAULTS[self._faults[op.value["id"]].kind] for op in starting]
         if kind.needs_calm:
             is_disturbed = bool(self._disruptions) or not self._clients.recovered
             return is_disturbed or any(each.needs_calm or each.recovery_ms or each.slows for each in others)
@@ -158,7 +159,7 @@ class ScheduleGenerator:
         return is_changing or self._agenda.has_stops
 
     def update(self, op: Op) -> None:
-        """Receive the operations of the clients, and the results of our own."""
+        """Track the clients' recovery by their operations; when a nemesis operation ends, plan its stop or retry."""
         now = op.time - (self._origin or 0)
         if op.process != NEMESIS:
             if self._real:
@@ -172,16 +173,13 @@ class ScheduleGenerator:
                 self._clients.disturb(now)
             if "evidence" in (op.value or {}):  # else it is the invocation
                 del self._open[op.f]
-                self._go_on(fault, current, began, op.replace(time=now))
+                self._plan_follow_up(fault, current, began, op.replace(time=now))
 
-    def _go_on(self, fault: PlannedFault, current: Op, began: int, done: Op) -> None:
+    def _plan_follow_up(self, fault: PlannedFault, current: Op, began: int, done: Op) -> None:
         """After a start, plan the stop, or another attempt if it failed. Repeat a stop that failed."""
         again = done.time + RETRY_NS
-        if fault.kind == StoreReplacement.kind and not done.error:
-            self._has_new_store = not _is_stop(done)
-        kind = FAULTS[fault.kind]
-        if fault.duration and (kind.recovery_ms or kind.slows) and not done.error:
-            (self._disruptions.discard if _is_stop(done) else self._disruptions.add)(fault.id)
+        if not done.error:
+            self._track_in_force(fault, done)
         if _is_stop(done):
             if done.error:
                 self._agenda.add(again, current, stop=True)
@@ -189,14 +187,30 @@ class ScheduleGenerator:
         verified = bool(done.value["evidence"].get("verified"))
         if verified:
             self._verified.add(fault.kind)
-        for split in self._late_splits.after(fault, done.time, verified=verified) if self._late_splits else ():
-            if self._fits(split, split.start):
-                self._faults[split.id] = split
-                self._agenda.add(split.start, split.start_op())
+        if self._late_splits is not None:
+            self._add_splits(self._late_splits.after(fault, done.time, verified=verified))
         if done.error and self._may_retry(fault, again):
             self._agenda.add(again, current)
         elif fault.duration:
             self._agenda.add(self._stop_of(fault, began, done), fault.stop_op(), stop=True)
+
+    def _track_in_force(self, fault: PlannedFault, done: Op) -> None:
+        """After a successful start or stop, record whether the fault now disrupts the cluster or has added a store."""
+        if fault.kind == StoreReplacement.kind:
+            self._has_new_store = not _is_stop(done)
+        kind = FAULTS[fault.kind]
+        if fault.duration and (kind.recovery_ms or kind.slows):
+            if _is_stop(done):
+                self._disruptions.discard(fault.id)
+            else:
+                self._disruptions.add(fault.id)
+
+    def _add_splits(self, splits: list[PlannedFault]) -> None:
+        """Put each of these splits on the agenda if it can end within the main phase."""
+        for split in splits:
+            if self._fits(split, split.start):
+                self._faults[split.id] = split
+                self._agenda.add(split.start, split.start_op())
 
     def _stop_of(self, fault: PlannedFault, began: int, done: Op) -> int:
         """Return when to undo a fault. Its start began at ``began``, and ``done`` is the completion."""
@@ -229,8 +243,8 @@ def _is_exclusive(op: Op) -> bool:
     return isinstance(fault, InstantFault) and fault.exclusive
 
 
-class Clients:
-    """Whether the clients have recovered from the last disruptive step of the nemesis.
+class ClientRecovery:
+    """Tracks whether the clients have recovered from the last disruptive step of the nemesis.
 
     A client thread has recovered with its first successful operation that began after that step.
     """
@@ -243,16 +257,16 @@ class Clients:
 
     @property
     def recovered(self) -> bool:
-        """Whether all of them have."""
+        """Whether every client thread has had a successful operation since the last disruption."""
         return len(self._recovered) >= self.count
 
     def disturb(self, now: int) -> None:
-        """Start anew, because a disruptive step began or ended."""
+        """Mark all clients as not recovered, because a disruptive step began or ended."""
         self.disturbed_at = now
         self._recovered.clear()
 
     def observe(self, op: Op, now: int) -> None:
-        """Receive an operation of a client."""
+        """Record a client's operation. A success that began after the last disruption marks its thread as recovered."""
         thread = int(op.process) % max(self.count, 1)
         if op.type == INVOKE:
             self._began[thread] = now

@@ -84,7 +84,7 @@ class Restart(Protocol):
     """Restarts a node, see ``Situation.restart``."""
 
     async def __call__(self, node: str, *, graceful: bool = False) -> Evidence:
-        """Return what was measured: ``stopped`` and ``started``."""
+        """Stop a node, by SIGKILL unless ``graceful``, and start it again; return the evidence of both steps."""
         ...
 
 
@@ -130,7 +130,8 @@ class Situation(msgspec.Struct):
     requests: ClientRequests | None = None
     under: Callable[[Sequence[Effect]], AbstractAsyncContextManager[Evidence]] = _no_effects
 
-    world, patience = Replaced("topology"), Replaced("timeout_factor")
+    world = Replaced("topology")
+    patience = Replaced("timeout_factor")
 
 
 class NotApplicable(Exception):

@@ -14,13 +14,14 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
 
-Plan = dict[str, Any]  # what a fault has drawn, or what a scenario says of it, as JSON values
+FaultParams = dict[str, Any]  # what a fault has drawn, or what a scenario says of it, as JSON values
+Plan = FaultParams
 Word = TypeVar("Word", bound=str)
 
 # How a plan chooses its targets. ``isolated`` is a store that a partition cuts off, or else a region's leader. A plan
 # with a role also names nodes that were drawn: they are the targets if no node has the role at the moment of injection.
 Aim = Literal["one", "some", "minority", "majority", "stores", "pds", "all", "pd-leader", "region-leader", "isolated"]
-Aims = tuple[tuple[Aim, int], ...]  # each with its weight
+WeightedAims = tuple[tuple[Aim, int], ...]  # each with its weight
 # The aims that need nodes with a certain role, and choose among these.
 _ROLE_OF: Final = {"pds": PD, "pd-leader": PD, "stores": TIKV, "region-leader": TIKV, "isolated": TIKV}
 AT_REGION: Final = ("region-leader", "isolated")
@@ -35,7 +36,7 @@ def why_no_target(on: str, topology: Topology) -> str:
 
 
 def why_no_role(role: str, topology: Topology) -> str:
-    """Return that no node has this role; empty if one has."""
+    """Return an error message if no node has this role; otherwise an empty string."""
     return "" if role in topology.roles else f"the cluster has no node with the role {role}"
 
 
@@ -49,7 +50,7 @@ def draw_weighted(stream: Stream, weights: Sequence[tuple[Word, int]]) -> Word:
     raise AssertionError("the weights add up")
 
 
-def draw_targets(stream: Stream, topology: Topology, aims: Aims) -> Plan:
+def draw_targets(stream: Stream, topology: Topology, aims: WeightedAims) -> FaultParams:
     """Draw the targets of a plan: ``on`` and ``nodes``, and ``key`` if ``on`` refers to a region.
 
     Aims for which the cluster has no nodes are left out.
@@ -57,7 +58,7 @@ def draw_targets(stream: Stream, topology: Topology, aims: Aims) -> Plan:
     on = draw_weighted(stream, [(aim, weight) for aim, weight in aims if not why_no_target(aim, topology)])
     if on in AT_REGION and not topology.keys:
         on = "one"
-    plan: Plan = {"on": on, "nodes": _draw_nodes(stream, topology, on)}
+    plan: FaultParams = {"on": on, "nodes": _draw_nodes(stream, topology, on)}
     if on in AT_REGION:
         plan["key"] = stream.below(topology.keys)
     return plan
@@ -75,7 +76,7 @@ def _draw_nodes(stream: Stream, topology: Topology, on: Aim) -> list[str]:
 
 
 def _usual_nodes(topology: Topology, on: str) -> list[str]:
-    """The nodes of a plan with a role, if the scenario names none."""
+    """Return the default nodes for the aim or role ``on``, for a scenario that names no nodes."""
     if on in {"minority", "majority"}:
         group = max(_quorum_groups(topology), key=len)
         return list(group[: _size(on, group)])
@@ -101,11 +102,11 @@ def _size(on: str, group: Sequence[str]) -> int:
 
 
 def _other_roles(topology: Topology) -> list[str]:
-    """The roles that a scenario can name as they are. If a node has the same name, the name means the node."""
+    """Return the roles besides ``pd`` and ``tikv`` that a scenario can target, except roles named like a node."""
     return [role for role in topology.roles if role not in {PD, TIKV, *topology.servers}]
 
 
-def complete_targets(given: Mapping[str, Any], topology: Topology) -> Plan:
+def complete_targets(given: Mapping[str, Any], topology: Topology) -> FaultParams:
     """Make the targets of a plan from what a scenario says: the names of nodes, or a role.
 
     With a role, ``nodes`` are the targets if no node has it. They may be missing, or belong to a larger cluster.
@@ -125,7 +126,7 @@ def complete_targets(given: Mapping[str, Any], topology: Topology) -> Plan:
     nodes = [node for node in given.get("nodes", ()) if node in topology.servers] or usual
     if len(usual) == 1 < len(nodes):
         raise UsageError(f"nodes must be a single node if on is {on}: it is the target if no node has this role")
-    plan: Plan = {"on": on, "nodes": nodes}
+    plan: FaultParams = {"on": on, "nodes": nodes}
     return {**plan, "key": complete_key(given, topology)} if on in AT_REGION else plan
 
 
@@ -141,7 +142,7 @@ def complete_key(given: Mapping[str, Any], topology: Topology) -> int:
 
 
 def existing_nodes(names: Any, topology: Topology) -> list[str]:
-    """Check the names of nodes in a scenario: one name, or a list.
+    """Return a scenario's node name, or list of names, as a list, after checking that each node exists.
 
     Raises:
         UsageError: there is none, or a node does not exist.
@@ -158,7 +159,7 @@ def existing_nodes(names: Any, topology: Topology) -> list[str]:
     return list(nodes)
 
 
-def find_targets(plan: Plan, situation: Situation) -> list[str]:
+def find_targets(plan: FaultParams, situation: Situation) -> list[str]:
     """Resolve the targets of a plan to nodes, at least one."""
     leader: str | None = None
     if plan["on"] == "pd-leader":
@@ -170,7 +171,7 @@ def find_targets(plan: Plan, situation: Situation) -> list[str]:
     return [leader] if leader is not None else list(plan["nodes"])
 
 
-def find_clock_targets(plan: Plan, situation: Situation) -> list[str]:
+def find_clock_targets(plan: FaultParams, situation: Situation) -> list[str]:
     """Resolve the targets to nodes whose clock can be set: where clocks belong to processes, these must run.
 
     Raises:
@@ -180,13 +181,14 @@ def find_clock_targets(plan: Plan, situation: Situation) -> list[str]:
     return find_available_targets(plan, situation, unavailable)
 
 
-def find_available_targets(plan: Plan, situation: Situation, unavailable: Collection[str]) -> list[str]:
+def find_available_targets(plan: FaultParams, situation: Situation, unavailable: Collection[str]) -> list[str]:
     """Resolve the targets to nodes that are not ``unavailable``; take another node if none of them is left.
 
     Raises:
         NotApplicable: all nodes are unavailable.
     """
-    targets, topology = find_targets(plan, situation), situation.topology
+    targets = find_targets(plan, situation)
+    topology = situation.topology
     if available := [node for node in targets if node not in unavailable]:
         return available
     peers = topology.peers(targets[0])
@@ -197,7 +199,7 @@ def find_available_targets(plan: Plan, situation: Situation, unavailable: Collec
     raise NotApplicable("every node is down already")
 
 
-def describe_targets(plan: Plan) -> str:
+def describe_targets(plan: FaultParams) -> str:
     """The targets of a plan in words."""
     nodes = ", ".join(plan["nodes"])
     if plan["on"] == "pd-leader":

@@ -1,4 +1,4 @@
-"""What the nemesis does for workloads once all faults have ended. None of this is a fault."""
+"""Moves leaders and waits for replicas when a workload asks for it, after all faults have ended. Neither is a fault."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from quorumquake.harness.core.op import AWAIT_REPLICAS, LEAD_FROM
 POLL_S: Final = 0.2
 
 
-async def answer(f: str, value: dict[str, Any], faults: Faults) -> Evidence:
-    """Carry out a request.
+async def perform_replica_step(f: str, value: dict[str, Any], faults: Faults) -> Evidence:
+    """Carry out the nemesis operation ``f`` with the arguments in ``value``, and return its evidence.
 
     - ``lead-from`` makes the replica with the number ``replica`` the leader of each region.
     - ``await-replicas`` waits until every region has all its replicas, at most ``limit_s`` seconds.
