@@ -188,8 +188,8 @@ class Cluster(Protocol):
         ...
 
 
-def _handed_on(name: str) -> Callable[..., Any]:
-    """Return a method that calls the method with this name of a part."""
+def _delegated(name: str) -> Callable[..., Any]:
+    """Return a method of ``CombinedFaults`` that calls ``name`` on the first part that has it, or raises UsageError."""
 
     async def method(self: CombinedFaults, *args: Any, **options: Any) -> Any:
         if (found := self.find(name)) is None:
@@ -227,37 +227,37 @@ class CombinedFaults:
         yes, no = Capability(True), Capability(False, self.reason)
         return {name: yes if name in own or self.find(name) else no for name in INJECTIONS}
 
-    kill = _handed_on("kill")
-    stop = _handed_on("stop")
-    start = _handed_on("start")
-    pause = _handed_on("pause")
-    resume = _handed_on("resume")
-    partition = _handed_on("partition")
-    heal = _handed_on("heal")
-    degrade = _handed_on("degrade")
-    cut_off_clients = _handed_on("cut_off_clients")
-    skew = _handed_on("skew")
-    drift = _handed_on("drift")
-    step_monotonic = _handed_on("step_monotonic")
-    transfer_pd_leader = _handed_on("transfer_pd_leader")
-    transfer_region_leader = _handed_on("transfer_region_leader")
-    lead_from = _handed_on("lead_from")
-    split_region = _handed_on("split_region")
-    transfer_region = _handed_on("transfer_region")
-    merge_region = _handed_on("merge_region")
-    shuffle = _handed_on("shuffle")
-    incomplete_regions = _handed_on("incomplete_regions")
-    add_store = _handed_on("add_store")
-    remove_store = _handed_on("remove_store")
-    cut_power = _handed_on("cut_power")
-    stall_disk = _handed_on("stall_disk")
-    slow_disk = _handed_on("slow_disk")
-    fill_disk = _handed_on("fill_disk")
-    own_fault = _handed_on("own_fault")
-    place_of = _handed_on("place_of")
-    hand_over = _handed_on("hand_over")
-    delay_links = _handed_on("delay_links")
-    set_failpoints = _handed_on("set_failpoints")
+    kill = _delegated("kill")
+    stop = _delegated("stop")
+    start = _delegated("start")
+    pause = _delegated("pause")
+    resume = _delegated("resume")
+    partition = _delegated("partition")
+    heal = _delegated("heal")
+    degrade = _delegated("degrade")
+    cut_off_clients = _delegated("cut_off_clients")
+    skew = _delegated("skew")
+    drift = _delegated("drift")
+    step_monotonic = _delegated("step_monotonic")
+    transfer_pd_leader = _delegated("transfer_pd_leader")
+    transfer_region_leader = _delegated("transfer_region_leader")
+    lead_from = _delegated("lead_from")
+    split_region = _delegated("split_region")
+    transfer_region = _delegated("transfer_region")
+    merge_region = _delegated("merge_region")
+    shuffle = _delegated("shuffle")
+    incomplete_regions = _delegated("incomplete_regions")
+    add_store = _delegated("add_store")
+    remove_store = _delegated("remove_store")
+    cut_power = _delegated("cut_power")
+    stall_disk = _delegated("stall_disk")
+    slow_disk = _delegated("slow_disk")
+    fill_disk = _delegated("fill_disk")
+    own_fault = _delegated("own_fault")
+    place_of = _delegated("place_of")
+    hand_over = _delegated("hand_over")
+    delay_links = _delegated("delay_links")
+    set_failpoints = _delegated("set_failpoints")
 
     async def look(self) -> None:
         """Refresh what a part knows about leaders."""

@@ -141,7 +141,7 @@ class Clocks(Protocol):
 
 
 class Leaders(Protocol):
-    """The ability to tell and to move leaders. To target one, ask at the time of the fault."""
+    """The ability to find and move the leaders of PD and of regions. Leaders change, so ask just before a fault."""
 
     async def look(self) -> None:
         """Refresh what ``pd_leader``, ``region_leader`` and ``leaders`` return. Never raises."""
@@ -200,19 +200,19 @@ class Regions(Protocol):
 
 
 class Place(msgspec.Struct, frozen=True):
-    """The stores of a region, by their names."""
+    """Where a region is: its leader, its followers, and the stores to which it could move, all by name."""
 
     region: int
     leader: str
     followers: list[str]
-    spare: list[str]  # they could replace one of its followers
+    spare: list[str]  # the stores that could replace one of its followers
     neighbour: str  # the leader of the region into which ``merge_region`` would merge it at once; else empty
     addresses: dict[str, str]  # ``HOST:PORT`` of each store
     led: dict[str, list[int]]  # the ids of the regions that each store leads
 
 
 class Aims(Protocol):
-    """The ability to set a fault for a change of a region, and then to order it. ``Faults`` does not require it."""
+    """The ability to locate a region, choose its leader and delay single links. ``Faults`` does not require it."""
 
     async def place_of(self, key: bytes) -> Place | None:
         """Return where the region of ``key`` is; None if it has no leader."""
@@ -266,11 +266,11 @@ class Disks(Protocol):
         ...
 
     async def stall_disk(self, node: str, on: bool) -> Evidence:
-        """Let all writes wait, or go on."""
+        """Block all writes to the node's disk, or unblock them if ``on`` is false."""
         ...
 
     async def slow_disk(self, node: str, iops: int) -> Evidence:
-        """Allow so many writes a second; 0 removes the limit."""
+        """Limit the node's disk to ``iops`` writes a second; 0 removes the limit."""
         ...
 
     async def fill_disk(self, node: str, on: bool, reserve_ms: int = 0) -> Evidence:

@@ -1,4 +1,4 @@
-"""The base of objects that stand before a store, a transaction or a snapshot, and change a few of its methods."""
+"""The base of wrappers that change a few methods of a store, a transaction or a snapshot."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ _ABILITIES: Final = ("compact", "count_old_versions", "read_replica")
 
 
 class Layer:
-    """Has all attributes of ``inner``, and no optional ability that ``inner`` lacks."""
+    """A wrapper that forwards attributes to ``inner``, and has an optional ability only if ``inner`` has it."""
 
     def __init__(self, inner: Any) -> None:
         self.inner = inner
         vars(self).update({name: getattr(inner, name) for name in _ABILITIES if hasattr(inner, name)})
 
     def __getattr__(self, name: str) -> Any:
-        """Return what the layer does not change."""
+        """Return the attribute of ``inner`` for a name that the wrapper does not define."""
         return getattr(self.inner, name)

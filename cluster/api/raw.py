@@ -13,7 +13,7 @@ RawPair = tuple[bytes, bytes | None]  # a key and its value; None: the key is ab
 
 
 class RawAnswer(NamedTuple):
-    """The result of a call.
+    """The result of a call of RawKV.
 
     Attributes:
         pairs: what a read found, or a compare-and-swap that did not swap; otherwise empty.
@@ -25,10 +25,10 @@ class RawAnswer(NamedTuple):
 
 
 class RawStore(Protocol):
-    """What a ``Store`` has instead of transactions if its keys are raw."""
+    """A store that offers the calls of RawKV instead of transactions."""
 
     async def raw(self, call: str, pairs: Sequence[RawPair]) -> RawAnswer:
-        """Make one of ``RAW_CALLS``.
+        """Make one of ``RAW_CALLS`` with these keys and values, and return its result.
 
         A ``scan`` takes its first key and the key behind its last one. A ``cas`` takes its key twice: with the expected
         value, and with the new one.
@@ -40,5 +40,5 @@ class RawStore(Protocol):
 
 
 def is_raw(store: object) -> TypeGuard[RawStore]:
-    """Return whether a store is of this kind."""
+    """Return whether a store offers the calls of RawKV."""
     return hasattr(store, "raw")

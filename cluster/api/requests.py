@@ -15,16 +15,16 @@ RESOLVE_S: Final = 32.0  # client-go gives up after 30 s
 
 
 class RequestFault(msgspec.Struct, frozen=True, array_like=True):
-    """What was done to one request."""
+    """A fault that was injected into one request to TiKV."""
 
     fault: str  # delayed, lost, late, abandoned, brief-lock or former-leader
     request: str  # one of ``REQUEST_KINDS``
-    key: bytes  # its first one; empty if it has none
+    key: bytes  # the first key of the request; empty if it has none
     ms: int  # by how much it was delayed or late, or the lifetime that its locks got
     start_ts: int  # of its transaction; 0 if there is none
 
     def note(self) -> list[Any]:
-        """Return it as the history has it: the key without the prefix of the run, and no timestamp."""
+        """Return the fault as histories store it: fault, request, key without the run's prefix, and milliseconds."""
         name = self.key.split(b"/", 3)[-1] if self.key.startswith(b"qq/") else self.key
         return [self.fault, self.request, name.decode(errors="backslashreplace"), self.ms]
 
@@ -34,35 +34,35 @@ DONE_TO_REQUESTS: Final[ContextVar[list[RequestFault]]] = ContextVar("DONE_TO_RE
 
 
 class Disturbed(msgspec.Struct):
-    """What the faults have done for some time."""
+    """The request faults that were injected during one round."""
 
     counts: dict[str, int] = {}  # how often each fault hit each kind of request, by ``FAULT REQUEST``
     afterwards: list[list[Any]] = []  # faults after the end of their operation, each as its start_ts and its ``note``
 
 
 class ClientRequests(msgspec.Struct):
-    """The single requests of all clients. Each method raises Unavailable."""
+    """Controls the request faults in all client processes. Each method may raise Unavailable."""
 
     ask_all: Callable[..., Awaitable[list[Any]]]  # calls a method of a store in each client process
-    ask: Callable[..., Awaitable[Any]]  # in one of them
-    keys: tuple[bytes, bytes] | None  # where those of the run begin and end; None if it takes no locks
+    ask: Callable[..., Awaitable[Any]]  # calls such a method in one client process
+    keys: tuple[bytes, bytes] | None  # the start and end of the run's keys; None if the run takes no locks
     may_have_left_locks: bool = False  # whether a fault has begun since the last ``settle``
 
     async def disturb(self, seed: int) -> None:
-        """Start the faults, which are drawn from a seed above 0."""
+        """Start injecting request faults in all clients, drawn from ``seed``, which must be above 0."""
         self.may_have_left_locks = True
         await self.ask_all("disturb_requests", seed)
 
     async def drain(self) -> Disturbed:
-        """End them, wait until no late request is on its way, and add up what they did."""
+        """Stop injecting request faults, wait for the late requests, and return the faults of all client processes."""
         each = msgspec.convert(await self.ask_all("drain_requests"), list[Disturbed])
         counts = sum((Counter(one.counts) for one in each), Counter[str]())
         return Disturbed(dict(sorted(counts.items())), [fault for one in each for fault in one.afterwards])
 
     async def hold(self, held: Sequence[str]) -> int:
-        """Hold each ``KIND in REGION_ID`` and ``KIND at HOST:PORT`` for 6 s at most, and release all other requests.
+        """Hold the requests that ``held`` names, and release all others; return how many requests were waiting.
 
-        Return how many were waiting.
+        A name is ``KIND in REGION_ID`` or ``KIND at HOST:PORT``. A request is held for 6 s at most.
         """
         self.may_have_left_locks = True
         return sum(await self.ask_all("hold_requests", held))

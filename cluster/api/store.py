@@ -57,7 +57,7 @@ class Txn(Protocol):
 
     @property
     def read_sources(self) -> Sequence[ReadSource]:
-        """Who answered the reads so far, one entry for each request, in order; empty if the client hides it."""
+        """The replica that answered each read request so far, in order; empty if the client hides it."""
         ...
 
     async def get(self, key: bytes) -> bytes | None:
@@ -107,16 +107,16 @@ class Txn(Protocol):
 
 
 class Snapshot(Protocol):
-    """Reads at one timestamp."""
+    """A read-only view of the store at one timestamp."""
 
     @property
     def ts(self) -> int:
-        """The timestamp."""
+        """The timestamp at which the snapshot reads."""
         ...
 
     @property
     def read_sources(self) -> Sequence[ReadSource]:
-        """Who answered the reads so far, as in ``Txn``."""
+        """The replica that answered each read request so far, in order; empty if the client hides it."""
         ...
 
     async def get(self, key: bytes) -> bytes | None:
@@ -183,7 +183,7 @@ class Store(Protocol):
 
 
 class ReadsLatest(Protocol):
-    """What a ``Store`` has instead of snapshots at timestamps."""
+    """A store without snapshots at timestamps, which reads its latest data in a read-only transaction."""
 
     async def read_latest(self, body: Callable[[Txn], Awaitable[T]], read_from: ReadFrom = "leader") -> T:
         """Run ``body``, perhaps twice, in a transaction that only reads; return its result."""
@@ -191,7 +191,7 @@ class ReadsLatest(Protocol):
 
 
 def reads_latest(store: Store) -> TypeGuard[ReadsLatest]:
-    """Return whether a store is of this kind. Every read asks, and ``isinstance`` is slow for protocols."""
+    """Return whether a store has ``read_latest``. Every read asks, and ``isinstance`` is slow for protocols."""
     return hasattr(store, "read_latest")
 
 
@@ -201,7 +201,7 @@ def waits_for_connections(store: Store) -> bool:
 
 
 class ScansReverse(Protocol):
-    """What a ``Txn`` and a ``Snapshot`` also have if their client can scan from the end of a range."""
+    """A transaction or snapshot that can also scan backwards from the end of a range."""
 
     async def scan_reverse(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         """Read the last ``limit`` keys of ``start <= key < end``, the highest first. ``end`` must not be empty."""
@@ -209,13 +209,13 @@ class ScansReverse(Protocol):
 
 
 def scans_reverse(reader: Txn | Snapshot) -> bool:
-    """Return whether a transaction or a snapshot is of this kind."""
+    """Return whether a transaction or a snapshot can scan backwards."""
     return hasattr(reader, "scan_reverse")
 
 
 @runtime_checkable
 class Compacts(Protocol):
-    """What a ``Store`` also has if its servers keep garbage until they compact their files, as TiKV does."""
+    """A store that can count old versions and make its servers compact their files, which removes those versions."""
 
     async def count_old_versions(self, keys: Sequence[bytes], safe_point: int) -> int:
         """Count the versions of these keys that no snapshot at or after ``safe_point`` shows."""
@@ -240,7 +240,7 @@ class ReplicaRead(msgspec.Struct, frozen=True):
 
 @runtime_checkable
 class ReadsReplicas(Protocol):
-    """What a ``Store`` also has if it can read from a replica of its choice, whoever leads."""
+    """A store that can read from a chosen replica of each region, whether or not that replica leads."""
 
     async def read_replica(self, replica: int, keys: Sequence[bytes], ts: int) -> ReplicaRead:
         """Read keys at ``ts`` from the replica with this number of each region, counted as in ``Faults.lead_from``.

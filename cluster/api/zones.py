@@ -40,7 +40,8 @@ class Zones(msgspec.Struct, frozen=True):
             if round_trips or clients:
                 raise UsageError(f"{'--round-trips' if round_trips else '--client-zone'} needs --zones")
             return None
-        names, given = tuple(zones.split(",")), round_trips_ms(round_trips)
+        names = tuple(zones.split(","))
+        given = round_trips_ms(round_trips)
         for name in (clients or names[0], *(name for pair in given for name in sorted(pair))):
             if name not in names:
                 raise unknown_name("zone", name, names)
@@ -54,10 +55,11 @@ class Zones(msgspec.Struct, frozen=True):
 
     def one_way_ms(self, source: str, target: str) -> int:
         """Return half of the round trip. If that is odd, one direction takes a millisecond longer."""
-        return (self.round_trip_ms(source, target) + (source < target)) // 2
+        half, remainder = divmod(self.round_trip_ms(source, target), 2)
+        return half + remainder if source < target else half
 
     def place(self, nodes: Iterable[Node]) -> tuple[Node, ...]:
-        """Return the nodes with their zones.
+        """Assign the nodes of each role to the zones in turn; return the nodes with their zones.
 
         Raises:
             UsageError: a zone would have no store.

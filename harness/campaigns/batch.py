@@ -121,7 +121,7 @@ def run_all(
 
 
 def outcome_of(future: Future[RunOutcome]) -> RunOutcome:
-    """Return what ``run_one`` returned, or say why there is nothing."""
+    """Return the outcome of a run from its future. A killed worker, an interruption or an error becomes an outcome."""
     try:
         return future.result()
     except BrokenExecutor:
@@ -141,7 +141,14 @@ def _failed(error: Exception) -> RunOutcome:
 def run_many(
     spec: RunSpec, seeds: Sequence[int] | None, times: int, form: str | None, junit_file: Path | None
 ) -> ExitCode:
-    """Carry out a run for each seed, or else so many times. Print what they found; return the worst exit code.
+    """Carry out a run several times, print the outcomes, and return the worst exit code.
+
+    Args:
+        spec: the run.
+        seeds: one run is made for each seed.
+        times: the number of runs if there are no ``seeds``.
+        form: ``json`` prints JSON; anything else prints text.
+        junit_file: where to write the outcomes as JUnit XML, if anywhere.
 
     Raises:
         UsageError: the options do not fit together.
@@ -161,7 +168,7 @@ def run_many(
 
 
 def _repetition(spec: RunSpec, number: int) -> RunSpec:
-    """A simulated run would be the same each time, so its network gets another timing."""
+    """Return the spec of a repetition. A simulated run gets another network timing, or it would repeat exactly."""
     return dataclasses.replace(spec, timing=spec.timing + number) if spec.simulated else spec
 
 

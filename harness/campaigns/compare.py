@@ -42,7 +42,12 @@ def compare(
 ) -> ExitCode:
     """Compare two sets of runs, print what differs, and write it as a page. Return 1 if B is worse.
 
-    ``path_upgrade`` has further runs, which upgraded a cluster from A to B.
+    Args:
+        path_a: the runs of the old release: a folder or a pattern.
+        path_b: the runs of the new release.
+        typed: the options from the command line, by name.
+        page: where to write the HTML page, if anywhere.
+        path_upgrade: further runs, which upgraded a cluster from A to B.
 
     Raises:
         UsageError: there are no runs at a path, or they cannot be compared.
@@ -52,8 +57,10 @@ def compare(
     if common := {each.path for each in folders[0]} & {each.path for each in folders[1]}:
         raise UsageError(f"both {path_a} and {path_b} contain the run {min(common)}")
     specs = [[read_spec(folder) for folder in side] for side in folders]
-    upgraded = [{len(spec.releases) > 1 for spec in side} for side in specs]
-    one_upgrades = sorted(upgraded, key=max) == [{False}, {True}]
+    upgraded_a, upgraded_b = ([len(spec.releases) > 1 for spec in side] for side in specs)
+    only_a_upgrades = all(upgraded_a) and not any(upgraded_b)
+    only_b_upgrades = all(upgraded_b) and not any(upgraded_a)
+    one_upgrades = only_a_upgrades or only_b_upgrades
     test_of = partial(_test_of, names_upgrade=not one_upgrades)
     known = read_known(Path(typed["known"])) if typed.get("known") else None
     _require_same_tests(specs[0], specs[1], test_of)
@@ -65,7 +72,7 @@ def compare(
     if one_upgrades:
         notes.insert(0, _upgrade_note(specs[0], specs[1]))
     upgrade = _read_upgrade(path_upgrade, specs, known) if path_upgrade else None
-    comparison = compare_sides(a, b, notes, is_cost=one_upgrades and True in upgraded[1], upgrade=upgrade)
+    comparison = compare_sides(a, b, notes, is_cost=only_b_upgrades, upgrade=upgrade)
     if not comparison.differences:
         raise UsageError(f"{path_a} and {path_b} have no number in common: on one side no run of a test has ended")
     if page is not None:
@@ -177,7 +184,8 @@ def _read_results(folder: RunFolder, known: Known) -> Results:
         failure = results.failure
         results, _ = judge_run(folder, interrupted=results.interrupted, known=known)
         if failure:  # the history does not show it, and the anomaly has hidden its exit code
-            results.failure, results.exit_code = failure, worst_code([code_of(results.valid), ExitCode.ENVIRONMENT])
+            results.failure = failure
+            results.exit_code = worst_code([code_of(results.valid), ExitCode.ENVIRONMENT])
     return results
 
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from quorumquake.harness.campaigns.batch import each_done, outcome_of, run_one
 from quorumquake.harness.campaigns.processes import is_stopping, processes
-from quorumquake.harness.campaigns.search import GENERATION, Search, Trial, try_run
+from quorumquake.harness.campaigns.search import GENERATION, RunSearch, SearchTrial, try_run
 from quorumquake.harness.campaigns.shrink import shrink
 from quorumquake.harness.check.stored_run import read_results
 from quorumquake.harness.config.given_options import fields_of
@@ -32,13 +32,15 @@ from quorumquake.reports.search import Finding, LiveSearch, Summary, search_text
 from quorumquake.reports.wording import first_finding
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search
-_SHRUNK: Final = 3  # findings
+_SHRUNK: Final = 3  # findings at most, because shrinking one may take minutes
 _ANSWER_S: Final = 10  # for a dask scheduler
 _TICK_S: Final = 0.1
 
 
 def explore(workload: str, typed: Mapping[str, Any]) -> ExitCode:
-    """Search, print what was found, and return the exit code.
+    """Search simulated runs of a workload for anomalies, shrink and print the findings, and return the exit code.
+
+    ``typed`` has the options from the command line, by name.
 
     Raises:
         UsageError: a name or a value is wrong.
@@ -52,7 +54,7 @@ def explore(workload: str, typed: Mapping[str, Any]) -> ExitCode:
     workers = _scheduled(options.scheduler) if options.scheduler else processes(simulated=True, patience_s=0)
     # The findings have a process of their own, because their folders belong on this machine.
     with processes(simulated=True) as reporter, workers as executor:
-        exploration = Exploration(Search(base, frozenset(fixed)), options, reporter)
+        exploration = Exploration(RunSearch(base, frozenset(fixed)), options, reporter)
         say(f"exploring {workload}, seed {base.seed}, faults: {', '.join(base.nemesis) or 'none'}")
         with LiveSearch(exploration.summary) as live:
             failure = exploration.carry_out(executor, live)
@@ -64,16 +66,16 @@ def explore(workload: str, typed: Mapping[str, Any]) -> ExitCode:
     summary.interrupted = isinstance(failure, KeyboardInterrupt)
     code = worst_code([finding.code for finding in summary.findings]) if summary.findings else _code(summary)
     show(as_json(summary) if options.format == "json" else search_text(summary))
-    return worst_code([code, *([describe(failure)[1]] if failure else [])])
+    return worst_code([code, describe(failure)[1]]) if failure else code
 
 
 def _code(summary: Summary) -> ExitCode:
-    """Return the exit code of a search that has found nothing: valid if it can vouch for most of its runs."""
+    """Return the exit code of a search without findings: valid if most of its runs are valid, otherwise unknown."""
     return ExitCode.VALID if 2 * summary.verdicts.get("valid", 0) > summary.runs else ExitCode.UNKNOWN
 
 
 class Exploration:
-    """A search in progress.
+    """Carries out the runs of ``quorumquake explore``, and collects and shrinks their findings.
 
     Args:
         search: draws the runs.
@@ -84,17 +86,17 @@ class Exploration:
         summary: what it has found so far.
     """
 
-    def __init__(self, search: Search, options: ExploreOptions, reporter: Executor) -> None:
+    def __init__(self, search: RunSearch, options: ExploreOptions, reporter: Executor) -> None:
         self._search = search
         self._options = options
         self._reporter = reporter
         limited = options.time_limit_s or options.until_found
         self._runs = options.runs or (None if limited else _RUNS)
         self.summary = Summary(search.base.workload, search.base.seed)
-        self._found: dict[str, Trial] = {}  # the run with each finding that has the fewest operations
+        self._found: dict[str, SearchTrial] = {}  # the run with each finding that has the fewest operations
 
     def carry_out(self, executor: Executor, live: LiveSearch) -> BaseException | None:
-        """Search until a limit is reached; return what ended it early. What was found until then remains."""
+        """Search until a limit is reached, and fill ``summary``. Return the error that ended it early, or None."""
         began = time.monotonic()
         try:
             while self._goes_on(time.monotonic() - began):
@@ -108,7 +110,7 @@ class Exploration:
         return None
 
     def shrink(self, executor: Executor) -> BaseException | None:
-        """Replace the runs with the first anomalies by the shortest ones that have them; return what ended it early."""
+        """Shrink the runs of the first few anomalies, and update their findings. Return an error that ended this."""
         findings = [each for each in self.summary.findings if each.code == ExitCode.ANOMALY][:_SHRUNK]
         if not findings:
             return None
@@ -131,7 +133,7 @@ class Exploration:
         return None
 
     def _lost(self, error: Exception) -> BaseException:
-        """Return the error for a run without a result."""
+        """Translate an executor's error into KeyboardInterrupt after a signal, or else into an EnvironmentFailure."""
         if is_stopping():
             return KeyboardInterrupt()
         if isinstance(error, CancelledError):
@@ -145,10 +147,10 @@ class Exploration:
             return False
         return self._options.time_limit_s is None or passed_s < self._options.time_limit_s
 
-    def _next_generation(self, executor: Executor, live: LiveSearch) -> Generator[Trial]:
+    def _next_generation(self, executor: Executor, live: LiveSearch) -> Generator[SearchTrial]:
         """Carry out a generation; yield its trials in the order of their numbers, each as soon as possible."""
         left = GENERATION if self._runs is None else min(GENERATION, self._runs - self.summary.runs)
-        waiting: dict[int, Trial] = {}
+        waiting: dict[int, SearchTrial] = {}
         following = 0
         specs = self._search.generation(left)
         try:
@@ -166,7 +168,7 @@ class Exploration:
         """Carry out a run again, with a report."""
         return outcome_of(self._reporter.submit(run_one, spec))
 
-    def _merge(self, trial: Trial, live: LiveSearch) -> None:
+    def _merge(self, trial: SearchTrial, live: LiveSearch) -> None:
         self._search.merge(trial)
         summary = self.summary
         summary.add(trial.code, trial.operations, trial.unknown, trial.reached)

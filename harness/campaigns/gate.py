@@ -24,24 +24,22 @@ from quorumquake.harness.config.toml_file import read_toml
 from quorumquake.harness.core.errors import ExitCode, UsageError, unknown_name
 from quorumquake.harness.core.reach import ROWS, Reach, total_reach
 from quorumquake.harness.core.text import count, upper_first
-from quorumquake.harness.run.added_faults import with_added_faults
-from quorumquake.harness.run.plan import plan_run, spec_of, used_client
+from quorumquake.harness.run.plan import added_workloads, plan_run, spec_of, used_client
 from quorumquake.reports.console import say
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome
 from quorumquake.reports.reach import row_name
 
 ATTEMPTS: Final = 3  # for a run that fails because of the environment
 _UNNAMED: Final = ("all",)  # the faults of a file that names none: this very object
-_ADDED_BY_OPTION: Final = {"deep": "scans"}  # the workload that every gate with the option has
 _OF_WORKLOADS: Final = ("workload-opt", "model", "fail-fast")  # options that suit only the workloads of the file
 MEASURES: Final = ("p50", "p95", "p99", "recovery", "unavailable", "throughput")
 
 
 class GateFile(msgspec.Struct, forbid_unknown_fields=True):
-    """What a gate file has.
+    """The content of a gate's TOML file: the runs that a release must pass.
 
     Attributes:
-        workloads: their names.
+        workloads: the names of the workloads.
         nemesis: combinations of faults, each as for ``--nemesis``.
         versions: versions of TiKV, for ``cluster = "docker"``. The runs of each go to a folder of that name.
         upgrade: whether further runs upgrade a cluster from the first version to the last while clients work.
@@ -65,7 +63,7 @@ class GateFile(msgspec.Struct, forbid_unknown_fields=True):
     require: list[str] = []
 
 
-class Limit(NamedTuple):
+class GateLimit(NamedTuple):
     """A limit for a measure of a run."""
 
     text: str
@@ -74,23 +72,23 @@ class Limit(NamedTuple):
     value: float
 
     @staticmethod
-    def read(text: str) -> Limit:
-        """Read a limit; raise a UsageError if it is none."""
+    def read(text: str) -> GateLimit:
+        """Parse a limit such as ``p99 < 200ms``; raise a UsageError if the text is no limit."""
         match = re.fullmatch(r"\s*([\w-]+)\s*([<>])\s*(\S+)\s*", text)
         if match is None or match[1] not in (*MEASURES, *READ_MEASURES):
             names = ", ".join([*MEASURES, "staleness", "read-p99", "stale-read-p99 and the like"])
             raise UsageError(f"{text!r} is not a limit such as 'p99 < 200ms'; there are limits for {names}")
         holds = operator.lt if match[2] == "<" else operator.gt
         if match[1] != "throughput":
-            return Limit(text, match[1], holds, DURATION.read(match[3], f"the limit of {match[1]}"))
+            return GateLimit(text, match[1], holds, DURATION.read(match[3], f"the limit of {match[1]}"))
         try:
-            return Limit(text, match[1], holds, float(match[3]))
+            return GateLimit(text, match[1], holds, float(match[3]))
         except ValueError:
             raise UsageError(f"{text!r}: the limit of throughput is a number of operations in a second") from None
 
 
 class Requirement(NamedTuple):
-    """A row, and how often the runs must have seen it. Otherwise the gate proves too little, so it is unknown."""
+    """How often a gate's runs must reach an event of the reach table, such as flushes. With fewer, it is unknown."""
 
     row: str
     least: int
@@ -107,7 +105,7 @@ class Requirement(NamedTuple):
         return Requirement(row, int(match[2] or 1))
 
     def shortfall(self, reach: Reach) -> str:
-        """Say what is missing; empty if nothing is."""
+        """Return a message if ``reach`` counts the required event too seldom or did not measure it; else empty."""
         found = reach.counts.get(self.row)
         if found is None:
             return f"{row_name(self.row)}: not measured ({reach.why or 'the cluster has no metrics'})"
@@ -122,7 +120,7 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
     """
     gate = read_gate(path)
     try:
-        limits = [Limit.read(text) for text in gate.limits]
+        limits = [GateLimit.read(text) for text in gate.limits]
         required = [Requirement.read(text) for text in gate.require]
         budget_s = DURATION.read(gate.budget, "budget")
         seeds = SEEDS.read(gate.seeds, "seeds")
@@ -135,7 +133,9 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
     for note in notes_of(plan.cluster for plan in plans):
         say(note)
     outcomes: dict[str, RunOutcome] = {}
-    begun, longest_s, interrupted = time.monotonic(), 0.0, False
+    begun = time.monotonic()
+    longest_s = 0.0
+    interrupted = False
     simulated = all(spec.simulated for spec in rounds[0].values())
     with LiveRuns(sum(map(len, rounds))) as live, processes(simulated=simulated) as executor:
         for number, specs in enumerate(rounds):
@@ -166,7 +166,7 @@ def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutc
 
 
 def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutcome]]) -> dict[str, RunOutcome]:
-    """Return an unknown outcome for each group of runs, by its release, that together fall short."""
+    """Return an unknown outcome for each release whose runs together miss a requirement. ``groups`` is by release."""
     found: dict[str, RunOutcome] = {}
     for release, outcomes in groups.items():
         reach = total_reach(each.reach for each in outcomes if each.reach)
@@ -205,15 +205,16 @@ def read_gate(path: Path) -> GateFile:
 
 
 def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple[str, RunSpec]]:
-    """Make a run of each combination."""
+    """Yield the name and spec of a run with this seed for each workload, set of faults and release of the gate."""
     common = read_options(gate.options, RUN | SERVERS)
-    common |= read_options({"known": gate.known}, KNOWN) if gate.known else {}
+    if gate.known:
+        common |= read_options({"known": gate.known}, KNOWN)
     common |= {name: typed[name] for name in ("out", "known", "hosts", "trace-url", "deep", *ACCESS) if name in typed}
     clusters = [{"version": version} for version in gate.versions] or [{}]
     if gate.upgrade:
         clusters.append({"version": gate.versions[0], "upgrade-to": gate.versions[-1]})
     options = dict.fromkeys(gate.workloads, common)
-    for added in (workload for option, workload in _ADDED_BY_OPTION.items() if common.get(option)):
+    for added in added_workloads(common):
         options.setdefault(added, {name: value for name, value in common.items() if name not in _OF_WORKLOADS})
     for workload, nemesis, cluster in itertools.product(options, gate.nemesis, clusters):
         own = read_options({"nemesis": nemesis, "seed": seed, **cluster}, RUN | SERVERS)
@@ -221,14 +222,13 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
         if releases:
             own["out"] = str(Path(common.get("out", RUN["out"].default)) / releases)
         name = ", ".join(filter(None, (workload, nemesis, releases, f"seed {seed}")))
-        spec = spec_of(workload, {**options[workload], **own}, {})
         # Limits were chosen for the faults of ``all``, and the faults that --deep adds slow operations down.
         is_open = gate.nemesis is _UNNAMED and not gate.limits
-        yield name, with_added_faults(spec, options[workload].get("workload-opt", ())) if is_open else spec
+        yield name, spec_of(workload, {**options[workload], **own}, {}, nemesis_is_default=is_open)
 
 
 def _run_round(
-    specs: Mapping[str, RunSpec], executor: Executor, limits: list[Limit], live: LiveRuns
+    specs: Mapping[str, RunSpec], executor: Executor, limits: list[GateLimit], live: LiveRuns
 ) -> dict[str, RunOutcome]:
     """Carry out one run of each combination, again if the environment failed, and apply the limits."""
     outcomes: dict[str, RunOutcome] = {}
@@ -245,8 +245,11 @@ def _run_round(
     return {name: outcomes[name] for name in specs}
 
 
-def _limited(outcome: RunOutcome, limits: list[Limit]) -> RunOutcome:
-    """Let a valid run fail that broke a limit. Known anomalies excuse nothing here."""
+def _limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
+    """Apply the limits to a valid outcome: it fails if one is broken, and is unknown if a read limit was not measured.
+
+    Known anomalies excuse no broken limit.
+    """
     broken = [
         f"{each.text}, but it was {outcome.measures[each.measure]:.3g}{'' if each.measure == 'throughput' else ' s'}"
         for each in limits

@@ -14,7 +14,7 @@ import msgspec
 from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.batch import run_all
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.promises import ADDED_BY_OPTION, GUARANTEES, WORKLOAD_FAULTS, Guarantee
+from quorumquake.harness.campaigns.promises import DEEP_GUARANTEES, GUARANTEES, WORKLOAD_FAULTS, Guarantee
 from quorumquake.harness.config.given_options import cluster_in
 from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, require_names, unknown_name, worst_code
@@ -22,7 +22,7 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import count, either, upper_first
 from quorumquake.harness.history.run_folder import REPORT, RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster, why_unsupported
-from quorumquake.harness.run.plan import defaults_of, plan_run, spec_of, used_client
+from quorumquake.harness.run.plan import added_workloads, defaults_of, plan_run, spec_of, used_client
 from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
@@ -60,9 +60,10 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     for each in chosen.values():
         specs[each.name] = list(_specs(each, common, typed.get("max-recovery")))
         if reason := _why_unsupported(specs[each.name]):
-            specs[each.name], rows[each.name].verdict, rows[each.name].reason = [], NOT_APPLICABLE, reason
-        for spec in specs[each.name] if common.keys() & {"upgrade-to", *ACCESS} else ():
-            plan_run(spec)  # refuses a time limit that is too short, and a wrong certificate
+            specs[each.name] = []
+            rows[each.name].verdict = NOT_APPLICABLE
+            rows[each.name].reason = reason
+        _check_plans(specs[each.name], common)
     _announce(len(chosen), [found[0] for found in specs.values() if found], seed)
     outcomes: dict[str, list[RunOutcome]] = {name: [] for name in rows}
     with LiveTable(rows.values()) as table, processes(simulated=cluster_in(common).simulated) as executor:
@@ -79,7 +80,8 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
         try:
             run_all({f"{name} {at}": spec for name in specs for at, spec in enumerate(specs[name])}, executor, note)
         finally:
-            page, runs = folder / REPORT, [each.folder for found in outcomes.values() for each in found if each.folder]
+            page = folder / REPORT
+            runs = [each.folder for found in outcomes.values() for each in found if each.folder]
             facts = merged_facts(run_facts(RunFolder(Path(run))) for run in runs) | run_facts(RunFolder(folder))
             options = {name: common[name] for name in common if name not in ("seed", "out", *facts)}
             write_whole(page, render_guarantees(list(rows.values()), seed, options, facts).encode())
@@ -92,6 +94,13 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     return worst_code([*(outcome.code for outcome in done), *untested])
 
 
+def _check_plans(specs: Sequence[RunSpec], common: Mapping[str, Any]) -> None:
+    """Plan runs with an upgrade or access options now, to refuse a short time limit or a wrong certificate early."""
+    if common.keys() & {"upgrade-to", *ACCESS}:
+        for spec in specs:
+            plan_run(spec)
+
+
 def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
     """Say what will be tested, and with which configuration."""
     say(f"testing {count(promises, 'promise')}{used_client(specs[0]) if specs else ''}, seed {seed}")
@@ -100,7 +109,7 @@ def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
 
 
 def _summary(rows: Sequence[Row], runs: Sequence[RunOutcome], page: Path) -> str:
-    """Return the headline, what no run reached, the option that leaves out what was not tested, and the page."""
+    """Return the closing text: the headline, what no run reached, a hint on ``--only``, and the path of the report."""
     lines = ["", headline(rows), *filter(None, [missed_by_all(runs)])]
     others = [row.name for row in rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
     if others and any(row.verdict == NOT_TESTED for row in rows):
@@ -110,15 +119,17 @@ def _summary(rows: Sequence[Row], runs: Sequence[RunOutcome], page: Path) -> str
 
 def _choose(typed: Mapping[str, Any]) -> dict[str, Guarantee]:
     names = typed.get("only", ())
-    added = [each for option, some in ADDED_BY_OPTION.items() if typed.get(option) or names for each in some]
+    workloads = added_workloads(typed)
+    added = [each for each in DEEP_GUARANTEES if names or any(name in workloads for name, _ in each.workloads)]
     known = {each.name: each for each in (*GUARANTEES, *added)}
     require_names("promise", names, known)
     return {name: known[name] for name in names} or known
 
 
 def _specs(guarantee: Guarantee, common: Mapping[str, Any], max_recovery_s: float | None) -> Iterator[RunSpec]:
-    """Make the spec of each run. A cluster that cannot have some of the faults has the others."""
-    cluster, bug = cluster_in(common), str(common.get("bug", ""))
+    """Yield a run spec for each workload of a promise, without the faults that the cluster does not support."""
+    cluster = cluster_in(common)
+    bug = str(common.get("bug", ""))
     faults = {"nemesis": (ALL,)} if cluster.owned else {}
     possible = guarantee.nemesis or (None if cluster.simulated else REAL_FAULTS)
     for number, (workload, options) in enumerate(guarantee.workloads):
@@ -147,7 +158,11 @@ def _why_unsupported(specs: Sequence[RunSpec]) -> str:
 
 
 def _update(row: Row, guarantee: Guarantee, outcomes: Sequence[RunOutcome], runs: int, folder: Path) -> None:
-    """Merge the outcomes of the runs so far."""
+    """Update a promise's row of the table, with its verdict and faults, from the outcomes of its runs so far.
+
+    ``runs`` is the number of planned runs: the promise holds only when all have ended. The row has the paths of the
+    runs relative to ``folder``.
+    """
     row.runs = [str(Path(each.folder).relative_to(folder)) for each in outcomes if each.folder]
     row.faults = dict(sum((Counter(each.faults) for each in outcomes), Counter()))
     own = Counter({kind: sum(each.info_errors.get(kind, 0) for each in outcomes) for kind in WORKLOAD_FAULTS})

@@ -40,7 +40,7 @@ SEARCH_S: Final = 5.0  # of CPU time, for the models above the promised one
 
 
 def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
-    """Test the levels, print the table, and write it as a page and as JSON. Return the worst exit code.
+    """Test the isolation levels of the SQL database at ``url``, print and write the table, and return the exit code.
 
     After an interruption or a failure, the table has the runs so far.
 
@@ -90,12 +90,13 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
 
 
 def _run_workloads(level: str, done: list[LevelRun], common: Mapping[str, Any], folder: Path) -> None:
-    """Add the runs of a level to ``done``, one at a time."""
+    """Run each workload at an isolation level, and append each result to ``done`` as soon as it is judged."""
     for workload in WORKLOADS:
         say(f"  {level}: {workload}")
         plan = plan_run(spec_of(workload, {**common, "isolation": level, "out": str(folder / level)}, {}))
         finished = run(plan)
-        results, history = finished.results, finished.history
+        results = finished.results
+        history = finished.history
         reason = finished.failure or (summary(results, overview(history)) if finished.code else "")
         if results.claim != STRICT_SERIALIZABLE:  # the verdict of a run omits the anomalies that its level permits
             deadline = time.process_time() + SEARCH_S

@@ -1,4 +1,4 @@
-"""Worker processes on this machine, which end whatever signals arrive, and how many.
+"""A pool of worker processes on this machine that always shuts down, however many signals arrive.
 
 A ``ProcessPoolExecutor`` can wait for ever if a process dies after tasks were cancelled, or if a signal interrupts its
 shutdown. Here each task has a thread of this program, which starts a process or takes an idle one, and waits for its
@@ -46,7 +46,7 @@ def is_stopping() -> bool:
 
 
 def _watch_signals(limit_s: int) -> None:
-    """Let SIGINT and SIGTERM only set ``_stopping``. They limit the time of the program, unless ``limit_s`` is 0.
+    """Let SIGINT and SIGTERM only set ``_stopping``, and end the program ``limit_s`` later unless that is 0.
 
     Handlers run in the main thread, which may miss a signal that comes just before it begins to wait. So another thread
     waits for the number of the signal, which Python writes to a pipe.
@@ -85,11 +85,11 @@ def processes(*, simulated: bool, patience_s: float = _PATIENCE_S) -> Iterator[E
     """
     _watch_signals(_LIMIT_S if simulated else 0)
     workers = (os.cpu_count() or 1) if simulated else 1
-    with _Workers(workers, patience_s if simulated else math.inf) as executor:
+    with _ProcessExecutor(workers, patience_s if simulated else math.inf) as executor:
         yield executor
 
 
-class _Workers(ThreadPoolExecutor):
+class _ProcessExecutor(ThreadPoolExecutor):
     def __init__(self, workers: int, patience_s: float) -> None:
         super().__init__(workers)
         self._patience_s = patience_s
@@ -165,7 +165,7 @@ def serve(connection: socket.socket, patience_s: float) -> None:
 
 
 def _answer(task: bytearray) -> bytes:
-    """Carry out a task. Return its result and None, or None and its error."""
+    """Run a pickled task; return the pickled pair of its result and its error, one of which is None."""
     try:
         fn, args, kwargs = pickle.loads(task)  # noqa: S301 (from the program that started this process)
         _working.set()

@@ -14,7 +14,7 @@ WORKLOAD_FAULTS: Final[dict[str, Wording]] = {CoordinatorCrashed.word: ("crashed
 
 
 class Guarantee(msgspec.Struct, frozen=True):
-    """A promise.
+    """A promise that ``quorumquake guarantees`` tests, with the workloads and faults that test it.
 
     Attributes:
         name: for ``--only``.
@@ -159,4 +159,3 @@ DEEP_GUARANTEES: Final = (
         (("scans", {}),),
     ),
 )
-ADDED_BY_OPTION: Final = {"deep": DEEP_GUARANTEES}

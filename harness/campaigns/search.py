@@ -31,7 +31,11 @@ from quorumquake.harness.run.stored import judge
 from quorumquake.reports.wording import first_finding
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
-GENERATION: Final = 50  # runs
+GENERATION: Final = 50  # runs that are drawn before their results steer the search; they can run in parallel
+_FRESH_ONE_IN: Final = 2  # runs are drawn anew, so that the search does not stay near its first runs
+_MUTATED_SETTINGS: Final = 2  # of a parent run; few, so that its child is likely to reach the same states
+_NEW_SEED_ONE_IN: Final = 2  # children get a new seed; the others keep their parent's random streams
+_NEMESIS_ONE_IN: Final = 2  # nemeses are kept in a run, which makes all subsets equally likely
 
 # What is drawn for each run, by the field of ``RunSpec``.
 _SETTINGS: Final[Mapping[str, Sequence[Any]]] = {
@@ -52,8 +56,8 @@ _OPERATIONS: Final = (250, 500, 1000)  # of a run without faults
 _SIZES: Final = ("keys", "accounts", "items", "length", "read_share")
 
 
-class Trial(msgspec.Struct):
-    """What is left of a run in memory.
+class SearchTrial(msgspec.Struct):
+    """The summary of one simulated run of a search: its verdict, its finding and the states that it reached.
 
     Attributes:
         spec: the run, which can be repeated.
@@ -79,7 +83,7 @@ class Trial(msgspec.Struct):
         return self.code not in (ExitCode.VALID, ExitCode.UNKNOWN)
 
 
-def try_run(spec: RunSpec) -> Trial:
+def try_run(spec: RunSpec) -> SearchTrial:
     """Carry out a simulated run in memory and judge it. Whatever fails becomes a part of the result."""
     try:
         plan = plan_run(spec)
@@ -87,14 +91,14 @@ def try_run(spec: RunSpec) -> Trial:
         results = judge(history, spec)
     except Exception as error:  # noqa: BLE001 (the other runs go on)
         text, code = describe(error)
-        return Trial(spec, code, type(error).__name__, text)
+        return SearchTrial(spec, code, type(error).__name__, text)
     # One run may prove little, because its faults last long. The search as a whole has enough operations.
     valid = merge([verdict for verdict in results.verdicts if verdict.checker != Coverage.name])
     found = results.anomalies() if valid is False else []
     if not found and (mistake := _mistake_in(history)):
-        return Trial(spec, ExitCode.USAGE, UsageError.__name__, mistake)
+        return SearchTrial(spec, ExitCode.USAGE, UsageError.__name__, mistake)
     of_clients = history.type[history.process >= 0]
-    return Trial(
+    return SearchTrial(
         spec,
         code_of(valid),
         found[0].name if found else "",
@@ -117,8 +121,8 @@ def _around(option: WorkloadOption, default: int) -> tuple[int, int, int]:
     return max(option.minimum, default // 2), default, larger
 
 
-class Search:
-    """The state of a search.
+class RunSearch:
+    """Draws simulated runs at random, and mutates the runs that reached new states of the cluster.
 
     Args:
         base: the run to vary. Its seed is that of the search.
@@ -147,11 +151,11 @@ class Search:
         }
 
     def generation(self, size: int = GENERATION) -> list[RunSpec]:
-        """Return the next runs."""
+        """Draw the specs of the next ``size`` runs: new ones, and mutations of runs that reached new states."""
         return [self._vary(self._streams("run", self.runs + number)) for number in range(size)]
 
-    def merge(self, trial: Trial) -> None:
-        """Take the result of the next run, in the order of ``generation``."""
+    def merge(self, trial: SearchTrial) -> None:
+        """Count a run, and keep it for mutation if it reached a new state. Pass runs in the order of ``generation``."""
         self.runs += 1
         found = {(state, count.bit_length()) for state, count in trial.reached.items()}
         if not found <= self._known:
@@ -161,14 +165,14 @@ class Search:
     def _vary(self, stream: Stream) -> RunSpec:
         """Draw a new run, or change one that has reached something new."""
         drawn = self.draw(stream)
-        if not self._parents or stream.chance(1, 2):
+        if not self._parents or stream.chance(1, _FRESH_ONE_IN):
             return drawn
         parent = stream.choice(self._parents[-GENERATION:])
-        kept = stream.sample([*self._choices, "nemesis", "workload_options", "time"], 2)
-        changes = {name: getattr(drawn, name) for name in kept if name != "time"}
-        if "time" in kept:
+        mutated = stream.sample([*self._choices, "nemesis", "workload_options", "time"], _MUTATED_SETTINGS)
+        changes = {name: getattr(drawn, name) for name in mutated if name != "time"}
+        if "time" in mutated:
             changes |= {"time_limit_s": drawn.time_limit_s, "rate": drawn.rate}
-        if stream.chance(1, 2):
+        if stream.chance(1, _NEW_SEED_ONE_IN):
             changes["seed"] = drawn.seed
         return dataclasses.replace(parent, **changes)
 
@@ -177,7 +181,7 @@ class Search:
         base = self.base
         time_limit_s = stream.choice(_TIME_LIMITS_S)
         sizes = {name: stream.choice(values) for name, values in self._sizes.items()}
-        nemesis = tuple(name for name in base.nemesis if stream.chance(1, 2))
+        nemesis = tuple(name for name in base.nemesis if stream.chance(1, _NEMESIS_ONE_IN))
         return dataclasses.replace(
             base,
             **{name: stream.choice(values) for name, values in self._choices.items()},

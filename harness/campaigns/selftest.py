@@ -79,7 +79,7 @@ def _command(bug: Bug, seed: int) -> str:
 
 
 def find(name: str) -> tuple[Row, Scenario | None]:
-    """Look for a bug; return what the search has shown, and the shortest run that has it."""
+    """Search for a planted bug; return its row of the table, and the shrunk scenario or None if no run found it."""
     row, spec = search(name)
     if spec is None:
         return row, None
@@ -90,7 +90,10 @@ def find(name: str) -> tuple[Row, Scenario | None]:
 
 
 def search(name: str) -> tuple[Row, RunSpec | None]:
-    """Run the workload of a bug with the seeds 1, 2, 3 ... until its anomaly is found; return this run, too."""
+    """Run a planted bug's workload with the seeds 1, 2, 3 ... until its anomaly shows, ``MOST_RUNS`` times at most.
+
+    Return the bug's row of the table, and the run that found the anomaly or None.
+    """
     bug = BUGS[name]
     began = time.process_time()
     row = Row(name, bug.summary, bug.seen_in, "")
@@ -98,7 +101,8 @@ def search(name: str) -> tuple[Row, RunSpec | None]:
         spec = make_spec(bug.workload, bug=name, seed=seed, **bug.options)
         row.command = _command(bug, seed)
         found = [anomaly.name for anomaly in simulate_and_judge(spec)[0].anomalies()]
-        row.runs, row.cpu_s = seed, time.process_time() - began
+        row.runs = seed
+        row.cpu_s = time.process_time() - began
         row.anomaly = next((each for each in found if each in bug.expects), "")
         if row.anomaly:
             row.sound = not simulate_and_judge(dataclasses.replace(spec, bug=None))[0].anomalies()

@@ -35,9 +35,14 @@ T = TypeVar("T")
 
 EFFORT: Final = 160_000  # entries of replayed histories; 120 s of CPU
 LEAST_EFFORT: Final = 100  # of a replay: even a run without operations takes time
-MANY: Final = 200  # operations
-PARTS: Final = 16  # into which they are divided at first
-TIMINGS: Final = 10  # that are tried
+MANY: Final = 200  # operations; with more, a replay is slow, so the first steps are coarse
+PARTS: Final = 16  # many operations are first dropped in parts no smaller than one of this many
+TIMINGS: Final = 10  # network timings that a change gets, because any change also shifts the delays
+TIMINGS_WITHOUT_FAULTS: Final = 10 * TIMINGS  # a scenario without faults is worth more attempts
+LAST_EFFORT: Final = EFFORT // 4  # is always granted for the last pass, so that no needless fault remains
+SAME_CLIENT_FACTOR: Final = 4  # operations of the anomaly's own clients count as this many times nearer to it
+GROWTH: Final = 3  # of the number of operations, each time that the anomaly does not come back
+LEAD_TIMES_NS: Final = (SECOND, 5 * SECOND, 15 * SECOND)  # before the first event; the shortest that works is kept
 STEPS_NS: Final = (SECOND, 100 * MILLISECOND, 10 * MILLISECOND, MILLISECOND)  # to which times are rounded
 
 Say = Callable[[str], None]
@@ -71,14 +76,17 @@ def shrink(spec: RunSpec, wanted: Collection[str] = (), say: Say = lambda _: Non
 
 
 def leave_out(items: Sequence[T], works: Callable[[tuple[T, ...]], bool], least: int = 1) -> tuple[T, ...]:
-    """Leave out as many items as possible: first large parts, at last ``least`` at a time, until none can be left out.
+    """Return the items that remain after dropping every part without which ``works`` is still true.
 
     This is the algorithm ddmin of Zeller and Hildebrandt, without the subsets, which seldom work.
+
+    It drops large parts first, and at the end ``least`` items at a time.
     """
     kept = tuple(items)
     size = max(len(kept) // 2, least)
     while True:
-        before, at = len(kept), 0
+        before = len(kept)
+        at = 0
         while at < len(kept):
             rest = kept[:at] + kept[at + size :]
             if works(rest):
@@ -113,7 +121,7 @@ class _Shrinker:
         self._vary_timing()
         self._simplify_times()
         self._drop_operations()
-        self._left = max(self._left, EFFORT // 4)  # no fault may remain that can be left out
+        self._left = max(self._left, LAST_EFFORT)
         self._drop_faults()
         names = tuple(self._results.anomaly_names())
         return Scenario(self.best, Recorded(own_version(), self._results.history_sha256, names))
@@ -129,11 +137,13 @@ class _Shrinker:
             return False
         if spec.bug and self._has_anomaly(self._try(dataclasses.replace(spec, bug=None))[0]):
             return False
-        self.best, self._results, self._history = spec, results, history
+        self.best = spec
+        self._results = results
+        self._history = history
         return True
 
     def _works_at_times(self, tries: int = TIMINGS, **changes: Any) -> bool:
-        """Replay the best run with these changes and ever other delays of the network, until the anomaly is back."""
+        """Replay the best run with these changes under up to ``tries`` network timings; keep one with the anomaly."""
         timings = range(self.best.timing, self.best.timing + tries)
         return any(self._works(**changes, timing=each) for each in timings)
 
@@ -147,14 +157,15 @@ class _Shrinker:
         return any(anomaly.name in self._wanted for anomaly in results.anomalies())
 
     def _report_progress(self) -> None:
-        faults, operations = self.best.faults or (), self.best.operations
+        faults = self.best.faults or ()
+        operations = self.best.operations
         what = "drawn operations" if operations is None else f"{len(operations)} operations"
         self._say(f"{len(faults)} faults, {what}, {self.best.concurrency} clients, after {self._replays} replays")
 
     # Operations.
 
     def _write_operations(self) -> None:
-        """Write down the operations around the anomaly: ever more of them, until it comes back."""
+        """Replace the drawn operations by a fixed list of the ones nearest to the anomaly, enough to reproduce it."""
         spec = self.best
         workload: Any = make_workload(spec.workload, spec.workload_options, "check")
         if spec.operations is None and isinstance(workload, Inspects):
@@ -174,7 +185,7 @@ class _Shrinker:
         def distance(index: int) -> tuple[bool, int]:
             op = operations[index]
             near = min(abs(op.start - time) for time in times)
-            return index not in found, near // 4 if op.client in clients else near
+            return index not in found, near // SAME_CLIENT_FACTOR if op.client in clients else near
 
         order = sorted(operations, key=distance)
         count = max(len(found & operations.keys()), 1)
@@ -187,7 +198,7 @@ class _Shrinker:
                 return
             if count >= len(order):
                 return
-            count *= 3
+            count *= GROWTH
 
     def _anomaly(self) -> tuple[set[int], int]:
         """Return the invocations of the anomaly that is complete first, and the time of its last completion."""
@@ -269,7 +280,7 @@ class _Shrinker:
 
     def _vary_timing(self) -> None:
         """Leave out more faults and operations. Each change is tried with several delays of the network."""
-        if self.best.faults and not self._works_at_times(10 * TIMINGS, faults=()):
+        if self.best.faults and not self._works_at_times(TIMINGS_WITHOUT_FAULTS, faults=()):
             leave_out(self.best.faults, lambda kept: self._works_at_times(faults=kept))
         if self.best.operations:
             leave_out(self.best.operations, lambda kept: bool(kept) and self._works_at_times(operations=kept))
@@ -279,7 +290,7 @@ class _Shrinker:
     def _simplify_times(self) -> None:
         """Begin as early as possible, then round all times as far as possible, first all at once, then one by one."""
         first = min((item.start for item in (*(self.best.faults or ()), *(self.best.operations or ()))), default=0)
-        for wait in (SECOND, 5 * SECOND, 15 * SECOND):
+        for wait in LEAD_TIMES_NS:
             if first <= wait or self._works(**self._earlier(first - wait)):
                 break
         for step in STEPS_NS:
@@ -295,7 +306,7 @@ class _Shrinker:
         self._report_progress()
 
     def _earlier(self, ns: int) -> dict[str, Any]:
-        """Let everything happen earlier, in whole seconds."""
+        """Return the changes of the spec that move all faults and operations earlier by ``ns``, in whole seconds."""
         if self.best.operations is None:
             return {}
         ns -= ns % SECOND

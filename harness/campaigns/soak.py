@@ -13,7 +13,7 @@ import msgspec
 
 from quorumquake.harness.campaigns.batch import each_done
 from quorumquake.harness.campaigns.processes import processes
-from quorumquake.harness.campaigns.search import Search, try_run
+from quorumquake.harness.campaigns.search import RunSearch, try_run
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, describe, worst_code
 from quorumquake.harness.core.rng import Streams
@@ -30,7 +30,7 @@ _SAVE_EVERY: Final = 100  # runs
 
 
 class Tally(msgspec.Struct):
-    """The runs of one commit.
+    """The totals and findings of all soak runs on one git commit.
 
     Attributes:
         runs: how many there were.
@@ -47,7 +47,7 @@ def soak(runs: int, file: Path | None, form: str | None) -> ExitCode:
     """Carry out runs of all workloads with all faults and modes, and add them to the tally in ``file``.
 
     Raises:
-        UsageError: the file has something else.
+        UsageError: the file is not a tally.
     """
     tallies = _read(file)
     tally = tallies.setdefault(_commit(), Tally())
@@ -69,7 +69,7 @@ def soak(runs: int, file: Path | None, form: str | None) -> ExitCode:
 
 
 def _carry_out(specs: Sequence[RunSpec], executor: Executor, tally: Tally) -> list[ExitCode]:
-    """Add runs to the tally, and report their findings. Return the exit codes of these, and of an interruption."""
+    """Carry out runs, add them to the tally and print findings. Return the exit codes of findings and interruption."""
     codes = []
     try:
         with closing(each_done(try_run, specs, executor)) as done:
@@ -106,12 +106,12 @@ def _commit() -> str:
         return own_version()
 
 
-def _searches() -> list[Search]:
-    """Return for each workload that runs in the simulation what draws its runs."""
+def _searches() -> list[RunSearch]:
+    """Return a search, which draws runs, for each workload that the simulated cluster supports."""
     cluster = make_cluster(make_spec("bank"))
     possible = [name for name, workload in WORKLOADS.items() if not why_unsupported(workload, cluster)]
-    return [Search(make_spec(name, nemesis=ALL, seed=0), frozenset()) for name in possible]
+    return [RunSearch(make_spec(name, nemesis=ALL, seed=0), frozenset()) for name in possible]
 
 
-def _draw(searches: list[Search], number: int) -> RunSpec:
+def _draw(searches: list[RunSearch], number: int) -> RunSpec:
     return searches[number % len(searches)].draw(Streams(number)("soak"))

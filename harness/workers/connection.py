@@ -47,13 +47,13 @@ class OpenOp:
     def __init__(self, op: Op) -> None:
         self.op = op  # its time is a lower bound until the start time is known
         self.completion: asyncio.Future[Op] = asyncio.get_running_loop().create_future()
-        self.ticks = 0  # of ``Connection.tick``
+        self.ticks = 0  # of ``WorkerConnection.tick``
 
 
 class RemoteClient:
     """The client of a logical process, which carries out its operations in a client process."""
 
-    def __init__(self, process: int, connection: Connection) -> None:
+    def __init__(self, process: int, connection: WorkerConnection) -> None:
         self.process = process
         self.connection = connection  # changes when the client process is replaced
         self._open: OpenOp | None = None
@@ -115,7 +115,7 @@ class RemoteClient:
         return completion.result().time if completion.done() else self.connection.complete_until
 
     def on_done(self, started: int, completion: TimedOp) -> None:
-        """Take the result of the running operation."""
+        """Complete the running operation with its result, and set the time at which it really started."""
         if running := self.running:  # otherwise the interpreter has given it up
             running.op.time = started
             running.completion.set_result(completion)
@@ -135,12 +135,12 @@ class RemoteClient:
         return running.op
 
     def on_closed(self) -> None:
-        """The client is closed."""
+        """Wake up ``close``, because the client process has closed this client or has ended."""
         if not self._closed.done():
             self._closed.set_result(None)
 
 
-class Connection(Framed):
+class WorkerConnection(Framed):
     """The socket to a client process.
 
     Args:
@@ -171,13 +171,13 @@ class Connection(Framed):
         self._sock = sock
 
     def now(self) -> int:
-        """The time of the run."""
+        """Return the current time on the run's clock, in nanoseconds."""
         return self._pool.clock.now()
 
     # Sending.
 
     async def call(self, what: str, *arguments: Any) -> Any:
-        """Let the process carry out a ``messages.Call``; return the value of its answer.
+        """Let the process carry out a ``messages.RemoteCall``; return the value of its answer.
 
         Raises:
             EnvironmentFailure: the client process raised it, or it ended.
@@ -187,7 +187,7 @@ class Connection(Framed):
         number = next(self._call_ids)
         self._answers[number] = self._loop.create_future()
         try:
-            self.send(messages.Call(number, what, arguments))
+            self.send(messages.RemoteCall(number, what, arguments))
             answer = await self._answers[number]
         except ProcessLost:
             raise EnvironmentFailure(f"a client process died during {what}") from None
@@ -201,10 +201,12 @@ class Connection(Framed):
     def begin(self, process: int, opened: OpenOp) -> None:
         """Let the process carry out an operation, with a deadline for its commit if a fault asks for one."""
         deadline = self._pool.deadlines.take(opened.op, opened.completion)
-        self.send(messages.Do(process, opened.op, deadline, [each.hand_over(process) for each in self._pool.wrappers]))
+        self.send(
+            messages.Do(process, opened.op, deadline, [each.client_context(process) for each in self._pool.wrappers])
+        )
 
     def send(self, message: messages.Command) -> None:
-        """See ``Framed``. Raise ``ProcessLost`` if the process has ended."""
+        """Queue a command for the client process. Raise ``ProcessLost`` if the process has ended."""
         if self.is_lost:
             raise ProcessLost
         super().send(message)
@@ -225,7 +227,7 @@ class Connection(Framed):
             self.ready.set_result(None)
         elif isinstance(news, messages.Committing):
             self._pool.on_committing(self, news)
-        elif isinstance(news, messages.Closed):
+        elif isinstance(news, messages.ClientClosed):
             if news.process in self.clients:
                 self.clients[news.process].on_closed()
         elif (answer := self._answers.get(news.id)) and not answer.done():  # else its caller has given up
@@ -260,7 +262,7 @@ class Connection(Framed):
                 os.kill(self.pid, signal.SIGKILL)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The process has ended."""
+        """End all open operations and notify the pool, because the client process has closed its socket."""
         del exc
         self.lose()
 
@@ -269,7 +271,8 @@ class Connection(Framed):
         if self.is_lost:
             return
         self.read_rest()
-        self.is_lost, self.outbox = True, []
+        self.is_lost = True
+        self.outbox = []
         if self._transport is not None:
             self._transport.abort()
         else:

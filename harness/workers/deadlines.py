@@ -15,7 +15,10 @@ class CommitDeadlines:
         self._wanted: dict[asyncio.Future[asyncio.Future[Op]], int] = {}
 
     async def hurry(self, percent: int) -> Op:
-        """Ask for a deadline, in percent of the usual duration of a commit; return the completion of the operation."""
+        """Give the next operation that may write a commit deadline; wait for its completion, and return that.
+
+        The deadline is ``percent`` of the usual duration of a commit.
+        """
         taken: asyncio.Future[asyncio.Future[Op]] = asyncio.get_running_loop().create_future()
         self._wanted[taken] = percent
         try:
@@ -24,7 +27,10 @@ class CommitDeadlines:
             del self._wanted[taken]
 
     def take(self, op: Op, completion: asyncio.Future[Op]) -> int:
-        """Return the deadline for an operation that begins now; 0: none."""
+        """Return the commit deadline, in percent, that a fault wants for this operation; 0 for none, or for a read.
+
+        The fault that asked receives ``completion``.
+        """
         for taken, percent in self._wanted.items():
             if not taken.done() and op.f not in (READ, STALE_READ):
                 taken.set_result(completion)

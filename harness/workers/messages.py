@@ -33,7 +33,7 @@ class Job(msgspec.Struct, frozen=True):
         access: the paths of the certificates, and the keyspace.
         guards_old_reads: whether other programs may collect garbage; see ``cluster.old_reads``.
         wrappers: the features that wrap the stores, by ``harness.feature.names_of``.
-        spec: what they are made of, without the faults and operations of a scenario; None if there are none.
+        spec: the spec for these features, without a scenario's faults and operations; None without such features.
     """
 
     workload: str
@@ -54,7 +54,7 @@ class Job(msgspec.Struct, frozen=True):
 
 
 class Do(msgspec.Struct, array_like=True, tag=1):
-    """Carry out an operation of a logical process. ``Done`` answers it.
+    """Carry out an operation of a logical process. ``OpDone`` answers it.
 
     Its commits get a deadline of ``deadline_percent`` of the usual duration of a commit, unless that is 0.
     """
@@ -62,7 +62,7 @@ class Do(msgspec.Struct, array_like=True, tag=1):
     process: int
     op: Op
     deadline_percent: int = 0
-    handed: Sequence[Any] = ()  # for each of ``Job.wrappers``
+    client_contexts: Sequence[Any] = ()  # for each of ``Job.wrappers``
 
 
 class Cancel(msgspec.Struct, array_like=True, tag=2):
@@ -72,7 +72,7 @@ class Cancel(msgspec.Struct, array_like=True, tag=2):
 
 
 class Close(msgspec.Struct, array_like=True, tag=3):
-    """Close the client of a logical process. ``Closed`` answers it."""
+    """Close the client of a logical process. ``ClientClosed`` answers it."""
 
     process: int
 
@@ -83,8 +83,8 @@ class AnnounceCommits(msgspec.Struct, array_like=True, tag=4):
     on: bool
 
 
-class Call(msgspec.Struct, array_like=True, tag=5):
-    """``probe`` the cluster, ``setup`` the workload, or call this method of a store that no operation uses.
+class RemoteCall(msgspec.Struct, array_like=True, tag=5):
+    """Asks a client process to ``probe`` the cluster, to ``setup`` the workload, or to call a spare store's method.
 
     The ``Answer`` with the same ``id`` answers it.
     """
@@ -94,11 +94,11 @@ class Call(msgspec.Struct, array_like=True, tag=5):
     arguments: Sequence[Any] = ()
 
 
-class Stop(msgspec.Struct, array_like=True, tag=6):
+class Shutdown(msgspec.Struct, array_like=True, tag=6):
     """Close all clients and exit."""
 
 
-Command = Do | Cancel | Close | AnnounceCommits | Call | Stop
+Command = Do | Cancel | Close | AnnounceCommits | RemoteCall | Shutdown
 
 # From a client process to the harness.
 
@@ -109,7 +109,7 @@ class Hello(msgspec.Struct, array_like=True, tag=1):
     pid: int
 
 
-class Done(msgspec.Struct, array_like=True):
+class OpDone(msgspec.Struct, array_like=True):
     """The result of an operation, with the times right before and right after the call of the client."""
 
     process: int
@@ -118,14 +118,14 @@ class Done(msgspec.Struct, array_like=True):
 
 
 class Report(msgspec.Struct, array_like=True, tag=2):
-    """What happened since the last report."""
+    """A client process's report of the operations that have ended since its last report, and that still run."""
 
     now: int  # this report and those before it contain everything that happened before this time
-    done: list[Done]
+    done: list[OpDone]
     running: dict[int, int]  # the start time of each running operation, by logical process
 
 
-class Closed(msgspec.Struct, array_like=True, tag=3):
+class ClientClosed(msgspec.Struct, array_like=True, tag=3):
     """The client of a logical process is closed."""
 
     process: int
@@ -139,7 +139,7 @@ class Committing(msgspec.Struct, array_like=True, tag=4):
 
 
 class Answer(msgspec.Struct, array_like=True, tag=5):
-    """A ``Call`` has ended. ``error`` is a sentence, or a traceback if ``code`` is that of an internal error."""
+    """A ``RemoteCall`` has ended. ``error`` is a sentence, or a traceback if ``code`` is that of an internal error."""
 
     id: int
     error: str = ""
@@ -147,7 +147,7 @@ class Answer(msgspec.Struct, array_like=True, tag=5):
     value: Any = None  # what the method has returned
 
 
-News = Hello | Report | Closed | Committing | Answer
+News = Hello | Report | ClientClosed | Committing | Answer
 
 encode = msgspec.msgpack.Encoder().encode
 decode_commands = msgspec.msgpack.Decoder(list[Command]).decode

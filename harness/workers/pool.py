@@ -29,10 +29,17 @@ from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.time import MICROSECOND, SECOND, RealClock
 from quorumquake.harness.feature import Feature, names_of
 from quorumquake.harness.system.aio import all_of, shield
-from quorumquake.harness.workers.connection import CLIENT_KILLED, HUNG, Connection, OpenOp, ProcessLost, RemoteClient
+from quorumquake.harness.workers.connection import (
+    CLIENT_KILLED,
+    HUNG,
+    OpenOp,
+    ProcessLost,
+    RemoteClient,
+    WorkerConnection,
+)
 from quorumquake.harness.workers.deadlines import CommitDeadlines
 from quorumquake.harness.workers.fork_server import ForkServer
-from quorumquake.harness.workers.messages import AnnounceCommits, Committing, Job, Stop
+from quorumquake.harness.workers.messages import AnnounceCommits, Committing, Job, Shutdown
 from quorumquake.workloads.parts.client import Keyspace
 from quorumquake.workloads.parts.registry import traits_of
 
@@ -95,17 +102,17 @@ class WorkerPool:
         self.wrappers = wrappers
         self._log = log
         self._forker: ForkServer | None = None
-        self._connections: list[Connection] = []
+        self._connections: list[WorkerConnection] = []
         self._concurrency = concurrency
         self._patience = round((deadline_ns / SECOND + MARGIN_S) / TICK_S)  # in ticks
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._commits: set[asyncio.Future[tuple[Connection, Committing, OpenOp]]] = set()  # that faults wait for
+        self._commits: set[asyncio.Future[tuple[WorkerConnection, Committing, OpenOp]]] = set()  # that faults wait for
         self._delays = itertools.cycle(INTO_COMMIT_S)
         self._closing = False
         self.deadlines = CommitDeadlines()
         self.hurry = self.deadlines.hurry  # for the nemesis
         keys = Keyspace(workload.name, run_id) if traits_of(workload).has_transactions else None
-        self.requests = ClientRequests(self.ask_all, self.ask, keys and (keys.start, keys.end))  # the same
+        self.requests = ClientRequests(self.ask_all, self.ask, keys and (keys.start, keys.end))  # for the nemesis
         self.clock = RealClock()
 
     @property
@@ -149,10 +156,10 @@ class WorkerPool:
         where = f"; see {self._log}" if self._log else ""
         raise EnvironmentFailure(f"client processes exit right after their start{where}")
 
-    def _connect(self, clients: dict[int, RemoteClient], failed_starts: int) -> Connection:
+    def _connect(self, clients: dict[int, RemoteClient], failed_starts: int) -> WorkerConnection:
         assert self._forker is not None
         sock = self._forker.start_process()
-        connection = Connection(self, sock, clients, failed_starts)
+        connection = WorkerConnection(self, sock, clients, failed_starts)
         self._start_task(asyncio.get_running_loop().create_unix_connection(lambda: connection, sock=sock))
         return connection
 
@@ -161,7 +168,7 @@ class WorkerPool:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def on_lost(self, connection: Connection) -> None:
+    def on_lost(self, connection: WorkerConnection) -> None:
         """Replace a client process that has ended, unless several in a row ended before they were ready."""
         failed_starts = 0 if connection.pid else connection.failed_starts + 1
         if not self._closing and failed_starts < STARTS:
@@ -178,7 +185,7 @@ class WorkerPool:
                 elif connection.tick() > self._patience:
                     connection.kill(HUNG)
 
-    def _alive(self) -> list[Connection]:
+    def _alive(self) -> list[WorkerConnection]:
         return [connection for connection in self._connections if not connection.is_lost]
 
     async def close(self) -> None:
@@ -187,7 +194,7 @@ class WorkerPool:
         for task in self._tasks:
             task.cancel()
         for connection in self._alive():
-            connection.send(Stop())
+            connection.send(Shutdown())
         deadline = time.monotonic() + STOP_S
         try:
             while any(connection.pid for connection in self._alive()) and time.monotonic() < deadline:  # noqa: ASYNC110
@@ -234,7 +241,7 @@ class WorkerPool:
         return await _ask(self._connections[0], method, arguments, limit_s)
 
     async def ask_all(self, method: str, *arguments: Any) -> list[Any]:
-        """Do the same in each client process."""
+        """Let every live client process call a method of its spare store; return the results. Raises Unavailable."""
         return await all_of(_ask(connection, method, arguments, ASK_S) for connection in self._alive())
 
     async def open_client(self, process: int) -> RemoteClient:
@@ -251,14 +258,14 @@ class WorkerPool:
 
     # Faults during a commit.
 
-    def on_committing(self, connection: Connection, news: Committing) -> None:
+    def on_committing(self, connection: WorkerConnection, news: Committing) -> None:
         """Pass this commit to the faults that wait for one."""
         client = connection.clients.get(news.process)
         for commit in self._commits:
             if client is not None and client.running is not None and not commit.done():
                 commit.set_result((connection, news, client.running))
 
-    async def next_commit(self) -> tuple[Connection, Committing, OpenOp]:
+    async def next_commit(self) -> tuple[WorkerConnection, Committing, OpenOp]:
         """Wait until a client sends a commit."""
         commit = asyncio.get_running_loop().create_future()
         self._commits.add(commit)
@@ -292,7 +299,7 @@ class WorkerPool:
         except TimeoutError:
             return Evidence(verified=False, measured={"commits": commits})
 
-    async def _kill(self, connection: Connection, news: Committing) -> Evidence:
+    async def _kill(self, connection: WorkerConnection, news: Committing) -> Evidence:
         connection.kill(CLIENT_KILLED)
         killed = time.monotonic_ns()
         gone = await _is_gone(connection)
@@ -311,7 +318,7 @@ class WorkerPool:
             connection.send(AnnounceCommits(on))
 
 
-async def _ask(connection: Connection, method: str, arguments: Sequence[Any], limit_s: float) -> Any:
+async def _ask(connection: WorkerConnection, method: str, arguments: Sequence[Any], limit_s: float) -> Any:
     try:
         async with asyncio.timeout(limit_s):
             return await connection.call(method, *arguments)
@@ -321,7 +328,7 @@ async def _ask(connection: Connection, method: str, arguments: Sequence[Any], li
         raise Unavailable("a client process does not answer") from None
 
 
-async def _is_gone(connection: Connection) -> bool:
+async def _is_gone(connection: WorkerConnection) -> bool:
     """Whether a killed process disappears within ``GONE_S``."""
     deadline = time.monotonic() + GONE_S
     while time.monotonic() < deadline:

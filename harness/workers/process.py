@@ -61,7 +61,7 @@ def _store_opener(job: messages.Job) -> OpenStore:
 
 
 def run_client_process(job: messages.Job, sock: socket.socket) -> NoReturn:
-    """Serve the harness at the other end of ``sock`` until it sends ``Stop`` or closes the socket."""
+    """Serve the harness at the other end of ``sock`` until it sends ``Shutdown`` or closes the socket."""
     os.environ["RUST_BACKTRACE"] = "0"  # one line for each panic of the client is enough
     # uvloop needs less CPU time, which is left for the cluster under test.
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
@@ -76,34 +76,35 @@ async def _serve(job: messages.Job, sock: socket.socket) -> None:
 
 
 class _LogicalProcess:
-    """Carries out one operation at a time."""
+    """The state of one logical process of the history: its client, and the one operation that it is running."""
 
-    __slots__ = ("client", "guard", "handed", "number", "started", "task")
+    __slots__ = ("client", "client_contexts", "guard", "number", "started", "task")
 
     def __init__(self, number: int, client: GuardedClient) -> None:
         self.number = number
         self.client = client
-        self.handed: Sequence[Any] = ()  # with its operation
+        self.client_contexts: Sequence[Any] = ()  # with its operation
         self.guard: GuardedStore | None = None
         self.task: asyncio.Task[None] | None = None
         self.started = 0  # when the running operation started; 0: none is running
 
 
 class ClientProcess(Framed):
-    """This process's end of the socket, and its logical processes."""
+    """The client process's end of the socket: carries out the harness's commands, and reports the results."""
 
     def __init__(self, job: messages.Job) -> None:
         super().__init__(messages.encode, messages.decode_commands, self._obey)
         self.stopped: asyncio.Future[None] = self._loop.create_future()
         self._job = job
-        self._workload, self._wrappers = load_workload(job), load_wrappers(job)
+        self._workload = load_workload(job)
+        self._wrappers = load_wrappers(job)
         self._open_store = _store_opener(job)
         self._processes: dict[int, _LogicalProcess] = {}
-        self._done: list[messages.Done] = []  # for the next report
+        self._done: list[messages.OpDone] = []  # for the next report
         self._report_is_planned = False
         self._announces_commits = False
         self._tasks: set[asyncio.Task[object]] = set()
-        self._beside: Store | None = None  # the client of garbage collection and of the nemesis
+        self._spare_store: Store | None = None  # the client of garbage collection and of the nemesis
         self._safe_point: SafePointWatch | None = None
         if job.guards_old_reads:
             self._safe_point = SafePointWatch(PdApi(job.addresses, PD_S, job.access).safe_point)
@@ -111,7 +112,7 @@ class ClientProcess(Framed):
     # The socket.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Say hello."""
+        """Report to the harness that this process is ready, and start the regular reports."""
         super().connection_made(transport)
         self._send(messages.Hello(os.getpid()))
         self._beat()
@@ -132,7 +133,7 @@ class ClientProcess(Framed):
     def _obey(self, command: messages.Command) -> None:
         if isinstance(command, messages.Do):
             process = self._process(command.process)
-            process.handed = command.handed
+            process.client_contexts = command.client_contexts
             process.task = self._loop.create_task(self._carry_out(process, command.op, command.deadline_percent))
         elif isinstance(command, messages.Cancel):
             self._cancel(self._process(command.process))
@@ -140,9 +141,9 @@ class ClientProcess(Framed):
             self._start_task(self._close(command.process))
         elif isinstance(command, messages.AnnounceCommits):
             self._announces_commits = command.on
-        elif isinstance(command, messages.Call):
+        elif isinstance(command, messages.RemoteCall):
             self._start_task(self._call(command) if command.what in ("probe", "setup") else self._ask(command))
-        elif isinstance(command, messages.Stop):
+        elif isinstance(command, messages.Shutdown):
             self._start_task(self._stop())
 
     def _process(self, number: int) -> _LogicalProcess:
@@ -153,11 +154,14 @@ class ClientProcess(Framed):
         return process
 
     async def _open_client(self, process: int) -> Client:
-        store, owner = self._open_store(partial(self._before_commit, process)), self._processes[process]
+        store = self._open_store(partial(self._before_commit, process))
+        owner = self._processes[process]
         if self._safe_point is not None:
             owner.guard = GuardedStore(store, self._safe_point)
             store = cast("Store", owner.guard)
-        client = self._workload.client(wrapped_store(self._wrappers, store, lambda position: owner.handed[position]))
+        client = self._workload.client(
+            wrapped_store(self._wrappers, store, lambda position: owner.client_contexts[position])
+        )
         if hasattr(client, "writer_suffix"):  # if this process is killed, its idle logical processes go on in the next
             cast("Any", client).writer_suffix = f"@{os.getpid()}"
         return client
@@ -182,14 +186,14 @@ class ClientProcess(Framed):
                 self._cancel(process)
                 await asyncio.wait({process.task})
             await process.client.close()
-        self._send(messages.Closed(number))
+        self._send(messages.ClientClosed(number))
 
     async def _stop(self) -> None:
         await asyncio.gather(*map(self._close, list(self._processes)))
         self._report()
         self.stopped.set_result(None)
 
-    async def _call(self, call: messages.Call) -> None:
+    async def _call(self, call: messages.RemoteCall) -> None:
         store = self._open_store()
         try:
             if call.what == "probe":
@@ -206,9 +210,9 @@ class ClientProcess(Framed):
         else:
             self._send(messages.Answer(call.id))
 
-    async def _ask(self, call: messages.Call) -> None:
-        """Call a method of the store that works beside the operations."""
-        store = self._beside = self._beside or self._open_store()
+    async def _ask(self, call: messages.RemoteCall) -> None:
+        """Call a method of the spare store, which no operation uses, and send the result or error to the harness."""
+        store = self._spare_store = self._spare_store or self._open_store()
         try:
             value = await getattr(store, call.what)(*call.arguments)
         except StoreError as error:
@@ -223,7 +227,8 @@ class ClientProcess(Framed):
         DONE_TO_REQUESTS.set(faults := [])
         started = process.started = time.monotonic_ns()
         completion = await process.client.invoke(op)
-        process.started, process.task = 0, None
+        process.started = 0
+        process.task = None
         ended = time.monotonic_ns()
         notes: dict[str, Any] = {REQUEST_FAULTS: [each.note() for each in faults]} if faults else {}
         if process.guard is not None:
@@ -236,7 +241,7 @@ class ClientProcess(Framed):
             completion = unrecordable(op, error)
         timed = TimedOp(*msgspec.structs.astuple(completion))
         timed.time = ended
-        self._done.append(messages.Done(process.number, started, timed))
+        self._done.append(messages.OpDone(process.number, started, timed))
         self._plan_report()
 
     # Reports.

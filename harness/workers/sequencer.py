@@ -43,7 +43,7 @@ class Sequencer:
         self._failure: Exception | None = None
 
     def record(self, op: Op) -> Op:
-        """Take an operation, which gets its index when it is written.
+        """Queue an operation for the history, and return it. It gets its index when it is written.
 
         Raises:
             ValueError: the operation cannot be recorded, see ``MemoryRecorder.record``.
@@ -64,7 +64,7 @@ class Sequencer:
         return op
 
     def write(self) -> None:
-        """Write everything that is final. ``record`` raises the error if that fails."""
+        """Write the queued operations that nothing can precede any more. The next ``record`` raises any error."""
         until = self._complete_until()
         for process, prepared in list(self._open.items()):
             if prepared.op.time < until:
@@ -76,7 +76,7 @@ class Sequencer:
             self._failure = failure
 
     def finish(self) -> None:
-        """Write the rest at the end of the run.
+        """Write all queued operations, at the end of the run.
 
         Raises:
             EnvironmentFailure: the history cannot be written.
@@ -90,7 +90,7 @@ class Sequencer:
         self._write_until(math.inf)
 
     def _add(self, prepared: Prepared) -> None:
-        """Sort by time. At the same time invocations come first, because these operations are concurrent."""
+        """Queue an entry by its time. At equal times invocations come first, because such operations are concurrent."""
         self._added += 1
         op = prepared.op
         heapq.heappush(self._waiting, (op.time, op.type != INVOKE, self._added, prepared))

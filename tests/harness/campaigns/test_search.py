@@ -11,7 +11,7 @@ import pytest
 from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns import search as searching
 from quorumquake.harness.campaigns.explore import Exploration
-from quorumquake.harness.campaigns.search import GENERATION, Search, Trial, try_run
+from quorumquake.harness.campaigns.search import GENERATION, RunSearch, SearchTrial, try_run
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import EXPLORE, ExploreOptions
 from quorumquake.harness.core.errors import ExitCode
@@ -22,11 +22,11 @@ from quorumquake.workloads.parts.registry import WORKLOADS
 
 
 def search(fixed=(), **options):
-    return Search(make_spec("append", nemesis="all", **{"seed": 3, **options}), frozenset(fixed))
+    return RunSearch(make_spec("append", nemesis="all", **{"seed": 3, **options}), frozenset(fixed))
 
 
 def reached(spec, **states):
-    return Trial(spec, ExitCode.VALID, reached={name.replace("_", "-"): count for name, count in states.items()})
+    return SearchTrial(spec, ExitCode.VALID, reached={name.replace("_", "-"): count for name, count in states.items()})
 
 
 def test_runs_differ_and_leave_some_faults_out():
@@ -44,7 +44,7 @@ def test_runs_differ_and_leave_some_faults_out():
 
 @pytest.mark.parametrize("workload", [name for name in WORKLOADS if name not in {"http", "placement", "raw"}])
 def test_all_workloads_accept_what_is_drawn(workload):
-    specs = Search(make_spec(workload, nemesis="all", seed=3), frozenset()).generation(20)
+    specs = RunSearch(make_spec(workload, nemesis="all", seed=3), frozenset()).generation(20)
     assert [plan_run(spec).workload.name for spec in specs] == [workload] * 20
 
 
@@ -96,7 +96,9 @@ def quick(monkeypatch):
     def trial(spec):
         next(numbers)
         found = spec.seed % 40 == 0
-        return Trial(spec, ExitCode(found), "lost-update" * found, "", 10, 1, {"late-prewrite": spec.seed % 99 + 1})
+        return SearchTrial(
+            spec, ExitCode(found), "lost-update" * found, "", 10, 1, {"late-prewrite": spec.seed % 99 + 1}
+        )
 
     monkeypatch.setattr("quorumquake.harness.campaigns.explore.try_run", trial)
     monkeypatch.setattr(

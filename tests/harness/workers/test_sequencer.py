@@ -23,12 +23,12 @@ from quorumquake.harness.core.time import SECOND, RealClock
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.system.children import frame
 from quorumquake.harness.workers import connection as connection_module
-from quorumquake.harness.workers.connection import Connection
+from quorumquake.harness.workers.connection import WorkerConnection
 from quorumquake.harness.workers.messages import (
+    ClientClosed,
     Close,
-    Closed,
     Do,
-    Done,
+    OpDone,
     Report,
     encode,
 )
@@ -70,12 +70,12 @@ class Truth(msgspec.Struct):
 class ClientProcess:
     """Does what harness.workers.process does, one step at a time, in the order that hypothesis draws."""
 
-    def __init__(self, world: World, connection: Connection) -> None:
+    def __init__(self, world: World, connection: WorkerConnection) -> None:
         self.world = world
         self.connection = connection
         self.given: dict[int, Op | None] = {}  # what each logical process will start
         self.running: dict[int, Op] = {}
-        self.done: list[Done] = []  # not in a report yet
+        self.done: list[OpDone] = []  # not in a report yet
         self.sent: list[bytes] = []  # written to the socket, not read by the harness
 
     def receive(self) -> None:
@@ -86,7 +86,7 @@ class ClientProcess:
                 self.given[command.process] = command.op
             elif isinstance(command, Close):
                 self.given.pop(command.process, None)
-                self.sent.append(frame(encode([Closed(command.process)])))
+                self.sent.append(frame(encode([ClientClosed(command.process)])))
 
     def work(self, steps: list[tuple[int, str]]) -> None:
         self.receive()
@@ -112,7 +112,7 @@ class ClientProcess:
 
     def finish(self, process: int, op: Op, started: int, end: str) -> None:
         self.done.append(
-            Done(process, started, TimedOp(0, self.world.clock.time, op.process, end, "f", op.value, op.error))
+            OpDone(process, started, TimedOp(0, self.world.clock.time, op.process, end, "f", op.value, op.error))
         )
         self.world.clock.time += 1  # no two readings of the clock are the same
 
@@ -152,10 +152,10 @@ class World(WorkerPool):
         self.client_processes: list[ClientProcess] = []
         self._connections = [self._connect({}, 0) for _ in range(PLACES)]
 
-    def _connect(self, clients, failed_starts) -> Connection:
+    def _connect(self, clients, failed_starts) -> WorkerConnection:
         ours, theirs = socket.socketpair()
         theirs.close()
-        connection = Connection(self, ours, clients, failed_starts)
+        connection = WorkerConnection(self, ours, clients, failed_starts)
         connection.pid = 1
         self.client_processes.append(ClientProcess(self, connection))
         return connection

@@ -27,7 +27,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.recorder import Recorder
 from quorumquake.harness.workers import pool as worker_pool
-from quorumquake.harness.workers.connection import Connection
+from quorumquake.harness.workers.connection import WorkerConnection
 from quorumquake.harness.workers.pool import WorkerPool
 from quorumquake.harness.workers.sequencer import sequenced
 from tests.harness.history.histories import assert_complete
@@ -273,13 +273,13 @@ def test_client_processes_end_with_a_killed_harness(f):
 
 
 def test_losing_a_connection_does_not_wait_for_the_process():
-    async def main() -> list[Connection]:
-        lost: list[Connection] = []
+    async def main() -> list[WorkerConnection]:
+        lost: list[WorkerConnection] = []
         owner = SimpleNamespace(on_lost=lost.append)
         ours, theirs = socket.socketpair()
         hung_up = threading.Timer(3, theirs.close)  # else the test would wait for ever, too
         hung_up.start()
-        Connection(cast("Any", owner), ours, {}).lose()
+        WorkerConnection(cast("Any", owner), ours, {}).lose()
         assert theirs.fileno() >= 0, "it waited for the other end"
         hung_up.cancel()
         theirs.close()

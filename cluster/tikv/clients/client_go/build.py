@@ -49,12 +49,12 @@ def build_program(say: Callable[[str], object] = lambda _: None) -> Path:
 
 
 def is_built() -> bool:
-    """Whether the programs are there."""
+    """Whether all Go programs are built, in the wheel or in the user's cache."""
     return all(built_program(each).exists() for each in PROGRAMS)
 
 
 def is_available() -> bool:
-    """Whether the programs are there, or a Go that can build them."""
+    """Whether the Go programs are built already, or an installed Go can build them."""
     return is_built() or any(go.can_build(CLIENT) for go in installed_gos())
 
 

@@ -37,12 +37,12 @@ STALE: Final = 16
 PIPELINED: Final = 32
 
 
-class Request(msgspec.Struct, array_like=True):
+class GoRequest(msgspec.Struct, array_like=True):
     """What client-go is asked to do. It buffers the ``writes`` first.
 
     Attributes:
         id: the number of the reply; 0: none is wanted.
-        operation: one of those above.
+        operation: the code of the operation, such as ``GET`` or ``COMMIT``.
         client: the number of the logical client.
         txn: the number of the transaction; 0: read from the snapshot at ``ts``.
         timeout_ms: the time limit.
@@ -66,15 +66,15 @@ class Request(msgspec.Struct, array_like=True):
     writes: Sequence[tuple[int, bytes, bytes]] = ()
 
 
-class Reply(msgspec.Struct, array_like=True):
+class GoReply(msgspec.Struct, array_like=True):
     """The answer to a request.
 
     Attributes:
         id: the number of the request.
         word: the word of an error in ``cluster.api.errors``; empty: success.
         message: the text of the error.
-        start_ts: of the transaction.
-        for_update_ts: at which a lock was granted, otherwise 0.
+        start_ts: the start timestamp of the transaction.
+        for_update_ts: the timestamp at which a lock was granted, otherwise 0.
         commit_ts: of a commit, 0 if nothing was written; for ``TIMESTAMP`` the timestamp, for ``COLLECT_GARBAGE`` the
             safe point, for ``COUNT_OLD_VERSIONS`` their number, for ``COMPACT`` that of the stores, for ``HOLD``
             that of the held requests, for ``RESOLVE_LOCKS`` that of the locks.
@@ -107,18 +107,18 @@ class ClientGoEnded(ConnectionError):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(list[Reply]).decode
+_decode: Final = msgspec.msgpack.Decoder(list[GoReply]).decode
 
 
 class GoProcess(Framed):
-    """A running process. It ends with the process that started it, and writes its log to the same standard error.
+    """A child process that runs client-go. It ends with its parent, and logs to the parent's standard error.
 
     Args:
         program: the path of the program.
         addresses: PD's addresses.
         routes: ``SERVER=PROXY`` for each server that is reached through a proxy.
         access: the certificates and the keyspace.
-        log: the file for its log instead.
+        log: a file that gets the log instead of the standard error.
     """
 
     def __init__(
@@ -135,7 +135,7 @@ class GoProcess(Framed):
             command = [program, *access.words(), ",".join(addresses), *routes]
             environment = go_environment(addresses[0])
             self._process = subprocess.Popen(command, stdin=there.fileno(), stderr=log, env=environment)  # noqa: S603
-        self._waiting: dict[int, asyncio.Future[Reply]] = {}
+        self._waiting: dict[int, asyncio.Future[GoReply]] = {}
         self.has_ended = False
         self._connecting = self._loop.create_task(self._loop.create_unix_connection(lambda: self, sock=here))
 
@@ -144,9 +144,9 @@ class GoProcess(Framed):
         """Its process id."""
         return self._process.pid
 
-    def call(self, request: Request) -> asyncio.Future[Reply]:
-        """Send a request. The future raises ``ProcessEnded`` if there will be no reply."""
-        reply: asyncio.Future[Reply] = self._loop.create_future()
+    def call(self, request: GoRequest) -> asyncio.Future[GoReply]:
+        """Send a request. The future raises ``ClientGoEnded`` if there will be no reply."""
+        reply: asyncio.Future[GoReply] = self._loop.create_future()
         if self.has_ended:
             reply.set_exception(ClientGoEnded("client-go has ended"))
         else:
@@ -159,7 +159,7 @@ class GoProcess(Framed):
         self._process.kill()
         self._process.wait()
 
-    def _pass_on(self, reply: Reply) -> None:
+    def _pass_on(self, reply: GoReply) -> None:
         if not (future := self._waiting.pop(reply.id)).done():  # its caller was not cancelled
             future.set_result(reply)
 

@@ -19,7 +19,7 @@ from quorumquake.cluster.api.store import ReplicaRead
 from quorumquake.cluster.tikv.access import PLAIN, Access
 from quorumquake.cluster.tikv.clients.client_go import process
 from quorumquake.cluster.tikv.clients.client_go.build import build_program, client_version
-from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, GoProcess, Reply, Request
+from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, GoProcess, GoReply, GoRequest
 from quorumquake.cluster.tikv.clients.client_go.transactions import (
     CALL_TIMEOUT_S,
     ROLLBACK_TIMEOUT_S,
@@ -74,7 +74,8 @@ class GoStores:
         routes: Sequence[str] = (),
         access: Access = PLAIN,
     ) -> None:
-        self._routes, self._access = routes, access
+        self._routes = routes
+        self._access = access
         self.txn_timeout_s = txn_timeout_s
         self.numbers = itertools.count(1)  # of requests, clients and transactions
         self.pd_addresses: Sequence[str] = list(addresses)
@@ -87,13 +88,13 @@ class GoStores:
         return (GoRawStore if self._access.raw else GoStore)(self, before_commit)
 
     def process(self) -> GoProcess:
-        """Return the process; start another one if it has ended."""
+        """Return the shared client-go process; start one if none is running."""
         if self._process is None or self._process.has_ended:
             self._process = GoProcess(self._program, self.pd_addresses, self._routes, self._access, self.log)
         return self._process
 
     async def close(self) -> None:
-        """End the process now, not together with this one."""
+        """Kill the client-go process, and wait until its socket is closed."""
         while self._process is not None and not self._process.has_ended:
             self._process.close()
             await asyncio.sleep(0.01)  # for the event loop to close the socket
@@ -111,7 +112,7 @@ class GoStore:
         self._used: GoProcess | None = None
 
     def process(self) -> GoProcess:
-        """Return the process for a new request."""
+        """Return the running client-go process, and remember it for ``close``."""
         self._used = self.stores.process()
         return self._used
 
@@ -145,7 +146,7 @@ class GoStore:
         return (await self.ask(process.COMPACT)).commit_ts
 
     async def read_replica(self, replica: int, keys: Sequence[bytes], ts: int) -> ReplicaRead:
-        """Read keys from one replica of each region. An answer of another one is an error."""
+        """Read keys at ``ts`` from the replica with this number in each region. Fails if another replica answers."""
         reply = await self.ask(process.READ_REPLICA, ts=ts, limit=replica, keys=keys)
         values = {key: value for key, value in zip(keys, reply.values, strict=True) if value is not None}
         return ReplicaRead(values, {key: source.store for key, source in zip(keys, reply.sources, strict=True)})
@@ -157,18 +158,18 @@ class GoStore:
         await self.ask(process.DISTURB, ts=seed)
 
     async def drain_requests(self) -> Disturbed:
-        """End them, and wait for the late requests."""
+        """Stop injecting request faults, wait for the late requests, and return the faults of this round."""
         reply = await self.ask(process.DISTURB)
         words = [each.decode() for each in reply.values if each]
         counts = dict(zip(words[::2], map(int, words[1::2]), strict=True))
         return Disturbed(counts, [[each.start_ts, *each.note()] for each in reply.faults])
 
     async def hold_requests(self, held: Sequence[str]) -> int:
-        """Hold these requests, and release all others."""
+        """Hold the requests that ``held`` names and release all others; return how many requests were waiting."""
         return (await self.ask(process.HOLD, keys=[each.encode() for each in held])).commit_ts
 
     async def resolve_locks(self, start: bytes, end: bytes) -> int:
-        """Resolve all locks of a range."""
+        """Resolve all locks of ``start <= key < end``; return how many there were."""
         return (await self.ask(process.RESOLVE_LOCKS, timeout_s=RESOLVE_TIMEOUT_S, keys=[start, end])).commit_ts
 
     async def close(self) -> None:
@@ -181,15 +182,15 @@ class GoStore:
 
     # For transactions and snapshots.
 
-    def request(self, operation: int, txn: int = 0, timeout_s: float = CALL_TIMEOUT_S, **fields: Any) -> Request:
-        """Return a request of this client."""
-        return Request(next(self.stores.numbers), operation, self.number, txn, int(timeout_s * 1000), **fields)
+    def request(self, operation: int, txn: int = 0, timeout_s: float = CALL_TIMEOUT_S, **fields: Any) -> GoRequest:
+        """Build a request of this client with a new id, without sending it."""
+        return GoRequest(next(self.stores.numbers), operation, self.number, txn, int(timeout_s * 1000), **fields)
 
-    def ask(self, operation: int, **fields: Any) -> Awaitable[Reply]:
-        """Make a ``call`` outside of transactions."""
+    def ask(self, operation: int, **fields: Any) -> Awaitable[GoReply]:
+        """Send a request that belongs to no transaction, and return its reply. Raises as ``call`` does."""
         return self.call(self.process(), self.request(operation, **fields))
 
-    async def call(self, go: GoProcess, request: Request) -> Reply:
+    async def call(self, go: GoProcess, request: GoRequest) -> GoReply:
         """Send a request and return the reply.
 
         Raises:
@@ -222,10 +223,15 @@ class GoRawStore(GoStore):
         return RawAnswer(list(zip(keys, reply.values[1::2], strict=True)), reply.attempts)
 
 
-def _error_of(reply: Reply) -> errors.StoreError:
+def _error_of(reply: GoReply) -> errors.StoreError:
     """Return the error in a reply, with what client-go itself said of a commit, and the deadline that ended it."""
     error = _ERRORS[reply.word](reply.message)
-    said = {CLIENT_SAID: {"library": f"client-go {client_version()}", "error": reply.said}} if reply.said else {}
-    error.notes = said | ({COMMIT_DEADLINE_US: reply.expired_us} if reply.expired_us else {})
-    error.notes |= {ATTEMPTS: reply.attempts} if reply.attempts else {}
+    notes: dict[str, Any] = {}
+    if reply.said:
+        notes[CLIENT_SAID] = {"library": f"client-go {client_version()}", "error": reply.said}
+    if reply.expired_us:
+        notes[COMMIT_DEADLINE_US] = reply.expired_us
+    if reply.attempts:
+        notes[ATTEMPTS] = reply.attempts
+    error.notes = notes
     return error

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from quorumquake.cluster.api import CommitMode, ReadSource, errors
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
 from quorumquake.cluster.tikv.clients.client_go import process
-from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, Reply, Request
+from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, GoReply, GoRequest
 from quorumquake.harness.system.aio import shield
 
 if TYPE_CHECKING:
@@ -29,14 +29,14 @@ _COMMITTED_BY: Final[dict[str, CommitMode]] = {
 }
 
 
-class _Reads(ABC):
-    """The reads of a transaction, all at its start_ts, and those of a snapshot."""
+class _GoReads(ABC):
+    """The read methods that transactions and snapshots share. All of them read at one timestamp."""
 
     def __init__(self) -> None:
         self._ahead: dict[bytes, bytes | None] = {}  # what ``get`` returns without a request
 
     async def read_ahead(self, keys: Sequence[bytes]) -> None:
-        """Read each key with one request to client-go, which sends one for each to TiKV."""
+        """Fetch and cache keys for later calls of ``get``: one request to client-go, which asks TiKV key by key."""
         self._ahead |= zip(keys, (await self._call(process.GET, keys)).values, strict=True)
 
     async def get(self, key: bytes) -> bytes | None:
@@ -63,11 +63,11 @@ class _Reads(ABC):
         return list(zip(values[::2], values[1::2], strict=True))  # type: ignore[arg-type]
 
     @abstractmethod
-    async def _call(self, operation: int, keys: Sequence[bytes], limit: int = 0) -> Reply:
+    async def _call(self, operation: int, keys: Sequence[bytes], limit: int = 0) -> GoReply:
         """Send a request with these keys and return the reply."""
 
 
-class GoTxn(_Reads):
+class GoTxn(_GoReads):
     """A transaction. After its first error it is rolled back, unless the error came from ``commit``."""
 
     def __init__(self, store: GoStore, is_pessimistic: bool, flags: int) -> None:
@@ -80,14 +80,15 @@ class GoTxn(_Reads):
         self._writes: list[tuple[int, bytes, bytes]] = []  # client-go gets them with the next request
         self._has_changes = False
         self._ended = False
-        self._rolling_back: asyncio.Future[Reply] | None = None
+        self._rolling_back: asyncio.Future[GoReply] | None = None
         self.start_ts: int | None = None  # known after the first request
         self.for_update_ts: int | None = None
         self.committed_by: CommitMode | None = None
         self.read_sources: list[ReadSource] = []
         store.active.add(self)
         begin = self._request(process.BEGIN)
-        begin.id, begin.flags = 0, flags | (process.PESSIMISTIC if is_pessimistic else 0)
+        begin.id = 0
+        begin.flags = flags | (process.PESSIMISTIC if is_pessimistic else 0)
         self._process.send(begin)
 
     # Locking and writing.
@@ -123,7 +124,7 @@ class GoTxn(_Reads):
         if self._is_pessimistic:
             await self._lock([key])
 
-    async def _lock(self, keys: Sequence[bytes]) -> Reply:
+    async def _lock(self, keys: Sequence[bytes]) -> GoReply:
         self._has_changes = True
         reply = await self._call(process.LOCK, keys)
         if self._is_pessimistic:
@@ -181,7 +182,7 @@ class GoTxn(_Reads):
         if self._ended:
             raise errors.Aborted("the transaction has ended")
 
-    def _request(self, operation: int) -> Request:
+    def _request(self, operation: int) -> GoRequest:
         timeout_s = CALL_TIMEOUT_S
         if self._until is not None:
             timeout_s = min(timeout_s, self._until - time.monotonic())
@@ -192,10 +193,11 @@ class GoTxn(_Reads):
         request.writes, self._writes = self._writes, []
         return request
 
-    async def _call(self, operation: int, keys: Sequence[bytes], limit: int = 0) -> Reply:
+    async def _call(self, operation: int, keys: Sequence[bytes], limit: int = 0) -> GoReply:
         self._check_active()
         request = self._request(operation)
-        request.keys, request.limit = keys, limit
+        request.keys = keys
+        request.limit = limit
         try:
             reply = await self._store.call(self._process, request)
         except BaseException:  # including a cancellation
@@ -206,8 +208,8 @@ class GoTxn(_Reads):
         return reply
 
 
-class GoSnapshot(_Reads):
-    """Reads at one timestamp."""
+class GoSnapshot(_GoReads):
+    """A read-only view of the store at one timestamp."""
 
     def __init__(self, store: GoStore, ts: int, flags: int) -> None:
         super().__init__()
@@ -216,7 +218,7 @@ class GoSnapshot(_Reads):
         self.ts = ts
         self.read_sources: list[ReadSource] = []
 
-    async def _call(self, operation: int, keys: Sequence[bytes], limit: int = 0) -> Reply:
+    async def _call(self, operation: int, keys: Sequence[bytes], limit: int = 0) -> GoReply:
         reply = await self._store.ask(operation, flags=self._flags, ts=self.ts, keys=keys, limit=limit)
         self.read_sources += reply.sources
         return reply
