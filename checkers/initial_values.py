@@ -32,7 +32,7 @@ _SHOWN: Final = 3  # values that are named
 _MAELSTROM: Final = "20"  # its error for an absent key
 
 
-class Accesses(NamedTuple):
+class RegisterAccesses(NamedTuple):
     """Reads or writes of registers.
 
     Attributes:
@@ -62,8 +62,8 @@ class Observed(NamedTuple):
         unsuccessful: returns the keys and the invocations of the operations that are not ``ok``.
     """
 
-    reads: Accesses
-    writes: Accesses
+    reads: RegisterAccesses
+    writes: RegisterAccesses
     failed: Mask
     keys: int
     text: Callable[[int], str]

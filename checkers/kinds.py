@@ -14,7 +14,7 @@ import msgspec
 from quorumquake.checkers.bank.books import TotalsEncoder
 from quorumquake.checkers.bank.columns import BankEncoder
 from quorumquake.checkers.collections.by_key import ByKey, KeyEncoder
-from quorumquake.checkers.collections.lock import ACQUIRE, RELEASE, Lock, LockEncoder
+from quorumquake.checkers.collections.lock import ACQUIRE, RELEASE, LockChecker, LockEncoder
 from quorumquake.checkers.collections.operations import (
     ORDERED,
     UNIQUE,
@@ -106,7 +106,11 @@ def _checker(name: str) -> Callable[..., Checker]:
 
 
 def _rw_register(order: str = "") -> Sequence[Checker]:
-    return [_checker("txn.checker:RwRegister")(sequential_keys=bool(order), linearizable_keys=order == "linearizable")]
+    return [
+        _checker("txn.checker:RwRegisterChecker")(
+            sequential_keys=bool(order), linearizable_keys=order == "linearizable"
+        )
+    ]
 
 
 def _bank() -> Sequence[Checker]:
@@ -139,7 +143,7 @@ LIST_APPEND: Final = Kind(
     "transactions that append to lists and read them",
     ListAppendEncoder,
     _transaction("append", of_lists=True),
-    lambda: [_checker("txn.checker:ListAppend")()],
+    lambda: [_checker("txn.checker:ListAppendChecker")()],
     TRANSACTIONAL,
     (STRICT_SERIALIZABLE,),
 )
@@ -201,7 +205,7 @@ COUNTER: Final = Kind(
     "amounts are added, reads return the sum",
     _counter_encoder,
     _accepted_by(_counter_encoder, "add"),
-    lambda: [ByKey(_checker("collections.counter:Counter")())],
+    lambda: [ByKey(_checker("collections.counter:CounterChecker")())],
     (EVENTUAL,),
 )
 QUEUE: Final = Kind(
@@ -209,14 +213,14 @@ QUEUE: Final = Kind(
     "elements are enqueued, dequeued and drained",
     _queue_encoder,
     _accepted_by(_queue_encoder, "enqueue", "dequeue", "drain"),
-    lambda: [ByKey(_checker("collections.queue:Queue")())],
+    lambda: [ByKey(_checker("collections.queue:QueueChecker")())],
 )
 LOCK: Final = Kind(
     "lock",
     "locks are acquired and released",
     _lock_encoder,
     _accepted_by(_lock_encoder, ACQUIRE, RELEASE),
-    lambda: [ByKey(Lock())],
+    lambda: [ByKey(LockChecker())],
     (LINEARIZABLE,),
     (LINEARIZABLE,),
 )
@@ -225,7 +229,7 @@ TIMESTAMPS: Final = Kind(
     "timestamps of an oracle, or unique ids",
     TimestampEncoder,
     _accepted_by(TimestampEncoder, *ORDERED, *UNIQUE),
-    lambda: [_checker("collections.timestamps:Timestamps")()],
+    lambda: [_checker("collections.timestamps:TimestampChecker")()],
 )
 
 KINDS: Final[Mapping[str, Kind]] = {

@@ -25,7 +25,7 @@ class Move(NamedTuple):
         return Move(self.target, self.source, self.amount)
 
 
-class Budget:
+class StepBudget:
     """The steps that all searches of a check may still take."""
 
     def __init__(self, steps: int) -> None:
@@ -62,7 +62,7 @@ class Sums:
         self._dead_ends: set[tuple[int, ...]] = set()
         self._steps = 0
 
-    def contains(self, change: Mapping[int, int], budget: Budget, most_steps: int) -> bool | None:
+    def contains(self, change: Mapping[int, int], budget: StepBudget, most_steps: int) -> bool | None:
         """Return whether this change, by account, can result; None if the search gave up."""
         rest = [0] * len(self._rank)
         for account, amount in change.items():

@@ -60,7 +60,7 @@ class TotalBalance:
 
             evidence.add_all(name, at, explain_completion)
 
-        reads = _Reads(history)
+        reads = _BalanceReads(history)
         is_temporary = np.isin(history.rows["account"], temporary_accounts(history))
         temporary = reads.sum_up(is_temporary.astype(np.int64))
         known = reads.sum_up((~is_temporary & (history.rows["account"] < self._accounts)).astype(np.int64))
@@ -82,7 +82,7 @@ class TotalBalance:
         return evidence.verdict(self.name, details=details)
 
     def _check_totals(
-        self, history: HistoryLike, reads: _Reads, complete: Any, evidence: FoundAnomalies
+        self, history: HistoryLike, reads: _BalanceReads, complete: Any, evidence: FoundAnomalies
     ) -> dict[str, Any]:
         """Report wrong totals, and return the first, the worst and the last of them for the report."""
         half = read_back(history).half
@@ -128,7 +128,7 @@ def temporary_accounts(history: HistoryLike) -> Longs:
     return distinct(history.fields["to"][opens])
 
 
-class _Reads:
+class _BalanceReads:
     """The successful reads of all accounts.
 
     Attributes:

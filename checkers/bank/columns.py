@@ -54,7 +54,7 @@ class _Transfer(msgspec.Struct, rename={"from_": "from"}):
     corrupt: _Corrupt = []
 
 
-class _Read(msgspec.Struct):
+class _BankReadValue(msgspec.Struct):
     id: _Id
     via: Literal["batch_get", "scan", "snapshot", "old-snapshot", "stale"] = "batch_get"
     final: bool = False
@@ -97,7 +97,7 @@ class BankEncoder:
         """
         try:
             if op.f == "read":
-                return _encode_read(op, msgspec.convert(op.value, _Read))
+                return _encode_read(op, msgspec.convert(op.value, _BankReadValue))
             if op.f == "transfer":
                 return _encode_transfer(op, msgspec.convert(op.value, _Transfer))
             if op.f == "readback":
@@ -111,7 +111,7 @@ class BankEncoder:
         raise ValueError(f"a bank has no operation {op.f!r}, only transfer, read, readback")
 
 
-def _encode_read(op: Op, value: _Read) -> tuple[Sequence[int], Sequence[int]]:
+def _encode_read(op: Op, value: _BankReadValue) -> tuple[Sequence[int], Sequence[int]]:
     flags = (
         (FINAL if value.final else 0)
         | (OLD_SNAPSHOT if value.via in ("old-snapshot", "stale") else 0)

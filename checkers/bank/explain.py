@@ -10,12 +10,12 @@ from quorumquake.checkers.bank.columns import WRITE
 from quorumquake.checkers.bank.transactions import INITIAL, INITIAL_ID
 from quorumquake.checkers.bank.versions import BankFacts
 from quorumquake.checkers.evidence import Explained
-from quorumquake.checkers.graph.explain import Narrator
+from quorumquake.checkers.graph.explain import GraphNarrator
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.history.columns import FAIL_CODE
 
 
-class BankNarrator(Narrator):
+class BankNarrator(GraphNarrator):
     """Writes the bank's part of explanations. ``T17`` is the operation with the id 17, which its records carry."""
 
     def __init__(self, history: HistoryLike, facts: BankFacts) -> None:

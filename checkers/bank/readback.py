@@ -22,7 +22,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import distinct, f_code, places_in, rows_of
 from quorumquake.checkers.bank.columns import CLOSES, CORRUPT, OPENS, READ, WRITE
-from quorumquake.checkers.bank.transactions import Transactions, transactions_of
+from quorumquake.checkers.bank.transactions import BankTransactions, transactions_of
 from quorumquake.harness.core.arrays import Ints, Longs, Mask
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.history.columns import OK_CODE
@@ -34,7 +34,7 @@ class HalfCommit(NamedTuple):
     """An acknowledged transfer of which a part is missing, or everything.
 
     Attributes:
-        txn: the transfer, see ``Transactions``.
+        txn: the transfer, see ``BankTransactions``.
         present: rows of the history with the writes that were found.
         missing: rows with the writes that are missing.
         found: for each missing write, the row that was read in its place, or ``NO_ROW``.
@@ -114,7 +114,7 @@ class _Written(NamedTuple):
     row: Longs
 
 
-class _Found(NamedTuple):
+class _ReadbackResults(NamedTuple):
     """What the readbacks found for each write.
 
     Attributes:
@@ -128,7 +128,7 @@ class _Found(NamedTuple):
     instead: Longs
 
 
-def _valid_readbacks(history: HistoryLike, txns: Transactions) -> _Readbacks:
+def _valid_readbacks(history: HistoryLike, txns: BankTransactions) -> _Readbacks:
     """Return the successful readbacks that read an acknowledged transfer at its commit_ts."""
     readbacks = np.flatnonzero(txns.doing(history, "readback") & (txns.status == OK_CODE))
     at = txns.completion[readbacks]
@@ -140,14 +140,16 @@ def _valid_readbacks(history: HistoryLike, txns: Transactions) -> _Readbacks:
     return _Readbacks(txn[valid], at[valid])
 
 
-def _marked(history: HistoryLike, txns: Transactions, wrote: _Written, flag: int, side: str) -> Mask:
+def _marked(history: HistoryLike, txns: BankTransactions, wrote: _Written, flag: int, side: str) -> Mask:
     """Mark the writes of transfers that have ``flag``, but only to the account on ``side``: ``from`` or ``to``."""
     completed = txns.completion[wrote.txn]
     fields = history.fields
     return ((fields["flags"][completed] & flag) != 0) & (history.rows["account"][wrote.row] == fields[side][completed])
 
 
-def _look_up(history: HistoryLike, txns: Transactions, back: _Readbacks, wrote: _Written, writer: Ints) -> _Found:
+def _look_up(
+    history: HistoryLike, txns: BankTransactions, back: _Readbacks, wrote: _Written, writer: Ints
+) -> _ReadbackResults:
     """Look up each write, by transfer and account, in what was read back. Of a closed account, nothing must be left."""
     owner, read = rows_of(history, back.completed)
     txn = back.txn[owner]
@@ -169,10 +171,10 @@ def _look_up(history: HistoryLike, txns: Transactions, back: _Readbacks, wrote: 
     present |= _marked(history, txns, wrote, CLOSES, "from") & ~looked
     unreadable = txns.marked(back.txn[(history.fields["flags"][back.completed] & CORRUPT) != 0])
     never_opened = _marked(history, txns, wrote, OPENS, "to") & ~looked & ~unreadable[wrote.txn]
-    return _Found(present, (looked | never_opened) & ~present, instead)
+    return _ReadbackResults(present, (looked | never_opened) & ~present, instead)
 
 
-def _half_commits(back: _Readbacks, wrote: _Written, found: _Found) -> list[HalfCommit]:
+def _half_commits(back: _Readbacks, wrote: _Written, found: _ReadbackResults) -> list[HalfCommit]:
     """Return the transfers with missing writes, in the order in which they were read back."""
     halves = {txn: HalfCommit(txn, [], [], [], []) for txn in distinct(wrote.txn[found.missing]).tolist()}
     at = np.flatnonzero(np.isin(wrote.txn, list(halves)))
@@ -191,7 +193,7 @@ def _half_commits(back: _Readbacks, wrote: _Written, found: _Found) -> list[Half
 
 
 def _seen_by_others(
-    history: HistoryLike, txns: Transactions, row_txn: Ints, writer: Ints, suspects: list[int]
+    history: HistoryLike, txns: BankTransactions, row_txn: Ints, writer: Ints, suspects: list[int]
 ) -> set[tuple[int, int]]:
     """Return (transfer, account) for each write of the ``suspects`` that another operation read or replaced."""
     if not suspects:

@@ -17,7 +17,7 @@ import numpy as np
 
 from quorumquake.checkers.bank.books import Books
 from quorumquake.checkers.evidence import Explained
-from quorumquake.checkers.subset_sums import MOST_MOVES, Budget, Move, Sums
+from quorumquake.checkers.subset_sums import MOST_MOVES, Move, StepBudget, Sums
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 
@@ -29,7 +29,7 @@ _STARTS: Final = 256  # starting states that are tried one by one
 _NAMED: Final = 3  # other reads in an explanation
 
 
-class Conflict(NamedTuple):
+class BalanceConflict(NamedTuple):
     """A read, the reads that it contradicts, and an account that shows it by itself, if there is one."""
 
     read: int
@@ -83,7 +83,7 @@ class Reconciliation:
             flows.append(np.cumsum(table, axis=0, out=table)[place])
         return flows
 
-    def _compare_ranges(self) -> list[Conflict]:
+    def _compare_ranges(self) -> list[BalanceConflict]:
         low = self._low
         high = self._high
         anchor = self._anchor
@@ -91,24 +91,26 @@ class Reconciliation:
         if apart.any():
             reads = np.flatnonzero(apart.any(axis=1))
             accounts = apart[reads].argmax(axis=1)
-            return [Conflict(read, [anchor], at) for read, at in zip(reads.tolist(), accounts.tolist(), strict=True)]
+            return [
+                BalanceConflict(read, [anchor], at) for read, at in zip(reads.tolist(), accounts.tolist(), strict=True)
+            ]
         disjoint = np.flatnonzero(low.max(axis=0) > high.min(axis=0))
         if len(disjoint):
             account = int(disjoint[0])
             early, late = sorted((int(low[:, account].argmax()), int(high[:, account].argmin())))
-            return [Conflict(late, [early], account)]
+            return [BalanceConflict(late, [early], account)]
         return []
 
-    def _open_moves(self, read: int, budget: Budget) -> Counter[Move]:
+    def _open_moves(self, read: int, budget: StepBudget) -> Counter[Move]:
         begun = self._begun[read]
         moves = self._moves[:begun][self._acknowledged[:begun] > self._since[read]]
         budget.steps -= 20 + int(begun) // 2_000 + len(moves) // 3
         return Counter({Move(*move): times for move, times in Counter(map(tuple, moves.tolist())).items()})
 
-    def _search(self) -> list[Conflict]:
+    def _search(self) -> list[BalanceConflict]:
         anchor = self._anchor
         final = self._books.final
-        budget = Budget(_STEPS)
+        budget = StepBudget(_STEPS)
         of_anchor = self._open_moves(anchor, budget)
         starts = _starting_states(self._rest[anchor], of_anchor)
         back: Counter[Move] = Counter()
@@ -140,7 +142,7 @@ class Reconciliation:
             else:
                 self.unsearched -= 1
             if not left:
-                conflicts.append(Conflict(read, others[: _NAMED + 1]))
+                conflicts.append(BalanceConflict(read, others[: _NAMED + 1]))
                 continue
             if len(left) < len(starts):
                 starts = left
@@ -149,7 +151,7 @@ class Reconciliation:
                 fitting.add(state)
         return sorted(conflicts)
 
-    def explain(self, conflict: Conflict) -> Explained:
+    def explain(self, conflict: BalanceConflict) -> Explained:
         """Say what a read found, and what the other reads and the transfers allow."""
         books = self._books
         read, others, account = conflict

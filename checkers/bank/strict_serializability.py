@@ -20,11 +20,11 @@ from quorumquake.checkers.bank.columns import OLD_SNAPSHOT
 from quorumquake.checkers.bank.explain import BankNarrator
 from quorumquake.checkers.bank.half_commits import drop_guards, separate_reads
 from quorumquake.checkers.bank.timestamps import report_timestamps
-from quorumquake.checkers.bank.transactions import Transactions
+from quorumquake.checkers.bank.transactions import BankTransactions
 from quorumquake.checkers.bank.versions import BankFacts, bank_facts
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.graph.decide import judge_graph
-from quorumquake.checkers.graph.dsg import NEVER, Case, Intervals, dependencies
+from quorumquake.checkers.graph.dsg import NEVER, GraphInput, Intervals, dependencies
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Edge, Verdict
@@ -57,16 +57,16 @@ class StrictSerializability:
         }
         return verdict
 
-    def case_of(self, history: HistoryLike, context: CheckContext) -> tuple[Case, Integers]:
+    def case_of(self, history: HistoryLike, context: CheckContext) -> tuple[GraphInput, Integers]:
         """Return the bank's transactions as input for the dependency graph, and the position of each invocation."""
         del context
         facts = separate_reads(bank_facts(history))
         return _case(history, facts), facts.txns.invocation
 
 
-def _case(history: HistoryLike, facts: BankFacts) -> Case:
+def _case(history: HistoryLike, facts: BankFacts) -> GraphInput:
     graph = dependencies(facts.versions, facts.read_txn, facts.read_version)
-    return Case(
+    return GraphInput(
         intervals_of(history, facts),
         _processes(history, facts),
         facts.versions,
@@ -121,7 +121,7 @@ def _lost_update_cycle(versions: list[int], facts: BankFacts, narrator: BankNarr
     return []
 
 
-def old_snapshots(history: HistoryLike, txns: Transactions) -> Mask:
+def old_snapshots(history: HistoryLike, txns: BankTransactions) -> Mask:
     """Mark the reads at an old timestamp.
 
     The completion counts if there is one: a client that remembers no old timestamp reads at a fresh one instead.

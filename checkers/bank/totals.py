@@ -75,7 +75,7 @@ class SameTotal:
         evidence.add_all("wrong-total", np.flatnonzero(sums != total), explain_total)
         evidence.add_all("missing-account", np.flatnonzero(missing), explain_balance)
         evidence.add_all("negative-balance", np.flatnonzero(balance < 0), explain_balance)
-        limits = Limits()
+        limits = OpenQuestions()
         # Money that appears or vanishes would also contradict the transfers in every later read.
         if evidence.counts.keys() - {"negative-balance"} <= context.known:
             has_nil = np.diff(running_total(missing)[history.row_start])[at] > 0
@@ -98,7 +98,7 @@ class SameTotal:
         )
 
 
-class Limits(NamedTuple):
+class OpenQuestions(NamedTuple):
     """What the check has left open.
 
     Attributes:
@@ -112,26 +112,32 @@ class Limits(NamedTuple):
     unsearched: int = 0
 
 
-def check_transfers(history: HistoryLike, reads: Calls, models: Sequence[str], evidence: FoundAnomalies) -> Limits:
+def check_transfers(
+    history: HistoryLike, reads: Calls, models: Sequence[str], evidence: FoundAnomalies
+) -> OpenQuestions:
     """Add to the evidence the anomalies of the weakest rule that these successful reads break."""
     books = Books(history, reads)
     if len(books.unreadable):
         index = history.number(int(books.unreadable[0]))
-        return Limits(f"the amount of the transfer at index {index} is too large, or no whole number like the balances")
+        return OpenQuestions(
+            f"the amount of the transfer at index {index} is too large, or no whole number like the balances"
+        )
     outcome = _reconcile(books, models)
     if books.may_count_from_one and outcome.limits.doubt:
         other = _reconcile(Books(history, reads, from_one=True), models).limits
         if not other.doubt and _unseen_account(books):  # a transfer names the account after the last one
             return other._replace(unchecked=["accounts counted from 1", *other.unchecked])
         if not other.doubt:
-            return Limits("the lists of balances fit the transfers only if accounts count from 1: record reads as maps")
+            return OpenQuestions(
+                "the lists of balances fit the transfers only if accounts count from 1: record reads as maps"
+            )
     if outcome.found:
         evidence.add_all(outcome.anomaly, outcome.found.conflicts, outcome.found.explain)
     return outcome.limits
 
 
 class _Outcome(NamedTuple):
-    limits: Limits
+    limits: OpenQuestions
     anomaly: str = ""
     found: Reconciliation | None = None
 
@@ -139,11 +145,11 @@ class _Outcome(NamedTuple):
 def _reconcile(books: Books, models: Sequence[str]) -> _Outcome:
     unseen = _unseen_account(books)
     if unseen and _other_names(books):
-        return _Outcome(Limits(unseen))
+        return _Outcome(OpenQuestions(unseen))
     *weaker, (anomaly, since, until) = _rules(books, models)
     found = Reconciliation(books, since, until)
     if found.conflicts:
-        limits = Limits("an anomaly of transfers may hide others")
+        limits = OpenQuestions("an anomaly of transfers may hide others")
         for graver, since, until in weaker:
             if (other := Reconciliation(books, since, until)).conflicts:
                 return _Outcome(limits, graver, other)
@@ -151,7 +157,7 @@ def _reconcile(books: Books, models: Sequence[str]) -> _Outcome:
     doubt = unseen if _should_be_seen(books) else ""
     if none_follows(books.transfers, books.reads) and (books.balances == books.balances[0]).all():
         doubt = "no read succeeded after a transfer, so all transfers may be lost: end the test with a read"
-    return _Outcome(Limits(doubt, _unchecked(books, models), found.unsearched))
+    return _Outcome(OpenQuestions(doubt, _unchecked(books, models), found.unsearched))
 
 
 def _rules(books: Books, models: Sequence[str]) -> Iterator[tuple[str, Longs, Longs]]:

@@ -64,7 +64,7 @@ class Numbers:
         return found
 
 
-class Transactions(NamedTuple):
+class BankTransactions(NamedTuple):
     """The clients' operations, numbered in the order of their invocations.
 
     Attributes:
@@ -101,7 +101,7 @@ class Transactions(NamedTuple):
         return np.repeat(at, np.diff(history.row_start))
 
 
-def transactions_of(history: HistoryLike) -> Transactions:
+def transactions_of(history: HistoryLike) -> BankTransactions:
     """Number the clients' operations.
 
     Raises:
@@ -119,7 +119,9 @@ def transactions_of(history: HistoryLike) -> Transactions:
     if len(changed):
         at = int(completed[changed[0]])
         raise history.malformed(at, f"it completes the operation {ids[changed[0]]} with another id, {id_of[at]}")
-    return Transactions(invoked.astype(np.int32), completed.astype(np.int32), outcome, history.f[invoked], ids, numbers)
+    return BankTransactions(
+        invoked.astype(np.int32), completed.astype(np.int32), outcome, history.f[invoked], ids, numbers
+    )
 
 
 class Named(NamedTuple):
@@ -165,7 +167,7 @@ class Effects(NamedTuple):
     installed: Installed
 
 
-def effects_of(history: HistoryLike, txns: Transactions, missing: list[int]) -> Effects:
+def effects_of(history: HistoryLike, txns: BankTransactions, missing: list[int]) -> Effects:
     """Find out what took effect, in time linear in the history. The writes in the rows ``missing`` never happened."""
     rows = history.rows
     named = Named(txns.of_rows(history), txns.number_of(rows["writer"]), txns.number_of(rows["previous"]))
@@ -184,7 +186,7 @@ def effects_of(history: HistoryLike, txns: Transactions, missing: list[int]) -> 
     return Effects(committed, named, reads, installed)
 
 
-def _committed(history: HistoryLike, txns: Transactions, doubtful: Mask, named: Named) -> Mask:
+def _committed(history: HistoryLike, txns: BankTransactions, doubtful: Mask, named: Named) -> Mask:
     """Mark the committed transactions: the acknowledged ones, and ``doubtful`` transfers that others saw.
 
     A transfer was seen if a row of a transaction with a known outcome names it. This repeats until nothing changes.

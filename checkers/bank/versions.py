@@ -28,9 +28,9 @@ from quorumquake.checkers.bank.transactions import (
     EMPTY,
     INITIAL,
     SENTINELS,
+    BankTransactions,
     Effects,
     Installed,
-    Transactions,
     effects_of,
     transactions_of,
 )
@@ -72,7 +72,7 @@ class BankFacts(NamedTuple):
         half: transfers that wrote only a part of what they recorded.
     """
 
-    txns: Transactions
+    txns: BankTransactions
     committed: Mask
     row_txn: Ints
     versions: Versions
@@ -103,7 +103,7 @@ class _Builder:
     the last slot.
     """
 
-    def __init__(self, history: HistoryLike, txns: Transactions, effects: Effects) -> None:
+    def __init__(self, history: HistoryLike, txns: BankTransactions, effects: Effects) -> None:
         self._rows = history.rows
         self._txns = txns
         self._effects = effects

@@ -22,7 +22,7 @@ from quorumquake.checkers.collections.final_reads import MAY_LAG, NO_FINAL_READ,
 from quorumquake.checkers.collections.operations import describe
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.models import EVENTUAL
-from quorumquake.checkers.subset_sums import MOST_MOVES, Budget, Move, Sums
+from quorumquake.checkers.subset_sums import MOST_MOVES, Move, StepBudget, Sums
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Verdict
@@ -32,7 +32,7 @@ _STEPS: Final = 50_000  # of all searches together, about a tenth of a second
 _STEPS_OF_READ: Final = 20_000
 
 
-class Counter:
+class CounterChecker:
     """The checker of counters. Its time is linear in the number of operations."""
 
     name = "counter"
@@ -143,7 +143,7 @@ class _Sums:
         wrong = (self._value < self.low) | (self._value > self.high)
         if (np.abs(self._amount) <= 1).all():
             return wrong
-        budget = Budget(_STEPS)
+        budget = StepBudget(_STEPS)
         for at in np.flatnonzero((self.low < self._value) & (self._value < self.high))[::-1].tolist():
             if budget.steps <= 0:
                 break

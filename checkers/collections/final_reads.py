@@ -24,7 +24,7 @@ def unread_adds(adds: Calls, reads: Calls) -> list[str]:
     return ["no final read, so the last adds were not checked"] if late else []
 
 
-class FinalReads(NamedTuple):
+class FinalReadMasks(NamedTuple):
     """The reads that decide eventual consistency. They began after the last add was acknowledged.
 
     Attributes:
@@ -36,7 +36,7 @@ class FinalReads(NamedTuple):
     likely: Mask
 
 
-def final_reads(history: HistoryLike, adds: Calls, reads: Calls) -> FinalReads:
+def final_reads(history: HistoryLike, adds: Calls, reads: Calls) -> FinalReadMasks:
     """Mark which of the successful ``reads`` are certainly final, and which are likely to be final."""
     late = np.flatnonzero(reads.invoked > adds.completed[adds.outcome == OK_CODE].max(initial=-1))
     certain = np.zeros(len(reads.invoked), bool)
@@ -48,4 +48,4 @@ def final_reads(history: HistoryLike, adds: Calls, reads: Calls) -> FinalReads:
             late = late[history.time[reads.invoked[late]] >= whole.time[healed]]
         last_of_process = dict(zip(history.process[reads.invoked[late]].tolist(), late.tolist(), strict=True))
         certain[late[-1:]] = likely[list(last_of_process.values())] = True
-    return FinalReads(certain, likely)
+    return FinalReadMasks(certain, likely)

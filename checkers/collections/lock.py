@@ -57,7 +57,7 @@ class _Conflict(NamedTuple):
     before: int
 
 
-class Lock:
+class LockChecker:
     """The checker of locks. Its time is O(n log n). It reports the first contradiction."""
 
     name = "lock"

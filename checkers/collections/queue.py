@@ -31,7 +31,7 @@ _NEVER: Final = 2**62
 _EMPTY: Final = re.compile(r"(?i)empty|exhausted|nothing|\b(nil|none)\b|not.?found|no.?(mess|msg|elem|item|job|data)")
 
 
-class Queue:
+class QueueChecker:
     """The checker of queues. Its time is O(n log n)."""
 
     name = "queue"

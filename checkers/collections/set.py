@@ -26,7 +26,7 @@ from quorumquake.checkers.collections.final_reads import (
     MAY_LAG,
     NO_FINAL_READ,
     NOT_READ,
-    FinalReads,
+    FinalReadMasks,
     final_reads,
     unread_adds,
 )
@@ -58,8 +58,8 @@ class SetElements:
             return Verdict(self.name, "unknown", details=details, note="no read of the set succeeded")
 
         evidence = FoundAnomalies()
-        explain = _Explanations(history, adds, added, reads)
-        found, duplicates = _split_duplicates(_Found(owner, read, rows), total)
+        explain = _SetExplanations(history, adds, added, reads)
+        found, duplicates = _split_duplicates(_ReadElements(owner, read, rows), total)
         del owner, read, rows  # the largest arrays of the check; ``found`` replaces them
         evidence.add_all("duplicated", duplicates, explain.duplicated)
         elements = _ElementTimes(history, adds, added, reads, found, total=total)
@@ -91,7 +91,7 @@ class SetElements:
         )
 
 
-class _Found(NamedTuple):
+class _ReadElements(NamedTuple):
     """The elements that reads returned, as arrays of one length: the numbers of the read, the element and the row."""
 
     read: Longs
@@ -99,12 +99,12 @@ class _Found(NamedTuple):
     row: Longs
 
 
-def _split_duplicates(returned: _Found, total: int) -> tuple[_Found, Longs]:
+def _split_duplicates(returned: _ReadElements, total: int) -> tuple[_ReadElements, Longs]:
     """Keep each of the ``total`` elements once per read. Also return the read and the row of each repeated element."""
     pairs, first, count = np.unique(returned.read * total + returned.element, return_index=True, return_counts=True)
     twice = first[count > 1]
     duplicates = np.stack((returned.read[twice], returned.row[twice]), axis=1)
-    return _Found(returned.read[first], pairs % total, returned.row[first]), duplicates
+    return _ReadElements(returned.read[first], pairs % total, returned.row[first]), duplicates
 
 
 class _ElementTimes:
@@ -118,7 +118,7 @@ class _ElementTimes:
     """
 
     def __init__(
-        self, history: HistoryLike, adds: Calls, added: Longs, reads: Calls, found: _Found, *, total: int
+        self, history: HistoryLike, adds: Calls, added: Longs, reads: Calls, found: _ReadElements, *, total: int
     ) -> None:
         self._reads = reads
         self._found = found
@@ -141,7 +141,7 @@ class _ElementTimes:
         wrong = self.attempted[found.element] > self._reads.completed[found.read]
         return np.stack((found.read, found.row, found.element), axis=1)[wrong]
 
-    def check_final_reads(self, final: FinalReads, evidence: FoundAnomalies, explain: _Explanations) -> str:
+    def check_final_reads(self, final: FinalReadMasks, evidence: FoundAnomalies, explain: _SetExplanations) -> str:
         """Report acknowledged elements that a final read lacks as lost.
 
         Returns:
@@ -185,7 +185,7 @@ def _element(history: HistoryLike, reads: Calls, read: int, row: int) -> Any:
     return history.op(completed).value[row - int(history.row_start[completed])]
 
 
-class _Explanations:
+class _SetExplanations:
     def __init__(self, history: HistoryLike, adds: Calls, added: Longs, reads: Calls) -> None:
         self._history = history
         self._adds = adds
@@ -222,7 +222,9 @@ class _Explanations:
         return [add, read], f"{text}{self._history.number(read)}, did not return the element."
 
 
-def _find_disorder(history: HistoryLike, reads: Calls, found: _Found, tried: Longs, known: Longs) -> FoundAnomalies:
+def _find_disorder(
+    history: HistoryLike, reads: Calls, found: _ReadElements, tried: Longs, known: Longs
+) -> FoundAnomalies:
     """Return the evidence against linearizability.
 
     Args:
@@ -256,7 +258,7 @@ def _find_disorder(history: HistoryLike, reads: Calls, found: _Found, tried: Lon
 class _Disorders:
     """Explains why a set is not linearizable."""
 
-    def __init__(self, history: HistoryLike, reads: Calls, found: _Found) -> None:
+    def __init__(self, history: HistoryLike, reads: Calls, found: _ReadElements) -> None:
         self._history = history
         self._reads = reads
         self._found = found

@@ -18,7 +18,7 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import OK_CODE
 
 
-class Timestamps:
+class TimestampChecker:
     """The checker of timestamps. Its time is O(n log n)."""
 
     name = "timestamps"

@@ -11,8 +11,8 @@ import numpy as np
 from quorumquake.checkers.evidence import Explained
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.graph.digraph import Digraph
-from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Case, Dependencies, Edges
-from quorumquake.checkers.graph.explain import Narrator
+from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Dependencies, Edges, GraphInput
+from quorumquake.checkers.graph.explain import GraphNarrator
 from quorumquake.checkers.graph.visibility import Constraints, Visibility
 from quorumquake.checkers.models import (
     ORDERS,
@@ -60,7 +60,7 @@ class Broken(NamedTuple):
 
 
 def decide_visibility(
-    case: Case, known: Dependencies, groups: Sequence[Longs], models: Mapping[str, Validity], deadline: float
+    case: GraphInput, known: Dependencies, groups: Sequence[Longs], models: Mapping[str, Validity], deadline: float
 ) -> tuple[dict[str, Validity], list[Broken]]:
     """Decide the models that do not follow from others.
 
@@ -101,7 +101,7 @@ def decide_visibility(
     return decided, [each for each in broken if each.model in weakest]
 
 
-def _members(case: Case, groups: Sequence[Longs]) -> Longs | None:
+def _members(case: GraphInput, groups: Sequence[Longs]) -> Longs | None:
     """Return the transactions in the cyclic ``groups`` and the writers that they read from; None means all.
 
     This selection is enough only if the order of all versions is known.
@@ -121,7 +121,7 @@ def _members(case: Case, groups: Sequence[Longs]) -> Longs | None:
 class MissedWrite:
     """Explains a broken model by one write that a transaction missed."""
 
-    def __init__(self, broken: Broken, narrator: Narrator) -> None:
+    def __init__(self, broken: Broken, narrator: GraphNarrator) -> None:
         self._broken = broken
         self._scope = broken.scope
         self._found = broken.found
@@ -133,15 +133,15 @@ class MissedWrite:
         narrator = self._narrator
         at, before = self._shortest()
         writer, version = int(self._found.missed.writer[at]), int(self._found.missed.version[at])
-        sight = self._sight(at)
+        seen_through = self._visibility_path(at)
         mine = np.flatnonzero((scope.writer == writer) & (scope.key == scope.key[version]))
-        reader = self._member(sight[-1])
+        reader = self._member(seen_through[-1])
         written = int(scope.versions[mine[-1]])
         why = narrator.missed(reader, int(scope.versions[version]), written)
-        edges = [self._seen(a, b) for a, b in pairwise(sight)]
+        edges = [self._seen(a, b) for a, b in pairwise(seen_through)]
         edges.append(narrator.edge(reader, self._member(writer), RW, why))
         older = [self._came_before(a, b) for a, b in pairwise(before) if a != scope.n - 1]
-        txns = [self._member(each) for each in dict.fromkeys([*sight, *before]) if each < scope.n - 1]
+        txns = [self._member(each) for each in dict.fromkeys([*seen_through, *before]) if each < scope.n - 1]
         who = narrator.describe_all(txns)
         what = _MISSED_CAUSE if len(edges) > _FEWEST else _WHAT[edges[0].label]
         text = [f"a transaction {what}, among {len(txns)} transactions: {who}.", *(edge.why for edge in edges)]
@@ -173,10 +173,10 @@ class MissedWrite:
                 best = at, path
         return best
 
-    def _sight(self, at: int) -> list[int]:
+    def _visibility_path(self, at: int) -> list[int]:
         missed = self._found.missed
         writer, version = int(missed.writer[at]), int(missed.version[at])
-        return self._scope.sight(writer, version, self._broken.order, causal=self._broken.causal)
+        return self._scope.visibility_path(writer, version, self._broken.order, causal=self._broken.causal)
 
     def _member(self, txn: int) -> int:
         return int(self._scope.members[txn])
@@ -213,7 +213,7 @@ class MissedWrite:
             return ordered.why
         missed = self._found.missed
         at = np.flatnonzero((missed.writer == source) & (scope.writer[missed.version] == target))
-        reader = narrator.name(self._member(self._sight(int(at[0]))[-1]))
+        reader = narrator.name(self._member(self._visibility_path(int(at[0]))[-1]))
         one, other = narrator.name(a), narrator.name(b)
         return f"{one} wrote before {other}, because {reader} had seen both and read what {other} wrote."
 

@@ -44,7 +44,7 @@ def missed_causes(scope: Scope, in_process: Edges, reads: Longs, deadline: float
     version = np.flatnonzero(np.isin(scope.key, scope.key[scope.read[reads]]) & (line[scope.writer] >= 0))
     if not len(version):
         return Missed(version, version)
-    search = _Search(scope, line, version, reads)
+    search = _MissedWriterSearch(scope, line, version, reads)
     found = [np.zeros((3, 0), np.int64)]
     for clocks in clocks_of(scope.size, [scope.shown, in_process], search.marks, (search.reader, search.instead)):
         check_deadline(deadline)
@@ -76,7 +76,7 @@ def _lines(scope: Scope, in_process: Edges) -> Longs:
     return Reachability(scope.size, [scope.shown, in_process]).chains(line)
 
 
-class _Search:
+class _MissedWriterSearch:
     """Looks up the writers of a key in each line. A group has the versions of one key in one line.
 
     Attributes:
@@ -107,7 +107,7 @@ class _Search:
         self._span = n
         self._code = (np.cumsum(first) - 1) * n + earlier[self._writer]
 
-    def missed(self, clocks: Clocks, part: slice) -> Longs:
+    def missed(self, clocks: ClockBatch, part: slice) -> Longs:
         """Find the writers that the reads ``clocks.pairs[part]`` missed, although these causally precede them.
 
         Return an array of three rows: the line, the read and the missed writer.
@@ -144,7 +144,7 @@ class Marks(NamedTuple):
     turn: Longs
 
 
-class Clocks(NamedTuple):
+class ClockBatch(NamedTuple):
     """The vector clocks of some pairs of vertices, for some lines. They are valid until the next batch is requested.
 
     Attributes:
@@ -162,7 +162,7 @@ class Clocks(NamedTuple):
     other: Longs
 
 
-def clocks_of(size: int, parts: Sequence[Edges], marks: Marks, pairs: tuple[Longs, Longs]) -> Iterator[Clocks]:
+def clocks_of(size: int, parts: Sequence[Edges], marks: Marks, pairs: tuple[Longs, Longs]) -> Iterator[ClockBatch]:
     """Yield the clocks of each pair of vertices for each line, once. ``marks`` must not be empty."""
     rank, source, target = _in_order(size, parts)
     marked = rank[marks.vertex]
@@ -193,7 +193,7 @@ def clocks_of(size: int, parts: Sequence[Edges], marks: Marks, pairs: tuple[Long
             for before, after in zip(row[source[edges]].tolist(), row[target[edges]].tolist(), strict=True):
                 maximum(clock[before], clock[after], out=clock[after])
             offsets = (row[each[ready]] * width - low for each in (one, other))
-            yield Clocks(ready, range(low, min(low + width, lines)), flat, *offsets)
+            yield ClockBatch(ready, range(low, min(low + width, lines)), flat, *offsets)
 
 
 def _in_order(size: int, parts: Sequence[Edges]) -> tuple[Longs, Longs, Longs]:

@@ -30,7 +30,18 @@ import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each, numbered, ranges
 from quorumquake.checkers.graph.digraph import Digraph, components
-from quorumquake.checkers.graph.dsg import NEVER, NONE, NOTHING, RW, WR, WW, Dependencies, Intervals, Step, split
+from quorumquake.checkers.graph.dsg import (
+    NEVER,
+    NONE,
+    NOTHING,
+    RW,
+    WR,
+    WW,
+    Dependencies,
+    Intervals,
+    LabelledEdge,
+    split,
+)
 from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, Ordered, edges_of, ordered, within
 from quorumquake.checkers.models import ORDERS
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
@@ -48,7 +59,7 @@ class Cycle(NamedTuple):
     """A named cycle; the last step leads back to the first."""
 
     name: str
-    steps: list[Step]
+    steps: list[LabelledEdge]
 
 
 def find_cycles(
@@ -109,7 +120,7 @@ class CycleFinder:
         return (_named(walks.cycle(found), self._members, level) for found in walks.shortest(fewest))
 
 
-class _Found(NamedTuple):
+class _KnownCycle(NamedTuple):
     """A cycle that is known to exist, as a state where it starts and its number of edges, or states that it visits."""
 
     start: int
@@ -145,7 +156,7 @@ class _Walks:
         self._line = line[np.argsort(self._line_start[line] + self._begun[line])]
         self._line_place = self._line_start[self._line] + self._begun[self._line]
 
-    def shortest(self, fewest: Longs) -> list[_Found]:
+    def shortest(self, fewest: Longs) -> list[_KnownCycle]:
         """Find the shortest cycle of each component that has one with less than ``fewest`` transactions."""
         n = self._n
         component = self._component
@@ -155,7 +166,7 @@ class _Walks:
         np.minimum.at(bound, component[states], fewest[states % n])
         start = states[(states < n) & (begun[states % n] >= 0)] if self._timed else states
         at = start
-        found: list[_Found] = []
+        found: list[_KnownCycle] = []
         visits = 0
         for edges in range(1, _LONGEST):
             length = edges + self._timed
@@ -172,7 +183,7 @@ class _Walks:
             closes = closes[np.argsort(begun[start[closes] % n], kind="stable")]
             closed, first = np.unique(component[start[closes]], return_index=True)
             bound[closed] = length
-            found += [_Found(each, edges) for each in start[closes[first]].tolist()]
+            found += [_KnownCycle(each, edges) for each in start[closes[first]].tolist()]
             passing = at % n != start % n
             start, at = start[passing], at[passing]
         found += self._long(states, bound)
@@ -210,7 +221,7 @@ class _Walks:
         """Mark the walks that close a cycle: they are back at ``start``, or a real-time edge leads there."""
         return self._ended[at % self._n] < self._begun[start % self._n] if self._timed else at == start
 
-    def _long(self, states: Longs, bound: Longs) -> Iterator[_Found]:
+    def _long(self, states: Longs, bound: Longs) -> Iterator[_KnownCycle]:
         """Find a cycle through the last transaction of each component that has none yet."""
         left = states[bound[self._component[states]] == _UNBOUNDED]
         if self._timed:
@@ -222,9 +233,9 @@ class _Walks:
             is_end = self._closes(start, states) if self._timed else self._steps.leads_to(start)
             path = self._steps.shortest_path(start, is_end)
             bound[self._component[start]] = len(path)
-            yield _Found(start, 0, np.array(path))
+            yield _KnownCycle(start, 0, np.array(path))
 
-    def cycle(self, found: _Found) -> list[Step]:
+    def cycle(self, found: _KnownCycle) -> list[LabelledEdge]:
         """The steps of a cycle, the last one leading back to the first."""
         import networkx as nx  # noqa: PLC0415 (slow, and a large valid history never needs it)
 
@@ -266,7 +277,7 @@ class _Walks:
                 yield RW
 
 
-def _named(steps: list[Step], members: Longs, level: int) -> Cycle:
+def _named(steps: list[LabelledEdge], members: Longs, level: int) -> Cycle:
     """Name a cycle after its edges."""
     labels = [label for _, _, label in steps]
     if RW in labels:

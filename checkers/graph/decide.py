@@ -14,11 +14,11 @@ from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.graph.atomicity import Broken, MissedWrite, decide_visibility
 from quorumquake.checkers.graph.cycles import find_cycles
-from quorumquake.checkers.graph.dsg import RW, Case, Dependencies, edges_of_pairs, with_orders
-from quorumquake.checkers.graph.explain import Narrator, explain_cycle, explain_refutation
+from quorumquake.checkers.graph.dsg import RW, Dependencies, GraphInput, edges_of_pairs, with_orders
+from quorumquake.checkers.graph.explain import GraphNarrator, explain_cycle, explain_refutation
 from quorumquake.checkers.graph.levels import HIGHEST, NONADJACENT, REALTIME, broken, groups_at, ordered
 from quorumquake.checkers.graph.order_search import Orders, Refutation
-from quorumquake.checkers.graph.serial_order import Moments, groups_in_time, moments_of
+from quorumquake.checkers.graph.serial_order import EffectMoments, groups_in_time, moments_of
 from quorumquake.checkers.graph.version_orders import Chains, chains_of, prefix_pairs
 from quorumquake.checkers.models import GRID, ORDERS, TRANSACTIONAL, VISIBLE, answer, closed, is_below
 from quorumquake.harness.core.arrays import Longs
@@ -53,7 +53,7 @@ class Decision(NamedTuple):
 
 
 def decide(
-    case: Case,
+    case: GraphInput,
     asked: Collection[str] = (),
     deadline: float = math.inf,
     report: Callable[[dict[str, Validity]], None] = lambda _: None,
@@ -84,7 +84,7 @@ def decide(
     return Decision(known, isolated, groups, _named({cell: cells[cell] for cell in wanted}), refuted)
 
 
-def certain_dependencies(case: Case, chains: Chains | None) -> tuple[Dependencies, Dependencies]:
+def certain_dependencies(case: GraphInput, chains: Chains | None) -> tuple[Dependencies, Dependencies]:
     """Return the dependencies that are certain under every model, and those from snapshot isolation on."""
     known = case.dependencies()
     if chains is None:
@@ -95,7 +95,7 @@ def certain_dependencies(case: Case, chains: Chains | None) -> tuple[Dependencie
 
 
 def _detect_cycles(
-    case: Case, known: Dependencies, isolated: Dependencies, moments: Moments
+    case: GraphInput, known: Dependencies, isolated: Dependencies, moments: EffectMoments
 ) -> tuple[list[Longs], dict[Cell, Validity]]:
     """Return the components of the graph of the strictest model, and the verdicts that the cycles in them give.
 
@@ -164,7 +164,9 @@ def _named(cells: dict[Cell, Validity]) -> dict[str, Validity]:
     return {_name(cell): valid for cell, valid in cells.items()}
 
 
-def judge_graph(name: str, case: Case, found: FoundAnomalies, narrator: Narrator, context: CheckContext) -> Verdict:
+def judge_graph(
+    name: str, case: GraphInput, found: FoundAnomalies, narrator: GraphNarrator, context: CheckContext
+) -> Verdict:
     """Decide the models, and explain the cycles that break them, for the checker with this name.
 
     ``found`` has the anomalies without a cycle. The cycles are added to them.
@@ -209,7 +211,7 @@ def judge_graph(name: str, case: Case, found: FoundAnomalies, narrator: Narrator
 
 
 def _decide_visible(
-    case: Case, decision: Decision, models: dict[str, Validity], context: CheckContext
+    case: GraphInput, decision: Decision, models: dict[str, Validity], context: CheckContext
 ) -> tuple[dict[str, Validity], list[Broken]]:
     """Decide the models of ``VISIBILITY``, unless only weaker ones are requested: they would take most of the time.
 

@@ -45,7 +45,7 @@ class Edges(NamedTuple):
 NOTHING: Final = Edges(np.zeros(0, np.int32), np.zeros(0, np.int32))
 
 Dependencies = Mapping[str, Edges]
-Step = tuple[int, int, str]  # an edge with its label: source, target, label
+LabelledEdge = tuple[int, int, str]  # an edge with its label: source, target, label
 
 
 def joined(parts: Sequence[Edges]) -> Edges:
@@ -196,7 +196,7 @@ def _runs_until(invoked: Ints, completed: Ints, length: int) -> Ints:
     return np.cumsum(event, dtype=np.int32)
 
 
-class Case(NamedTuple):
+class GraphInput(NamedTuple):
     """A history of transactions, without the data: everything that decides the consistency models.
 
     Attributes:
@@ -235,7 +235,7 @@ class Case(NamedTuple):
         return with_orders(graph, edges_of_pairs(self, *self.before))
 
 
-def lost_updates(case: Case) -> Edges:
+def lost_updates(case: GraphInput) -> Edges:
     """Return the ``rw`` edges that ``dependencies`` omits: between readers that replaced the same version."""
     versions = case.versions
     children = children_of(case.versions)
@@ -245,7 +245,7 @@ def lost_updates(case: Case) -> Edges:
     return _with(first, *_extra_overwrites(versions, children, txn, version))
 
 
-def edges_of_pairs(case: Case, earlier: Ints, later: Ints) -> tuple[Edges, Edges]:
+def edges_of_pairs(case: GraphInput, earlier: Ints, later: Ints) -> tuple[Edges, Edges]:
     """Return the dependencies that follow if each version of ``earlier`` precedes its counterpart in ``later``.
 
     Returns:

@@ -1,6 +1,6 @@
 """Explains cycles and refutations in words: one sentence for each edge, and why they contradict each other.
 
-A ``Narrator`` describes the transactions and their dependencies, which differ between kinds of histories.
+A ``GraphNarrator`` describes the transactions and their dependencies, which differ between kinds of histories.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from quorumquake.checkers.evidence import Explained
-from quorumquake.checkers.graph.dsg import Step
+from quorumquake.checkers.graph.dsg import LabelledEdge
 from quorumquake.checkers.graph.order_search import Refutation
 from quorumquake.checkers.graph.refutation import Argument, Dependency
 from quorumquake.checkers.models import GRID, ORDERS, stronger
@@ -32,7 +32,7 @@ _WHAT: Final = {
 }
 
 
-class Narrator(ABC):
+class GraphNarrator(ABC):
     """Describes the transactions of a kind of history.
 
     Attributes:
@@ -98,7 +98,7 @@ def seconds(time_ns: int) -> str:
     return f"{time_ns // SECOND}.{time_ns % SECOND // 1000:06d} s"
 
 
-def explain_cycle(name: str, steps: Sequence[Step], narrator: Narrator) -> Explained:
+def explain_cycle(name: str, steps: Sequence[LabelledEdge], narrator: GraphNarrator) -> Explained:
     """Explain a cycle, whose last step leads back to the first. Return its transactions, the text and its edges."""
     members = len({source for source, _, _ in steps})
     left_out = 0
@@ -122,7 +122,7 @@ def explain_cycle(name: str, steps: Sequence[Step], narrator: Narrator) -> Expla
     return txns, " ".join(sentences), edges
 
 
-def _shortened(steps: Sequence[Step]) -> list[Step]:
+def _shortened(steps: Sequence[LabelledEdge]) -> list[LabelledEdge]:
     """Shorten a long cycle: begin at the first edge that is no ``ww`` or ``wr``, and replace the middle by one edge."""
     first = next((at for at, step in enumerate(steps) if step[2] not in ("ww", "wr")), 0)
     turned = [*steps[first:], *steps[:first]]
@@ -145,7 +145,7 @@ _BECAUSE: Final = {
 }
 
 
-def explain_refutation(refutation: Refutation, narrator: Narrator) -> Anomaly:
+def explain_refutation(refutation: Refutation, narrator: GraphNarrator) -> Anomaly:
     """Explain why every order of the versions breaks a model."""
     model = GRID[refutation.level][refutation.order]
     argument = refutation.argument
@@ -158,7 +158,7 @@ def explain_refutation(refutation: Refutation, narrator: Narrator) -> Anomaly:
     return Anomaly(NO_ORDER, ops, " ".join(text), rules_out=stronger(model))
 
 
-def _sentences(argument: Argument, narrator: Narrator) -> list[str]:
+def _sentences(argument: Argument, narrator: GraphNarrator) -> list[str]:
     name = narrator.name
     text = []
     for first, second, cycle, otherwise in argument.steps:
@@ -177,6 +177,6 @@ def _sentences(argument: Argument, narrator: Narrator) -> list[str]:
     return text
 
 
-def _cycle(cycle: Sequence[Dependency], narrator: Narrator) -> str:
+def _cycle(cycle: Sequence[Dependency], narrator: GraphNarrator) -> str:
     steps = [_BECAUSE[label].format(a=narrator.name(a), b=narrator.name(b)) for a, b, label in cycle]
     return f"{', '.join(steps[:-1])} and {steps[-1]}, which is a cycle" if len(steps) > 1 else steps[0]

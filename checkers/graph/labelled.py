@@ -10,7 +10,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import ranges
 from quorumquake.checkers.graph.decide import certain_dependencies
-from quorumquake.checkers.graph.dsg import NEVER, RW, Case, Edges, Intervals, joined, lost_updates
+from quorumquake.checkers.graph.dsg import NEVER, RW, Edges, GraphInput, Intervals, joined, lost_updates
 from quorumquake.checkers.graph.levels import process_edges
 from quorumquake.checkers.graph.version_orders import chains_of
 from quorumquake.checkers.models import ORDERS
@@ -21,7 +21,7 @@ from quorumquake.harness.history.history import History
 _, PROCESS, REALTIME = ORDERS
 
 
-def labelled_graph(history: History, case: Case, invocation: Integers, *, is_timed: bool) -> nx.MultiDiGraph:
+def labelled_graph(history: History, case: GraphInput, invocation: Integers, *, is_timed: bool) -> nx.MultiDiGraph:
     """Build the graph that ``quorumquake.dependency_graph`` describes.
 
     ``invocation`` has the position at which each transaction began. ``is_timed`` says that the history shows real time.

@@ -24,7 +24,7 @@ import numpy as np
 from quorumquake.checkers.arrays import first_of_each
 from quorumquake.checkers.graph.acyclicity_solver import Choice, Fan, OutOfTime, Pair, check_deadline, solve
 from quorumquake.checkers.graph.digraph import Digraph, components
-from quorumquake.checkers.graph.dsg import RW, WW, Case, Dependencies, Edges, Intervals, joined, split
+from quorumquake.checkers.graph.dsg import RW, WW, Dependencies, Edges, GraphInput, Intervals, joined, split
 from quorumquake.checkers.graph.levels import (
     NONADJACENT,
     REALTIME,
@@ -36,8 +36,16 @@ from quorumquake.checkers.graph.levels import (
     within,
 )
 from quorumquake.checkers.graph.refutation import Alternative, Argument, Dependency, argue
-from quorumquake.checkers.graph.serial_order import Moments, groups_in_time, is_serial, moments_of
-from quorumquake.checkers.graph.version_orders import Chains, Touching, Windows, Zones, guessed, in_order, neighbours
+from quorumquake.checkers.graph.serial_order import EffectMoments, groups_in_time, is_serial, moments_of
+from quorumquake.checkers.graph.version_orders import (
+    Chains,
+    ChainZones,
+    Touching,
+    Windows,
+    guessed,
+    in_order,
+    neighbours,
+)
 from quorumquake.checkers.models import ORDERS
 from quorumquake.harness.core.arrays import Integers, Longs
 
@@ -280,7 +288,7 @@ class SmallOrders:
 
 
 def taken_out(
-    sets: Sequence[set[int]], case: Case, known: Dependencies, touching: Touching, cell: tuple[int, int]
+    sets: Sequence[set[int]], case: GraphInput, known: Dependencies, touching: Touching, cell: tuple[int, int]
 ) -> list[SmallOrders]:
     """Build one version-order problem for each disjoint set of transactions, for the model ``cell``."""
     groups = [np.array(sorted(members), np.int64) for members in sets]
@@ -324,7 +332,9 @@ class Orders:
     ``known`` are the certain dependencies. ``moments`` are theirs; None if the history certainly contradicts real time.
     """
 
-    def __init__(self, case: Case, chains: Chains, known: Dependencies, moments: Moments | None = None) -> None:
+    def __init__(
+        self, case: GraphInput, chains: Chains, known: Dependencies, moments: EffectMoments | None = None
+    ) -> None:
         self._case = case
         self._chains = chains
         self._known = known
@@ -339,7 +349,7 @@ class Orders:
         return Windows(self._case, self._chains, self._known)
 
     @cached_property
-    def _zones(self) -> Zones:
+    def _zones(self) -> ChainZones:
         return self._windows.zones()
 
     @cached_property

@@ -20,7 +20,7 @@ Dependency = tuple[int, int, str]  # source, target and label
 Alternative = tuple[tuple[int, int], Sequence[Dependency], Sequence[Dependency]]  # see ``argue``
 
 
-class Step(NamedTuple):
+class ProofStep(NamedTuple):
     """One conclusion: ``first`` wrote before ``second``.
 
     Attributes:
@@ -39,7 +39,7 @@ class Step(NamedTuple):
 class Argument(NamedTuple):
     """A proof: its steps, and the pair for which both orders close a cycle."""
 
-    steps: list[Step]
+    steps: list[ProofStep]
     pair: tuple[int, int]
     cycles: tuple[list[Dependency], list[Dependency]]
 
@@ -73,7 +73,7 @@ def _argue(
 ) -> Argument | None:
     edges = list(edges)
     left = list(alternatives)
-    steps: list[Step] = []
+    steps: list[ProofStep] = []
     while True:
         before = len(left)
         for alternative in list(left):
@@ -85,7 +85,7 @@ def _argue(
                 left.remove(alternative)
                 edges += other_way if closed[0] else one_way
                 pair = (second, first) if closed[0] else (first, second)
-                steps.append(Step(*pair, closed[0] or closed[1]))
+                steps.append(ProofStep(*pair, closed[0] or closed[1]))
         if len(left) < before:
             continue
         found = _suppose(edges, left, level, supposed - 1) if supposed else None
@@ -99,9 +99,9 @@ def _argue(
 
 def _suppose(
     edges: Sequence[Dependency], left: Sequence[Alternative], level: int, supposed: int
-) -> tuple[Step, Alternative, Sequence[Dependency]] | None:
+) -> tuple[ProofStep, Alternative, Sequence[Dependency]] | None:
     """Find the supposition with the shortest refutation. Return the conclusion, its pair, and the edges that follow."""
-    found: list[tuple[Step, Alternative, Sequence[Dependency]]] = []
+    found: list[tuple[ProofStep, Alternative, Sequence[Dependency]]] = []
     for alternative in left:
         (first, second), one_way, other_way = alternative
         others = [other for other in left if other is not alternative]
@@ -111,7 +111,7 @@ def _suppose(
         ):
             argument = _argue([*edges, *edges_if], others, level, supposed)
             if argument:
-                found.append((Step(*pair, [], argument), alternative, edges_else))
+                found.append((ProofStep(*pair, [], argument), alternative, edges_else))
     return min(found, key=lambda each: each[0].otherwise.length if each[0].otherwise else 0, default=None)
 
 

@@ -9,7 +9,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each, last_of_chains, places_in, ranges, starts_of
 from quorumquake.checkers.graph.digraph import Digraph
-from quorumquake.checkers.graph.dsg import NEVER, NOTHING, RW, WW, Case, Dependencies, Edges, Intervals, split
+from quorumquake.checkers.graph.dsg import NEVER, NOTHING, RW, WW, Dependencies, Edges, GraphInput, Intervals, split
 from quorumquake.checkers.graph.levels import edges_of_order
 from quorumquake.harness.core.arrays import Integers, Longs, Mask
 
@@ -45,7 +45,7 @@ class Scope:
         size: the number of transactions and helping vertices.
     """
 
-    def __init__(self, case: Case, known: Dependencies, members: Longs | None = None) -> None:
+    def __init__(self, case: GraphInput, known: Dependencies, members: Longs | None = None) -> None:
         """Take a history, its certain dependencies, and the transactions that matter, sorted; by default all."""
         count = len(case.process)
         self.members = np.arange(count) if members is None else members
@@ -119,7 +119,7 @@ class Scope:
         """Return an edge from each missed writer to the writer of the version that was read instead."""
         return Edges(missed.writer.astype(np.int32), self.writer[missed.version].astype(np.int32))
 
-    def sight(self, writer: int, version: int, order: int, *, causal: bool) -> list[int]:
+    def visibility_path(self, writer: int, version: int, order: int, *, causal: bool) -> list[int]:
         """Return how a reader of a version saw a writer: the transactions from the writer to the reader."""
         is_reader = np.zeros(self.n, bool)
         is_reader[self.reader[self.read == version]] = True

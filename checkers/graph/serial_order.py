@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorumquake.checkers.graph.dsg import NONE, Case, Dependencies, Edges, Intervals
+from quorumquake.checkers.graph.dsg import NONE, Dependencies, Edges, GraphInput, Intervals
 from quorumquake.checkers.graph.levels import groups_at, ordered, within
 from quorumquake.checkers.graph.version_orders import Chains, neighbours, readers_of
 from quorumquake.harness.core.arrays import Integers, Longs
@@ -23,7 +23,7 @@ _BETWEEN: Final = 64  # moments from one position of the history to the next
 _PROGRESS: Final = 0.75  # if a round leaves a larger part of the contradictions, there is probably a cycle
 
 
-class Moments(NamedTuple):
+class EffectMoments(NamedTuple):
     """When each transaction may have taken effect.
 
     Attributes:
@@ -35,7 +35,7 @@ class Moments(NamedTuple):
     back: Edges
 
 
-def moments_of(graph: Dependencies, intervals: Intervals) -> Moments:
+def moments_of(graph: Dependencies, intervals: Intervals) -> EffectMoments:
     """Find a moment for each transaction within its interval."""
     length = intervals.length
     number = np.int32 if (length + 1) * _BETWEEN <= np.iinfo(np.int32).max else np.int64
@@ -61,10 +61,12 @@ def moments_of(graph: Dependencies, intervals: Intervals) -> Moments:
     if (moment > latest).any():
         np.minimum(moment, latest, out=moment)
         back = np.flatnonzero(moment[source] >= moment[target])
-    return Moments(moment, Edges(source[back].astype(np.int32), target[back].astype(np.int32)))
+    return EffectMoments(moment, Edges(source[back].astype(np.int32), target[back].astype(np.int32)))
 
 
-def groups_in_time(case: Case, graph: Dependencies, moments: Moments, order: int, level: int) -> list[Longs]:
+def groups_in_time(
+    case: GraphInput, graph: Dependencies, moments: EffectMoments, order: int, level: int
+) -> list[Longs]:
     """Return the transactions of each component with a cycle that ``level`` forbids under ``order``.
 
     Unlike ``groups_at``, this searches only where dependencies contradict the ``moments``.
@@ -77,7 +79,7 @@ def groups_in_time(case: Case, graph: Dependencies, moments: Moments, order: int
     return [members[group] for group in found]
 
 
-def _spanned(moments: Moments) -> Longs:
+def _spanned(moments: EffectMoments) -> Longs:
     """Return the transactions, sorted, between the ends of the dependencies that lead back."""
     moment, back = moments
     if not len(back.source):
@@ -90,7 +92,7 @@ def _spanned(moments: Moments) -> Longs:
     return np.sort(by_time[np.cumsum(change[:-1]) > 0])
 
 
-def is_serial(case: Case, chains: Chains, moments: Moments) -> bool:
+def is_serial(case: GraphInput, chains: Chains, moments: EffectMoments) -> bool:
     """Whether the versions of all keys can follow the moments of their writers, so that every model holds.
 
     The moments are those for the certain dependencies.

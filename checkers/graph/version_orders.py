@@ -33,7 +33,7 @@ from quorumquake.checkers.arrays import (
     running_maximum,
     sorted_with_order,
 )
-from quorumquake.checkers.graph.dsg import NONE, Case, Dependencies, Edges, Versions, children_of, joined
+from quorumquake.checkers.graph.dsg import NONE, Dependencies, Edges, GraphInput, Versions, children_of, joined
 from quorumquake.harness.core.arrays import Integers, Ints, Longs, Mask
 
 _STEPS: Final = 1_000  # edges that a move follows at most
@@ -115,7 +115,7 @@ class Chains(NamedTuple):
         return len(self.key) > 0 and int(np.bincount(self.key[~self.is_first]).max()) > 1
 
 
-class Zones(NamedTuple):
+class ChainZones(NamedTuple):
     """The zone of each chain, in positions of the history.
 
     Attributes:
@@ -130,7 +130,7 @@ class Zones(NamedTuple):
 class Windows:
     """The earliest and the latest position at which each transaction may have taken effect."""
 
-    def __init__(self, case: Case, chains: Chains, known: Dependencies) -> None:
+    def __init__(self, case: GraphInput, chains: Chains, known: Dependencies) -> None:
         intervals = case.intervals
         self._known = known
         self._chains = chains
@@ -149,7 +149,7 @@ class Windows:
             self._draw_in(self._between_chains)
         self._draw_in(self._along_edges, _ALONG_EDGES)
 
-    def zones(self) -> Zones:
+    def zones(self) -> ChainZones:
         """Compute the zones of the chains."""
         chains = self._chains
         writer = self._head_writer
@@ -164,9 +164,9 @@ class Windows:
         chain, reader = self._tail_readers
         np.maximum.at(last, chain, self.earliest[reader])
         first[chains.is_first] = -1
-        return Zones(first, last)
+        return ChainZones(first, last)
 
-    def in_time(self, zones: Zones) -> Longs:
+    def in_time(self, zones: ChainZones) -> Longs:
         """Return the chains in the order of their zones' midpoints; the invocation of the writer breaks ties."""
         return np.lexsort((self._invoked[self._head_writer], zones.first + zones.last))
 
@@ -219,7 +219,7 @@ class Windows:
         np.minimum.at(self.latest, reader, after[chain])
 
 
-def readers_of(case: Case, version: Ints) -> tuple[Ints, Ints]:
+def readers_of(case: GraphInput, version: Ints) -> tuple[Ints, Ints]:
     """Find the reads of some versions. Return the position of each version in ``version``, and the reader."""
     place = np.full(len(case.versions.writer), -1, np.int32)
     place[version] = np.arange(len(version), dtype=np.int32)
@@ -258,7 +258,7 @@ _EDGES_EACH: Final = 8  # for each transaction
 _EDGES: Final = 1_000  # and in addition
 
 
-def chains_of(case: Case) -> Chains | None:
+def chains_of(case: GraphInput) -> Chains | None:
     """Return the chains of keys with an open order; None if there is no such key.
 
     Keys in which a version was replaced twice are left out. This is a lost update, which is reported as such.
@@ -281,7 +281,7 @@ def chains_of(case: Case) -> Chains | None:
     return Chains((code >> 1).astype(key.dtype), roots.astype(np.int32), tails, code & 1 == 0)
 
 
-def prefix_pairs(case: Case, chains: Chains) -> tuple[Ints, Ints]:
+def prefix_pairs(case: GraphInput, chains: Chains) -> tuple[Ints, Ints]:
     """Return pairs of versions with a certain order: the end of an initial chain, and the beginning of another chain.
 
     Keys with many readers of the initial version and many chains are left out, because they would cause too many edges.
@@ -300,7 +300,7 @@ def prefix_pairs(case: Case, chains: Chains) -> tuple[Ints, Ints]:
     return earlier[later], chains.head[later]
 
 
-def _keys(case: Case) -> int:
+def _keys(case: GraphInput) -> int:
     assert case.key is not None
     return int(case.key.max()) + 1 if len(case.key) else 0
 
@@ -329,7 +329,7 @@ def neighbours(chains: Chains, order: Longs) -> tuple[Longs, Longs]:
     return before[same], after[same]
 
 
-def guessed(case: Case, chains: Chains, order: Longs) -> Dependencies:
+def guessed(case: GraphInput, chains: Chains, order: Longs) -> Dependencies:
     """Derive the dependencies for this order of the chains."""
     before, after = neighbours(chains, order)
     parent = case.versions.parent.copy()
@@ -340,7 +340,7 @@ def guessed(case: Case, chains: Chains, order: Longs) -> Dependencies:
 class Touching:
     """An index from chains to their writers and readers, and back. ``rank`` is the likely order of the chains."""
 
-    def __init__(self, case: Case, chains: Chains, rank: Longs) -> None:
+    def __init__(self, case: GraphInput, chains: Chains, rank: Longs) -> None:
         writer = case.versions.writer
         count = len(chains.head)
         self.chains = chains

@@ -10,8 +10,8 @@ from typing import Any, Final
 import numpy as np
 
 from quorumquake.checkers.bank.columns import CLOSES, FINAL, OPENS
-from quorumquake.checkers.incidents.sources import Call, new_txn
-from quorumquake.checkers.incidents.versions import NOTHING, Kept, Key, Txn, Versions
+from quorumquake.checkers.incidents.sources import RecordedCall, new_txn
+from quorumquake.checkers.incidents.versions import NOTHING, Kept, Key, TracedTxn, TracedVersions
 from quorumquake.checkers.seen import accounts_read, accounts_written
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import OK, READBACK
@@ -26,10 +26,10 @@ def is_bank(history: History) -> bool:
     return "previous" in history.rows and "flags" in history.fields
 
 
-def read_bank(history: History, calls: Sequence[Call]) -> Versions:
+def read_bank(history: History, calls: Sequence[RecordedCall]) -> TracedVersions:
     """Return the transactions of these operations. What the final reads hold follows from the whole history."""
     made = [(_new_txn(call), call[1].value) for call in calls if call[1].f in ("transfer", "read", READBACK)]
-    writers = defaultdict(Txn, {0: NOTHING, **{value["id"]: txn for txn, value in made}})
+    writers = defaultdict(TracedTxn, {0: NOTHING, **{value["id"]: txn for txn, value in made}})
     flags = history.fields["flags"]
     fields = history.fields
     temporary = {*fields["to"][flags & OPENS > 0].tolist(), *fields["from"][flags & CLOSES > 0].tolist()}
@@ -43,7 +43,7 @@ def read_bank(history: History, calls: Sequence[Call]) -> Versions:
             txn.reads = dict.fromkeys(sorted(txn.absent), NOTHING) | txn.reads
     txns = [txn for txn, _ in made]
     _add_missed_openings(history, txns, writers)
-    return Versions(txns, _kept(history, writers, temporary))
+    return TracedVersions(txns, _kept(history, writers, temporary))
 
 
 def _closings(history: History) -> Longs:
@@ -52,7 +52,7 @@ def _closings(history: History) -> Longs:
     return found[(history.pair[found] < 0) | (history.type[history.pair[found]] != FAIL_CODE)]
 
 
-def _add_missed_openings(history: History, txns: Sequence[Txn], writers: Mapping[int, Txn]) -> None:
+def _add_missed_openings(history: History, txns: Sequence[TracedTxn], writers: Mapping[int, TracedTxn]) -> None:
     """For each read that lacks an account whose opening it had to see, record a read of the state before.
 
     That state is the account's last closing, or nothing. This changes ``reads`` of the transactions in place.
@@ -60,7 +60,7 @@ def _add_missed_openings(history: History, txns: Sequence[Txn], writers: Mapping
     closings: dict[int, list[int]] = defaultdict(list)
     for at in _closings(history).tolist():
         closings[int(history.fields["from"][at])].append(at)
-    openings: dict[int, dict[Txn | None, Txn]] = defaultdict(dict)
+    openings: dict[int, dict[TracedTxn | None, TracedTxn]] = defaultdict(dict)
     for txn in txns:
         if txn.outcome == OK and history.fields["flags"][txn.end] & OPENS:
             account = int(history.fields["to"][txn.end])
@@ -75,7 +75,7 @@ def _add_missed_openings(history: History, txns: Sequence[Txn], writers: Mapping
                 txn.reads[account] = last
 
 
-def _new_txn(call: Call) -> Txn:
+def _new_txn(call: RecordedCall) -> TracedTxn:
     op = call[1]
     value: dict[str, Any] = op.value
     notes = {"start_ts": value.get("ts"), "commit_ts": value.get("commit_ts"), **(op.ext or {})}
@@ -92,7 +92,7 @@ def _new_txn(call: Call) -> Txn:
     return txn
 
 
-def _kept(history: History, writers: Mapping[int, Txn], temporary: set[int]) -> dict[Key, Kept]:
+def _kept(history: History, writers: Mapping[int, TracedTxn], temporary: set[int]) -> dict[Key, Kept]:
     """Return for each account the writers whose versions survive, by following the records back from the final reads.
 
     A closed account holds what any of its closings held.
@@ -126,7 +126,9 @@ def _kept(history: History, writers: Mapping[int, Txn], temporary: set[int]) -> 
         earlier = before[_places(versions, account << _ID_BITS | held)] & (1 << _ID_BITS) - 1
         is_complete = (starts >= 0).all() and np.isin(earlier[earlier > 0], held).all()
         found = {NOTHING, *(writers[each] for each in wanted[np.isin(wanted, held)].tolist())}
-        kept[account] = Kept(found, [NOTHING] if is_complete else [Txn(), Txn()], certain=account not in closed)
+        kept[account] = Kept(
+            found, [NOTHING] if is_complete else [TracedTxn(), TracedTxn()], certain=account not in closed
+        )
     return kept
 
 

@@ -14,10 +14,10 @@ from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.bank import is_bank, read_bank
 from quorumquake.checkers.incidents.coincidences import coincidences
 from quorumquake.checkers.incidents.scans import scan_incidents
-from quorumquake.checkers.incidents.sentences import Narrator, has_times, keys_of, stores_of
+from quorumquake.checkers.incidents.sentences import IncidentNarrator, has_times, keys_of, stores_of
 from quorumquake.checkers.incidents.sources import calls_at, read_versions
-from quorumquake.checkers.incidents.symptoms import NEAR_NS, Group, find_groups
-from quorumquake.checkers.incidents.versions import Versions
+from quorumquake.checkers.incidents.symptoms import NEAR_NS, SymptomGroup, find_groups
+from quorumquake.checkers.incidents.versions import TracedVersions
 from quorumquake.harness.core.text import count, printable, upper_first
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results
 from quorumquake.harness.history.columns import INVOKE_CODE
@@ -104,11 +104,11 @@ class _Diagnosis:
         for group in groups:
             sizes[group.kind] += len(group.cases)
 
-        def order(group: Group) -> tuple[int, int, int]:
+        def order(group: SymptomGroup) -> tuple[int, int, int]:
             rank = _RANKS.get(group.kind, _RANK_OF_LOSSES)
             return min(rank, _RANK_OF_LOSSES) if group.led_to else rank, -sizes[group.kind], -len(group.cases)
 
-        narrator = Narrator(versions, self._history.time, self._faults, whole=whole)
+        narrator = IncidentNarrator(versions, self._history.time, self._faults, whole=whole)
         groups = sorted(groups, key=order)[:MOST_INCIDENTS]
         proofs = [self._proof(group) for group in groups]
         for at in sorted(self._places.keys() - {at for proof in proofs for at in proof}):
@@ -124,12 +124,12 @@ class _Diagnosis:
         places = [place for number in anomaly.ops if (place := history.position(number)) is not None]
         return {at if history.type[at] == INVOKE_CODE else int(history.pair[at]) for at in places}
 
-    def _read(self) -> tuple[Versions, bool]:
+    def _read(self) -> tuple[TracedVersions, bool]:
         """Read the history's transactions; also return False if the history is so large that only parts were read."""
         history = self._history
         is_run = bool(self._results.workload)
         if history.implied.any() or history.times is not None:  # the order of the entries may not be that of time
-            return Versions([], {}), True
+            return TracedVersions([], {}), True
         begins = np.flatnonzero((history.type == INVOKE_CODE) & (history.process >= 0))
         weights = np.cumsum(4 + np.diff(history.row_start)[np.maximum(history.pair[begins], begins)])
         whole = not len(begins) or bool(weights[-1] <= MOST_WEIGHT)
@@ -147,7 +147,7 @@ class _Diagnosis:
             return read_bank(history, calls), whole
         return read_versions(history, calls, self._kind, is_run=is_run, whole=whole), whole
 
-    def _proof(self, group: Group) -> list[int]:
+    def _proof(self, group: SymptomGroup) -> list[int]:
         """Return the anomalies that have an operation of the group, by their positions in the results."""
         ops = _ops(group)
         shown = ops | {other.begin for case in group.cases for other in case.others}
@@ -155,7 +155,7 @@ class _Diagnosis:
         found = [at for at in found if self._anomalies[at].name != "G2-item"]  # write skew needs no wrong read
         return sorted(found, key=lambda at: ops.isdisjoint(self._places[at]))
 
-    def _is_near(self, at: int, group: Group) -> bool:
+    def _is_near(self, at: int, group: SymptomGroup) -> bool:
         """Whether anomaly number ``at`` rules out a model and overlaps the group in time.
 
         A wrong total also counts at any time after a loss.
@@ -168,7 +168,7 @@ class _Diagnosis:
         is_over = anomaly.start_ns > time[group.cases[-1].txn.end] + NEAR_NS and not lasts
         return has_times(time) and anomaly.end_ns >= time[group.cases[0].txn.begin] and not is_over
 
-    def _proved(self, groups: list[Group]) -> list[Group]:
+    def _proved(self, groups: list[SymptomGroup]) -> list[SymptomGroup]:
         """Keep the groups that broke a promise: some models allow stale reads, and users accept known anomalies.
 
         Checkers explain only their first anomalies. So a later group also counts if one of its kind has a proof.
@@ -180,7 +180,7 @@ class _Diagnosis:
         kinds = {group.kind for group in groups if self._proof(group)}
         return [group for group in groups if group.kind in kinds]
 
-    def _incident(self, group: Group, proof: list[int], narrator: Narrator) -> Incident:
+    def _incident(self, group: SymptomGroup, proof: list[int], narrator: IncidentNarrator) -> Incident:
         history = self._history
         cases = [*group.cases, *group.led_to]
         sentence, *details = narrator.sentences(group)
@@ -229,7 +229,7 @@ class _Diagnosis:
             )
 
 
-def _ops(group: Group) -> set[int]:
+def _ops(group: SymptomGroup) -> set[int]:
     return {case.txn.begin for case in (*group.cases, *group.led_to)}
 
 

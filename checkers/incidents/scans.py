@@ -7,7 +7,7 @@ from typing import Final
 
 from quorumquake.checkers.incidents import symptoms
 from quorumquake.checkers.incidents.coincidences import coincidences, seconds
-from quorumquake.checkers.store.scans import RETURNED_KEY, SKIPPED_KEY, Case, find_cases
+from quorumquake.checkers.store.scans import RETURNED_KEY, SKIPPED_KEY, WrongKey, find_cases
 from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.verdict import Anomaly, Incident
 from quorumquake.harness.history.faults import InjectedFault
@@ -18,7 +18,7 @@ _KINDS: Final = {RETURNED_KEY: symptoms.DELETED_KEYS, SKIPPED_KEY: symptoms.SKIP
 _NAMED: Final = 6  # keys
 _LISTED: Final = 1_000  # operations and keys of an incident
 
-Reads = list[list[Case]]  # the cases of each read
+WrongReads = list[list[WrongKey]]  # the cases of each read
 
 
 def scan_incidents(
@@ -53,10 +53,10 @@ def scan_incidents(
         )
 
 
-def _groups(history: History, names: set[str]) -> list[Reads]:
+def _groups(history: History, names: set[str]) -> list[WrongReads]:
     """Group the reads with each of these anomalies by time and keys, as ``symptoms`` does."""
-    groups: list[Reads] = []
-    last: dict[str, tuple[Reads, set[int]]] = {}
+    groups: list[WrongReads] = []
+    last: dict[str, tuple[WrongReads, set[int]]] = {}
     for cases in find_cases(history):
         name = cases[0].anomaly
         own = {case.key for case in cases}
@@ -72,7 +72,7 @@ def _groups(history: History, names: set[str]) -> list[Reads]:
     return groups
 
 
-def _returned(history: History, reads: Reads, keys: int) -> tuple[str, str]:
+def _returned(history: History, reads: WrongReads, keys: int) -> tuple[str, str]:
     many = count(len({cases[0].read.begin for cases in reads}), "read")
     sentence = f"{many} {_when(reads)} returned {count(keys, 'key')} that had been deleted."
     deletions = [(case.read, case.write) for cases in reads for case in cases if case.write]
@@ -84,7 +84,7 @@ def _returned(history: History, reads: Reads, keys: int) -> tuple[str, str]:
     return sentence, f"The reads began up to {duration(age)} after the deletion was acknowledged."
 
 
-def _skipped(_: History, reads: Reads, keys: int) -> tuple[str, str]:
+def _skipped(_: History, reads: WrongReads, keys: int) -> tuple[str, str]:
     ways = {cases[0].read.op.value["reverse"] for cases in reads}
     noun = "scan" if len(ways) > 1 else "reverse scan" if True in ways else "forward scan"
     sentence = f"{count(len(reads), noun)} {_when(reads)} skipped {count(keys, 'key')} that existed."
@@ -93,7 +93,7 @@ def _skipped(_: History, reads: Reads, keys: int) -> tuple[str, str]:
     return sentence, f"Other reads still found {'it' if keys == 1 else 'them'}, so the data was not gone."
 
 
-def _when(reads: Reads) -> str:
+def _when(reads: WrongReads) -> str:
     first, last = seconds(reads[0][0].read.op.time), seconds(reads[-1][0].read.op.time)
     return f"at {first}" if first == last else f"between {first} and {last}"
 

@@ -12,11 +12,11 @@ from quorumquake.checkers.incidents.symptoms import (
     LOST_UPDATE,
     STALE_READS,
     TIMESTAMPS,
-    Case,
-    Group,
+    SymptomCase,
+    SymptomGroup,
     is_whole,
 )
-from quorumquake.checkers.incidents.versions import Key, Versions
+from quorumquake.checkers.incidents.versions import Key, TracedVersions
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.text import count, duration, listed, printable, upper_first
 from quorumquake.harness.core.time import MILLISECOND
@@ -33,27 +33,27 @@ def has_times(time: Longs) -> bool:
     return len(time) > 0 and int(time[-1] - time[0]) > max(MILLISECOND, 100 * len(time))
 
 
-def keys_of(cases: Iterable[Case]) -> list[Key]:
+def keys_of(cases: Iterable[SymptomCase]) -> list[Key]:
     """Return the keys of the cases, in order."""
     keys = {key for case in cases for key in case.keys if key is not None}
     return sorted(keys, key=lambda key: (0, key, "") if type(key) is int else (1, 0, str(key)))
 
 
-def stores_of(cases: Iterable[Case]) -> Counter[str]:
+def stores_of(cases: Iterable[SymptomCase]) -> Counter[str]:
     """Count for each store the cases in which it certainly answered for one of the keys."""
     return Counter(store for case in cases for store in _answered(case))
 
 
-def _answered(case: Case) -> list[str]:
+def _answered(case: SymptomCase) -> list[str]:
     if len(case.txn.stores) == 1:
         return list(case.txn.stores)
     return list(dict.fromkeys(case.txn.store_of[key] for key in case.keys if key in case.txn.store_of))
 
 
-class Narrator:
+class IncidentNarrator:
     """Writes the sentences of incidents. ``whole`` says that all operations were looked at, so counts are exact."""
 
-    def __init__(self, versions: Versions, time: Longs, faults: Sequence[InjectedFault], *, whole: bool) -> None:
+    def __init__(self, versions: TracedVersions, time: Longs, faults: Sequence[InjectedFault], *, whole: bool) -> None:
         self._versions = versions
         self._time = time
         self._faults = faults
@@ -62,7 +62,7 @@ class Narrator:
         self._undecided = list(versions.undecided())
         self._is_bank = any(txn.money for txn in versions.txns)
 
-    def sentences(self, group: Group) -> list[str]:
+    def sentences(self, group: SymptomGroup) -> list[str]:
         """Describe a group of cases: return the main sentence, followed by sentences with details."""
         tell = {STALE_READS: self._stale, TIMESTAMPS: self._timestamps, FAILED_WRITE: self._failed}.get(group.kind)
         found = (tell or (self._lost if group.cases[0].lost else self._forks))(group.cases)
@@ -74,7 +74,7 @@ class Narrator:
             found = [f"{found[0]}; {lost}", *found[1:], *more]
         return [f"{upper_first(each) if each.startswith('at least') else each}." for each in found if each]
 
-    def _lost(self, cases: Sequence[Case]) -> list[str]:
+    def _lost(self, cases: Sequence[SymptomCase]) -> list[str]:
         whole = sum(map(is_whole, cases))
         partly = " in part" if all(map(self._is_partial, cases)) else ", wholly or in part"
         how = "" if whole == len(cases) else partly
@@ -87,26 +87,26 @@ class Narrator:
         lack = f"The final reads lack {_their(cases)} writes{self._keys(' to', cases)}{mixed}"
         return [main, lack, *self._money(cases)]
 
-    def _is_partial(self, case: Case) -> bool:
+    def _is_partial(self, case: SymptomCase) -> bool:
         """Whether the final reads certainly hold another write of the transaction."""
         kept = [self._versions.kept.get(key) for key in case.txn.writes]
         return any(each and each.certain and case.txn in each.writers for each in kept)
 
-    def _forks(self, cases: Sequence[Case]) -> list[str]:
+    def _forks(self, cases: Sequence[SymptomCase]) -> list[str]:
         main = f"{self._count(cases, 'acknowledged')}{self._when(cases)} replaced a version"
         return [f"{main} that a concurrent one replaced, too", self._keys("This concerns", cases)]
 
-    def _failed(self, cases: Sequence[Case]) -> list[str]:
+    def _failed(self, cases: Sequence[SymptomCase]) -> list[str]:
         main = f"{self._count(cases)}{self._when(cases)} {'was' if len(cases) == 1 else 'were'} reported as failed"
         money = _moved(cases) if self._is_bank else ""
         shown = self._keys("Reads showed this in", cases)
         return [f"{main}, but other operations read {_their(cases)} writes", shown, money]
 
-    def _timestamps(self, cases: Sequence[Case]) -> list[str]:
+    def _timestamps(self, cases: Sequence[SymptomCase]) -> list[str]:
         many = f"{self._at_least}{count(len(cases), 'operation')}{self._when(cases)}"
         return [f"{many} got a lower timestamp than an operation that had ended before"]
 
-    def _outdated(self, cases: Sequence[Case]) -> str:
+    def _outdated(self, cases: Sequence[SymptomCase]) -> str:
         """Say what stale reads returned. A value is out of date since the write that it lacks was acknowledged."""
         absent = [key in case.txn.absent for case in cases for key in case.keys]
         if any(absent):
@@ -117,7 +117,7 @@ class Narrator:
             return f"a value {duration(age)} out of date" if age >= MILLISECOND else "an outdated value"
         return f"values up to {duration(age)} out of date" if age >= MILLISECOND else "outdated values"
 
-    def _stale(self, cases: Sequence[Case]) -> list[str]:
+    def _stale(self, cases: Sequence[SymptomCase]) -> list[str]:
         reads = f"{self._at_least}{count(len(cases), 'read')}{self._when(cases)}"
         values = self._outdated(cases)
         stores = stores_of(cases)
@@ -143,7 +143,7 @@ class Narrator:
             who = f"{'It' if len(cases) == 1 else 'Each'} asked {asked}"
         return [f"{reads} returned {values}", who, keys]
 
-    def _suspects(self, cases: Sequence[Case], named: Sequence[Case]) -> list[str]:
+    def _suspects(self, cases: Sequence[SymptomCase], named: Sequence[SymptomCase]) -> list[str]:
         """Return the stores that all ``named`` cases asked; only one if a fault or the correct reads single it out."""
         common = set.intersection(*(set(case.txn.stores) for case in named)) if named else set()
         stale = {case.txn for case in cases}
@@ -153,13 +153,13 @@ class Narrator:
         cut_off = {store for store in common if self._was_cut_off(store, cases=named)}
         return sorted(next((found for found in (cut_off, alone) if len(found) == 1), common))
 
-    def _was_cut_off(self, store: str, *, cases: Sequence[Case]) -> bool:
+    def _was_cut_off(self, store: str, *, cases: Sequence[SymptomCase]) -> bool:
         """Whether each of the operations ran while this store was cut off."""
         cuts = [fault for fault in self._faults if cuts_off(fault, store)]
         spans = [(self._time[case.txn.begin], self._time[case.txn.end]) for case in cases]
         return all(any(cut.start_ns <= begin and end <= cut.end_ns for cut in cuts) for begin, end in spans)
 
-    def _money(self, cases: Sequence[Case]) -> list[str]:
+    def _money(self, cases: Sequence[SymptomCase]) -> list[str]:
         """Say what the lost writes mean for the balances."""
         if not self._is_bank:
             return []
@@ -175,18 +175,18 @@ class Narrator:
         net = f"In sum, {abs(total):,} {'appeared' if total > 0 else 'vanished'}" if total else ""
         return [f"{moved}; without these writes, {listed(parts)}" if parts else moved, net]
 
-    def _count(self, cases: Sequence[Case], adjective: str = "") -> str:
+    def _count(self, cases: Sequence[SymptomCase], adjective: str = "") -> str:
         nouns = {_NOUNS.get(case.txn.f, "transaction") for case in cases}
         noun = f"{adjective} {nouns.pop() if len(nouns) == 1 else 'transaction'}".lstrip()
         return f"{self._at_least}{count(len(cases), noun)}"
 
-    def _when(self, cases: Sequence[Case]) -> str:
+    def _when(self, cases: Sequence[SymptomCase]) -> str:
         if not has_times(self._time):
             return ""
         first, last = (seconds(int(self._time[case.txn.end])) for case in (cases[0], cases[-1]))
         return f" at {first}" if first == last else f" between {first} and {last}"
 
-    def _keys(self, before: str, cases: Sequence[Case]) -> str:
+    def _keys(self, before: str, cases: Sequence[SymptomCase]) -> str:
         """Name the keys of the cases after the text ``before``: ``to accounts 1 and 4``. Empty if there are no keys."""
         keys = keys_of(cases)
         names = [printable(key, 40) for key in keys[:_NAMED]]
@@ -198,10 +198,10 @@ class Narrator:
         return f"{before} {noun} {listed(names)}" if keys else ""
 
 
-def _their(cases: Sequence[Case]) -> str:
+def _their(cases: Sequence[SymptomCase]) -> str:
     return "its" if len(cases) == 1 else "their"
 
 
-def _moved(cases: Sequence[Case]) -> str:
+def _moved(cases: Sequence[SymptomCase]) -> str:
     amount = sum(max(case.txn.money.values()) for case in cases)
     return f"Its amount was {amount:,}" if len(cases) == 1 else f"Their amounts add up to {amount:,}"

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from quorumquake.checkers.incidents.versions import NOTHING, Key, Txn, Versions
+from quorumquake.checkers.incidents.versions import NOTHING, Key, TracedTxn, TracedVersions
 from quorumquake.checkers.kinds import COUNTER, LIST_APPEND, REGISTER, RW_REGISTER, SET, TIMESTAMPS
 from quorumquake.checkers.seen import SeenTxn, read_timestamp
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, OK, STALE_READ, Op, transactions_in
@@ -21,19 +21,19 @@ from quorumquake.harness.history.interning import NIL
 # Our workloads of these kinds delete nothing, and read old snapshots only in operations that are named so.
 _PLAIN: Final = frozenset(kind.name for kind in (LIST_APPEND, RW_REGISTER, REGISTER, SET, COUNTER))
 
-Call = tuple[int, Op]  # the position of an invocation, and the completion; without one, the invocation
+RecordedCall = tuple[int, Op]  # the position of an invocation, and the completion; without one, the invocation
 
 
-def calls_at(history: History, invocations: Sequence[int]) -> list[Call]:
+def calls_at(history: History, invocations: Sequence[int]) -> list[RecordedCall]:
     """Read the operations that begin at these positions, in the order of their ends."""
     ends = np.maximum(history.pair[invocations], invocations).tolist()
     return [(begin, history.op(end)) for end, begin in sorted(zip(ends, invocations, strict=True))]
 
 
-def new_txn(call: Call, notes: Mapping[str, Any]) -> Txn:
+def new_txn(call: RecordedCall, notes: Mapping[str, Any]) -> TracedTxn:
     """Create the transaction of an operation, with what the notes say of its timestamps and stores."""
     begin, op = call
-    txn = Txn(begin, op.index, INFO if op.type == INVOKE else op.type, op.f)
+    txn = TracedTxn(begin, op.index, INFO if op.type == INVOKE else op.type, op.f)
     txn.fresh = op.f != STALE_READ and notes.get("read_from") != "stale"
     txn.final = op.type == OK and txn.fresh and (op.is_final or (op.ext or {}).get("final?") is True)
     txn.start_ts = notes.get("start_ts")
@@ -48,14 +48,16 @@ def new_txn(call: Call, notes: Mapping[str, Any]) -> Txn:
     return txn
 
 
-def read_versions(history: History, calls: Sequence[Call], kind: str, *, is_run: bool, whole: bool) -> Versions:
+def read_versions(
+    history: History, calls: Sequence[RecordedCall], kind: str, *, is_run: bool, whole: bool
+) -> TracedVersions:
     """Return the transactions of any history but a bank's; none if nothing in it names a writer.
 
     ``is_run`` says that the clients of a workload have made the notes in ``ext``; ``whole``, that ``calls`` lacks none.
     """
     if kind == TIMESTAMPS.name:
         asked = [call for call in calls if call[1].type == OK and type(call[1].value) is int]
-        return Versions([new_txn(call, {"start_ts": call[1].value}) for call in asked if is_run], {})
+        return TracedVersions([new_txn(call, {"start_ts": call[1].value}) for call in asked if is_run], {})
     if is_run:
         made = list(_from_notes(calls, is_plain=kind in _PLAIN))
     else:
@@ -64,12 +66,12 @@ def read_versions(history: History, calls: Sequence[Call], kind: str, *, is_run:
         _add_lists(history, made)
     elif kind in (REGISTER.name, RW_REGISTER.name) and not is_run and whole:
         _add_registers(history, made, kind)
-    return Versions([txn for txn, _ in made], {})
+    return TracedVersions([txn for txn, _ in made], {})
 
 
-def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn, Op]]:
+def _from_notes(calls: Sequence[RecordedCall], *, is_plain: bool) -> Iterator[tuple[TracedTxn, Op]]:
     """Yield each transaction that the clients noted in ``ext``, with its reads and writes, and its operation."""
-    made: list[tuple[Txn, Op, SeenTxn]] = []
+    made: list[tuple[TracedTxn, Op, SeenTxn]] = []
     for call in calls:
         op = call[1]
         for notes in transactions_in(op) or ({},):
@@ -80,7 +82,7 @@ def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn,
             txn.fresh &= is_plain or txn.start_ts is None
             made.append((txn, op, seen))
     names = Counter(seen.writer for _, _, seen in made)
-    writers = defaultdict(Txn, {seen.writer: txn for txn, _, seen in made})
+    writers = defaultdict(TracedTxn, {seen.writer: txn for txn, _, seen in made})
     keys = list(dict.fromkeys(key for _, _, seen in made for key in seen.written))
     for txn, op, seen in made:
         if is_plain and seen.scanned:
@@ -97,19 +99,19 @@ def _from_notes(calls: Sequence[Call], *, is_plain: bool) -> Iterator[tuple[Txn,
         yield txn, op
 
 
-def _steps(history: History, txn: Txn, op: Op) -> list[Any]:
+def _steps(history: History, txn: TracedTxn, op: Op) -> list[Any]:
     """Return a transaction's micro-operations: from the completion if it succeeded, else from the invocation."""
     value = op.value if op.type == OK else history.op(txn.begin).value
     return [step for step in value if isinstance(step[1], Hashable)] if isinstance(value, list) else []
 
 
-def _add_lists(history: History, made: Sequence[tuple[Txn, Op]]) -> None:
+def _add_lists(history: History, made: Sequence[tuple[TracedTxn, Op]]) -> None:
     """Fill in the reads and writes of list-append transactions, in place. Each element identifies its writer."""
     steps = {txn: _steps(history, txn, op) for txn, op in {op.index: (txn, op) for txn, op in made}.values()}
     appends = [(txn, key, repr(value)) for txn, own in steps.items() for f, key, value in own if f == "append"]
     times = Counter((key, element) for _, key, element in appends)
     ambiguous = {key for (key, _), number in times.items() if number > 1}
-    writers = defaultdict(Txn, {(key, element): txn for txn, key, element in appends})
+    writers = defaultdict(TracedTxn, {(key, element): txn for txn, key, element in appends})
     for txn, key, _ in appends:
         if key not in ambiguous:
             txn.writes.setdefault(key, None)
@@ -125,7 +127,7 @@ def _add_lists(history: History, made: Sequence[tuple[Txn, Op]]) -> None:
                     txn.writes[key] = txn.reads[key]
 
 
-def _add_registers(history: History, made: Sequence[tuple[Txn, Op]], kind: str) -> None:
+def _add_registers(history: History, made: Sequence[tuple[TracedTxn, Op]], kind: str) -> None:
     """Add the reads of values that were written once. The initial value may be among them, so no order follows."""
     steps = {
         txn: _steps(history, txn, op) if kind == RW_REGISTER.name else _register_steps(history, txn, op)
@@ -143,10 +145,10 @@ def _add_registers(history: History, made: Sequence[tuple[Txn, Op]], kind: str) 
                 txn.writes[key] = None
             elif txn.outcome == OK and key not in txn.writes:
                 writer = NOTHING if value is None else writers.get((key, repr(value)))
-                txn.reads.setdefault(key, writer or Txn())
+                txn.reads.setdefault(key, writer or TracedTxn())
 
 
-def _register_steps(history: History, txn: Txn, op: Op) -> list[Any]:
+def _register_steps(history: History, txn: TracedTxn, op: Op) -> list[Any]:
     """Return an operation on a register in Elle's format."""
     if not op.is_regular:
         return []

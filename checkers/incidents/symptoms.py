@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import Final
 
-from quorumquake.checkers.incidents.versions import NOTHING, Key, Txn, Versions
+from quorumquake.checkers.incidents.versions import NOTHING, Key, TracedTxn, TracedVersions
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.op import FAIL, OK
 from quorumquake.harness.core.time import SECOND
@@ -30,7 +30,7 @@ NEAR_ON_KEY_NS: Final = 15 * SECOND  # and so do these, if they have a key in co
 
 
 @dataclass(slots=True)
-class Case:
+class SymptomCase:
     """An operation that shows a symptom, such as a stale read or a lost write, and the keys concerned.
 
     Attributes:
@@ -39,23 +39,23 @@ class Case:
         raced: whether they are lost because a concurrent transaction replaced the same version.
     """
 
-    txn: Txn
+    txn: TracedTxn
     keys: list[Key] = field(default_factory=list)
-    others: list[Txn] = field(default_factory=list)
+    others: list[TracedTxn] = field(default_factory=list)
     lost: bool = False
     raced: bool = False
 
 
 @dataclass(slots=True)
-class Group:
+class SymptomGroup:
     """Cases of one kind that are close to each other, in the order of time, and the losses that they led to."""
 
     kind: str
-    cases: list[Case]
-    led_to: list[Case] = field(default_factory=list)
+    cases: list[SymptomCase]
+    led_to: list[SymptomCase] = field(default_factory=list)
 
 
-def find_groups(versions: Versions, time: Longs) -> list[Group]:
+def find_groups(versions: TracedVersions, time: Longs) -> list[SymptomGroup]:
     """Return all that went wrong. ``time`` has the time of each entry of the history."""
     late = list(_late_timestamps(versions))
     behind = {case.txn for case in late}
@@ -71,25 +71,25 @@ def find_groups(versions: Versions, time: Longs) -> list[Group]:
         if cause is not None:
             cause.led_to += group.cases
         elif misreads := _misreads(versions, group.cases):
-            groups.append(Group(STALE_READS, misreads, group.cases))
+            groups.append(SymptomGroup(STALE_READS, misreads, group.cases))
         else:
             groups.append(group)
     return [*groups, *_grouped(LOST_UPDATE, _forks(versions), time)]
 
 
-def is_whole(case: Case) -> bool:
+def is_whole(case: SymptomCase) -> bool:
     """Whether the case concerns all keys that its transaction wrote."""
     return len(case.keys) == len(case.txn.writes)
 
 
-def _grouped(kind: str, cases: Iterable[Case], time: Longs) -> list[Group]:
-    groups: list[Group] = []
+def _grouped(kind: str, cases: Iterable[SymptomCase], time: Longs) -> list[SymptomGroup]:
+    groups: list[SymptomGroup] = []
     keys: set[Key] = set()
     last = 0
     for case in sorted(cases, key=lambda case: case.txn.end):
         now = int(time[case.txn.end])
         if not groups or now - last > (NEAR_NS if keys.isdisjoint(case.keys) else NEAR_ON_KEY_NS):
-            groups.append(Group(kind, []))
+            groups.append(SymptomGroup(kind, []))
             keys = set()
         groups[-1].cases.append(case)
         keys.update(case.keys)
@@ -97,10 +97,10 @@ def _grouped(kind: str, cases: Iterable[Case], time: Longs) -> list[Group]:
     return groups
 
 
-def _late_timestamps(versions: Versions) -> Iterator[Case]:
+def _late_timestamps(versions: TracedVersions) -> Iterator[SymptomCase]:
     """Find operations that got a lower timestamp than one that had ended before they began."""
 
-    def highest(txn: Txn) -> int:
+    def highest(txn: TracedTxn) -> int:
         return txn.commit_ts or (txn.fresh and txn.start_ts) or 0
 
     ended = [txn for txn in versions.txns if txn.outcome == OK and highest(txn)]
@@ -109,29 +109,29 @@ def _late_timestamps(versions: Versions) -> Iterator[Case]:
     for txn in versions.txns:
         place = bisect_left(ends, txn.begin)
         if place and txn.fresh and txn.start_ts and txn.start_ts < highest(leaders[place - 1]):
-            yield Case(txn, list(txn.reads), [leaders[place - 1]])
+            yield SymptomCase(txn, list(txn.reads), [leaders[place - 1]])
 
 
-def _failed_writes(versions: Versions) -> Iterable[Case]:
+def _failed_writes(versions: TracedVersions) -> Iterable[SymptomCase]:
     """Find failed operations whose writes a successful one read."""
-    found: dict[Txn, Case] = {}
+    found: dict[TracedTxn, SymptomCase] = {}
     for txn in versions.txns:
         if txn.outcome != OK:
             continue
         for key, version in txn.reads.items():
             for writer in txn.lists.get(key, (version,)):
                 if writer.outcome == FAIL and key in writer.writes:
-                    case = found.setdefault(writer, Case(writer))
+                    case = found.setdefault(writer, SymptomCase(writer))
                     if key not in case.keys:
                         case.keys.append(key)
                         case.others.append(txn)
     return found.values()
 
 
-def _stale_reads(versions: Versions) -> Iterator[Case]:
+def _stale_reads(versions: TracedVersions) -> Iterator[SymptomCase]:
     """Find successful operations that missed a write which is not lost."""
     for txn in versions.txns:
-        case = Case(txn)
+        case = SymptomCase(txn)
         if txn.outcome == OK:
             for key, version in txn.reads.items():
                 missed = [each for each in versions.successors(key, version) if txn.must_see(each)]
@@ -145,11 +145,11 @@ def _stale_reads(versions: Versions) -> Iterator[Case]:
             yield case
 
 
-def _losses(versions: Versions) -> Iterable[Case]:
+def _losses(versions: TracedVersions) -> Iterable[SymptomCase]:
     """Find acknowledged writes that the final reads lack, with the writes that took their place."""
-    found: dict[Txn, Case] = {}
+    found: dict[TracedTxn, SymptomCase] = {}
     for (key, write), root in versions.lost.items():
-        case = found.setdefault(write, Case(write, lost=True, raced=True))
+        case = found.setdefault(write, SymptomCase(write, lost=True, raced=True))
         parent = root.writes[key]
         kept = versions.kept[key].writers
         rivals = [each for each in versions.children.get((key, parent), ()) if each in kept] if parent else []
@@ -159,7 +159,7 @@ def _losses(versions: Versions) -> Iterable[Case]:
     return found.values()
 
 
-def _kind_of_losses(versions: Versions, cases: list[Case]) -> str:
+def _kind_of_losses(versions: TracedVersions, cases: list[SymptomCase]) -> str:
     """Classify lost writes as a lost update, a partial commit or plain lost writes, by what most cases show.
 
     An incomplete commit has lost its locks, so it can overwrite others.
@@ -172,26 +172,26 @@ def _kind_of_losses(versions: Versions, cases: list[Case]) -> str:
     return PARTIAL_COMMIT if len(unseen) == len(vanished) and not any(map(is_whole, unseen)) else LOST_WRITES
 
 
-def _forks(versions: Versions) -> Iterable[Case]:
+def _forks(versions: TracedVersions) -> Iterable[SymptomCase]:
     """Find concurrent writes that replaced the same version, where no final read says which of them remained."""
-    found: dict[Txn, Case] = {}
+    found: dict[TracedTxn, SymptomCase] = {}
     for (key, _), children in versions.children.items():
         if versions.lost and key in versions.kept and not versions.kept[key].certain:
             continue  # the losses are counted with "at least"
         rivals = [each for each in children if each.outcome == OK and (key, each) not in versions.lost]
         for txn in rivals[1:]:
             if _are_concurrent(rivals[0], txn):
-                case = found.setdefault(txn, Case(txn))
+                case = found.setdefault(txn, SymptomCase(txn))
                 case.keys.append(key)
                 case.others.append(rivals[0])
     return found.values()
 
 
-def _are_concurrent(one: Txn, other: Txn) -> bool:
+def _are_concurrent(one: TracedTxn, other: TracedTxn) -> bool:
     return one.begin < other.end and other.begin < one.end
 
 
-def _overwrote(versions: Versions, key: Key, winner: Txn, loser: Txn) -> bool:
+def _overwrote(versions: TracedVersions, key: Key, winner: TracedTxn, loser: TracedTxn) -> bool:
     """Whether ``winner`` overwrote the concurrent write of ``loser`` to ``key``.
 
     If not, the loser's write was missing before, or was never there.
@@ -206,12 +206,12 @@ def _overwrote(versions: Versions, key: Key, winner: Txn, loser: Txn) -> bool:
     return loser.commit_ts <= winner.commit_ts and loser.end < winner.end
 
 
-def _misreads(versions: Versions, losses: list[Case]) -> list[Case]:
+def _misreads(versions: TracedVersions, losses: list[SymptomCase]) -> list[SymptomCase]:
     """Return the stale reads that explain all these losses, or none.
 
     Such a read is the only one that missed the write, and a read that ended after it began still found it.
     """
-    found: dict[Txn, Case] = {}
+    found: dict[TracedTxn, SymptomCase] = {}
     for key, root in dict.fromkeys((key, versions.lost[key, case.txn]) for case in losses for key in case.keys):
         parent = root.writes[key]
         missed = [each for each in versions.readers.get((key, parent or NOTHING), ()) if each.must_see(root)]
@@ -222,13 +222,13 @@ def _misreads(versions: Versions, losses: list[Case]) -> list[Case]:
         branch = [case.txn for case in losses if versions.lost.get((key, case.txn)) is root]
         if not any(each.end > missed[0].begin for write in branch for each in versions.readers.get((key, write), ())):
             return []
-        case = found.setdefault(missed[0], Case(missed[0]))
+        case = found.setdefault(missed[0], SymptomCase(missed[0]))
         case.keys.append(key)
         case.others.append(root)
     return sorted(found.values(), key=lambda case: case.txn.end)
 
 
-def _explains(cause: Group, losses: Group, time: Longs) -> bool:
+def _explains(cause: SymptomGroup, losses: SymptomGroup, time: Longs) -> bool:
     """Whether the operations that overwrote the lost writes read during these stale reads or wrong timestamps."""
     if cause.kind not in (STALE_READS, TIMESTAMPS):
         return False

@@ -15,7 +15,7 @@ Key = Any  # a number or a text; None for the only register of a history
 
 
 @dataclass(eq=False, slots=True)
-class Txn:
+class TracedTxn:
     """A transaction. It also stands for the version of each key that it wrote.
 
     Attributes:
@@ -40,15 +40,15 @@ class Txn:
     start_ts: int | None = None
     read_ts: int | None = None
     commit_ts: int | None = None
-    reads: dict[Key, Txn] = field(default_factory=dict)
+    reads: dict[Key, TracedTxn] = field(default_factory=dict)
     absent: frozenset[Key] = frozenset()
-    writes: dict[Key, Txn | None] = field(default_factory=dict)
-    lists: dict[Key, list[Txn]] = field(default_factory=dict)
+    writes: dict[Key, TracedTxn | None] = field(default_factory=dict)
+    lists: dict[Key, list[TracedTxn]] = field(default_factory=dict)
     stores: tuple[str, ...] = ()
     store_of: dict[Key, str] = field(default_factory=dict)
     money: dict[Key, int] = field(default_factory=dict)
 
-    def must_see(self, write: Txn) -> bool:
+    def must_see(self, write: TracedTxn) -> bool:
         """Whether the write was acknowledged before this transaction began, or committed before its timestamp."""
         if write.outcome != OK or write is self:
             return False
@@ -57,7 +57,7 @@ class Txn:
         return self.fresh and write.end < self.begin
 
 
-NOTHING: Final = Txn(outcome=OK)  # the writer of what a key has before its first write
+NOTHING: Final = TracedTxn(outcome=OK)  # the writer of what a key has before its first write
 
 
 class Kept(NamedTuple):
@@ -69,12 +69,12 @@ class Kept(NamedTuple):
         certain: False if some of ``writers`` may be missing, too.
     """
 
-    writers: set[Txn]
-    oldest: list[Txn]
+    writers: set[TracedTxn]
+    oldest: list[TracedTxn]
     certain: bool = True
 
 
-class Versions:
+class TracedVersions:
     """The transactions of a history, or of a part of it.
 
     Args:
@@ -88,12 +88,12 @@ class Versions:
         lost: each acknowledged write that the final reads lack, with the first write of its dead branch.
     """
 
-    def __init__(self, txns: list[Txn], kept: dict[Key, Kept]) -> None:
+    def __init__(self, txns: list[TracedTxn], kept: dict[Key, Kept]) -> None:
         self.txns = txns
-        self.acknowledged: dict[Key, list[Txn]] = defaultdict(list)
-        self.children: dict[tuple[Key, Txn], list[Txn]] = defaultdict(list)
-        self.readers: dict[tuple[Key, Txn], list[Txn]] = defaultdict(list)
-        finals: dict[Key, list[Txn]] = defaultdict(list)
+        self.acknowledged: dict[Key, list[TracedTxn]] = defaultdict(list)
+        self.children: dict[tuple[Key, TracedTxn], list[TracedTxn]] = defaultdict(list)
+        self.readers: dict[tuple[Key, TracedTxn], list[TracedTxn]] = defaultdict(list)
+        finals: dict[Key, list[TracedTxn]] = defaultdict(list)
         for txn in txns:
             for key, parent in txn.writes.items():
                 if txn.outcome == OK:
@@ -113,12 +113,12 @@ class Versions:
             if any(read.must_see(write) for read in finals.get(key, last))
         }
         self._later: dict[Key, _LaterWrites] = {}
-        self._next: dict[tuple[Key, Txn], list[Txn]] = {}
+        self._next: dict[tuple[Key, TracedTxn], list[TracedTxn]] = {}
 
-    def _lost_of(self, key: Key) -> Iterator[tuple[Txn, Txn]]:
+    def _lost_of(self, key: Key) -> Iterator[tuple[TracedTxn, TracedTxn]]:
         """Yield each acknowledged write that the final reads lack, and the first write of its dead branch."""
         kept = self.kept[key]
-        roots: dict[Txn, Txn] = {}
+        roots: dict[TracedTxn, TracedTxn] = {}
         for write in self.acknowledged[key]:
             if write in kept.writers:
                 continue
@@ -131,14 +131,14 @@ class Versions:
             if branches_off or all(each.outcome == OK and each.end < write.begin for each in kept.oldest):
                 yield write, root
 
-    def undecided(self) -> Iterator[Txn]:
+    def undecided(self) -> Iterator[TracedTxn]:
         """Yield acknowledged writes that replaced the same version, where no final read says which one remained."""
         for (key, _), children in self.children.items():
             rivals = [each for each in children if each.outcome == OK and (key, each) not in self.lost]
             if len(rivals) > 1:
                 yield from rivals
 
-    def successors(self, key: Key, version: Txn) -> list[Txn]:
+    def successors(self, key: Key, version: TracedTxn) -> list[TracedTxn]:
         """Return acknowledged writes that are certainly newer than this version and not lost, the earliest ones."""
         if (key, version) not in self._next:
             if key not in self._later:
@@ -153,14 +153,14 @@ class Versions:
 class _LaterWrites:
     """Finds among the acknowledged writes of a key the first ones that follow a version, by time and by timestamp."""
 
-    def __init__(self, writes: list[Txn]) -> None:
+    def __init__(self, writes: list[TracedTxn]) -> None:
         by_begin = sorted(writes, key=lambda write: write.begin)
         self._begins = [write.begin for write in by_begin]
         self._first_ended = list(accumulate(reversed(by_begin), lambda a, b: a if a.end < b.end else b))[::-1]
         self._dated = sorted((write for write in writes if write.commit_ts), key=lambda write: write.commit_ts or 0)
         self._timestamps = [write.commit_ts or 0 for write in self._dated]
 
-    def after(self, version: Txn) -> list[Txn]:
+    def after(self, version: TracedTxn) -> list[TracedTxn]:
         if version.outcome != OK:
             return []
         place = bisect_right(self._begins, version.end)
@@ -171,17 +171,17 @@ class _LaterWrites:
         return found
 
 
-def ancestors(key: Key, version: Txn) -> Iterator[Txn]:
+def ancestors(key: Key, version: TracedTxn) -> Iterator[TracedTxn]:
     """Yield a version, the one that it builds on, and so on. In a broken history they can form a cycle."""
-    seen: set[Txn] = set()
-    current: Txn | None = version
+    seen: set[TracedTxn] = set()
+    current: TracedTxn | None = version
     while current is not None and current not in seen:
         seen.add(current)
         yield current
         current = current.writes.get(key)
 
 
-def _kept_by(key: Key, reads: list[Txn]) -> Kept:
+def _kept_by(key: Key, reads: list[TracedTxn]) -> Kept:
     if all(key in read.lists for read in reads):
         return Kept({NOTHING, *(writer for read in reads for writer in read.lists[key])}, [NOTHING])
     lines = [list(ancestors(key, version)) for version in dict.fromkeys(read.reads[key] for read in reads)]

@@ -30,7 +30,7 @@ _CELLS: Final = 1 << 27  # of the vector clocks: half a gigabyte
 _STEPS_BETWEEN_CLOCK_READS: Final = 1 << 14
 
 
-class Place(NamedTuple):
+class ProcessPositions(NamedTuple):
     """The position of each operation in its process.
 
     If a process goes on after an operation of unknown outcome, that operation branches off: it counts as a process of
@@ -60,7 +60,7 @@ class Place(NamedTuple):
         return self.process != self.session
 
 
-def places(ops: Operations, found: Sources) -> Place:
+def places(ops: Operations, found: Sources) -> ProcessPositions:
     """Compute the positions. Operations are sorted by invocation, which is also the order of each process."""
     n = len(ops.access)
     names, session = np.unique(ops.process, return_inverse=True)
@@ -80,10 +80,12 @@ def places(ops: Operations, found: Sources) -> Place:
     process[branches] = len(names) + np.arange(len(branches))
     turn[branches] = 1
     writer = np.where(found.writer < n, found.writer, NO_WRITER)
-    return Place(process, turn, previous, writer, len(names) + len(branches), session.astype(np.int64), earlier)
+    return ProcessPositions(
+        process, turn, previous, writer, len(names) + len(branches), session.astype(np.int64), earlier
+    )
 
 
-def in_order(place: Place) -> tuple[list[int], list[int]]:
+def in_order(place: ProcessPositions) -> tuple[list[int], list[int]]:
     """Sort the operations by causal order. If it has a cycle, also return the operations of one."""
     n = len(place.turn)
     following = np.full(n, -1, np.int64)
@@ -114,7 +116,7 @@ def in_order(place: Place) -> tuple[list[int], list[int]]:
     return order, [] if len(order) == n else _cycle(place, done)
 
 
-def _cycle(place: Place, done: bytearray) -> list[int]:
+def _cycle(place: ProcessPositions, done: bytearray) -> list[int]:
     """Walk back from an unsorted operation to an unsorted one before it, until one repeats."""
     at = next(at for at in range(len(done)) if not done[at])
     path: dict[int, None] = {}
@@ -126,14 +128,14 @@ def _cycle(place: Place, done: bytearray) -> list[int]:
     return walk[walk.index(at) :][::-1]
 
 
-class Clocks:
+class VectorClocks:
     """The causal order as vector clocks: how many operations of each process come before an operation.
 
     A clock changes only at an operation that observes a value of another process, or branches off. So only these have a
     row in the table.
     """
 
-    def __init__(self, place: Place, order: list[int], deadline: float) -> None:
+    def __init__(self, place: ProcessPositions, order: list[int], deadline: float) -> None:
         """Compute the clocks of the operations in causal ``order``.
 
         Raises:
@@ -195,7 +197,7 @@ class Clocks:
 class Latest:
     """Finds the latest of the ``chosen`` operations of a process on a key, up to a position in the process."""
 
-    def __init__(self, ops: Operations, place: Place, chosen: Longs) -> None:
+    def __init__(self, ops: Operations, place: ProcessPositions, chosen: Longs) -> None:
         self._stride = int(place.turn.max(initial=0)) + 1
         self._keys = len(ops.initial)
         code = (place.process[chosen] * self._keys + ops.key[chosen]) * self._stride + place.turn[chosen]
@@ -235,7 +237,7 @@ def observers(ops: Operations, found: Sources) -> Longs:
     return np.flatnonzero((ops.access != WRITE) & (found.writer != NO_WRITER))
 
 
-def causal_misses(ops: Operations, found: Sources, clocks: Clocks, deadline: float) -> Misses:
+def causal_misses(ops: Operations, found: Sources, clocks: VectorClocks, deadline: float) -> Misses:
     """Find WriteCOInitRead (``written`` is -1) and WriteCORead, at most one for each operation.
 
     Raises:
@@ -258,6 +260,6 @@ def causal_misses(ops: Operations, found: Sources, clocks: Clocks, deadline: flo
     return Misses(chosen[bad], place.writer[chosen[bad]], missed[bad])
 
 
-def older(clocks: Clocks, written: Longs, write: Longs) -> Mask:
+def older(clocks: VectorClocks, written: Longs, write: Longs) -> Mask:
     """Whether each value of ``written`` comes before another write to its key; an initial value always does."""
     return (written < 0) | ((written != write) & clocks.before(np.maximum(written, 0), write))

@@ -21,9 +21,9 @@ from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.initial_values import (
     NEVER,
-    Accesses,
     Beginning,
     Observed,
+    RegisterAccesses,
     Start,
     code_of,
     derive_beginning,
@@ -40,7 +40,7 @@ from quorumquake.checkers.models import (
     SEQUENTIAL,
     WRITES_FOLLOW_READS,
 )
-from quorumquake.checkers.register.causal import Clocks, causal_misses, in_order, places
+from quorumquake.checkers.register.causal import VectorClocks, causal_misses, in_order, places
 from quorumquake.checkers.register.columns import (
     NO_WRITER,
     READ,
@@ -53,7 +53,7 @@ from quorumquake.checkers.register.columns import (
     sources,
 )
 from quorumquake.checkers.register.eventual import eventual
-from quorumquake.checkers.register.explain import CausalNarrator, Narrator
+from quorumquake.checkers.register.explain import CausalNarrator, OperationNarrator
 from quorumquake.checkers.register.linearizability import linearizability, verdict_on
 from quorumquake.checkers.register.sessions import SessionCheck
 from quorumquake.harness.core.arrays import Integers, Longs
@@ -198,7 +198,7 @@ class _WeakerModels:
                 self._evidence.add("CyclicCO", self._explain.cycle, cycle)
             self._leave_unknown("the session guarantees are unknown: the causal order has a cycle")
             return
-        clocks = Clocks(place, order, context.deadline)
+        clocks = VectorClocks(place, order, context.deadline)
         missed = causal_misses(self._ops, found, clocks, context.deadline)
         for name, which in (("WriteCORead", missed.written >= 0), ("WriteCOInitRead", missed.written < 0)):
             self._evidence.add_all(name, np.stack(missed, axis=1)[which], partial(self._explain.missed, place))
@@ -232,10 +232,10 @@ class _WeakerModels:
 def _beginning_of(history: HistoryLike, ops: Operations, possible: Operations, failed: Operations) -> Beginning:
     """Derive the initial value from the operations that happened, that may have happened, and that failed."""
 
-    def accesses(of: Operations, slot: Longs) -> Accesses:
+    def accesses(of: Operations, slot: Longs) -> RegisterAccesses:
         value = slot - of.initial[of.key]  # the difference to the slot of nil is the same on all keys
         ended = np.where(of.completed < history.n, of.completed, NEVER)
-        return Accesses(of.key, np.where(value == 0, NIL, value), slot, of.invoked, ended)
+        return RegisterAccesses(of.key, np.where(value == 0, NIL, value), slot, of.invoked, ended)
 
     def unsuccessful() -> tuple[Integers, Integers]:
         invoked, _, outcome = calls_of(history)
@@ -245,9 +245,11 @@ def _beginning_of(history: HistoryLike, ops: Operations, possible: Operations, f
 
     reads = ops.where(ops.access != WRITE)
     tried = possible.where(possible.access != READ)
-    writes = Accesses._make(map(np.concatenate, zip(*(accesses(of, of.slot) for of in (tried, failed)), strict=True)))
+    writes = RegisterAccesses._make(
+        map(np.concatenate, zip(*(accesses(of, of.slot) for of in (tried, failed)), strict=True))
+    )
     is_failed = np.arange(len(writes.key)) >= len(tried.key)
-    text = Narrator(history, reads).expected
+    text = OperationNarrator(history, reads).expected
     observed = Observed(accesses(reads, reads.observed), writes, is_failed, len(ops.initial), text, unsuccessful)
     return derive_beginning(history, observed)
 

@@ -18,7 +18,7 @@ import numpy as np
 from quorumquake.checkers.arrays import grouped
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.register.columns import READ, Operations
-from quorumquake.checkers.register.explain import Narrator
+from quorumquake.checkers.register.explain import OperationNarrator
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import HEAL_ALL
@@ -46,7 +46,7 @@ def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) ->
     if not len(final):
         return "unknown", "no read began after the last write had completed and the last fault was healed"
     done = _done(ops, writes)
-    narrator = Narrator(history, ops)
+    narrator = OperationNarrator(history, ops)
     verdicts: set[Validity] = set()
     for own in grouped(final, ops.key):
         key = int(ops.key[own[0]])
@@ -86,12 +86,12 @@ def _done(ops: Operations, writes: Longs) -> dict[int, int]:
     return done
 
 
-def _differ(narrator: Narrator, reads: list[int]) -> Explained:
+def _differ(narrator: OperationNarrator, reads: list[int]) -> Explained:
     text = f"the final reads of {narrator.key(reads[0])} differ: {narrator.listed(reads)}."
     return narrator.indices(reads[:_SHOWN]), text
 
 
-def _overwritten(narrator: Narrator, read: int, done: int, n: int) -> Explained:
+def _overwritten(narrator: OperationNarrator, read: int, done: int, n: int) -> Explained:
     ops = narrator.ops
     of_key = (ops.key == ops.key[read]) & (ops.access != READ) & (ops.completed < n)
     write = int(np.flatnonzero(of_key & (ops.invoked > done))[0])

@@ -7,9 +7,9 @@ from itertools import pairwise
 from typing import Any, Final
 
 from quorumquake.checkers.evidence import Explained
-from quorumquake.checkers.graph.dsg import RW, WR, WW, Step
+from quorumquake.checkers.graph.dsg import RW, WR, WW, LabelledEdge
 from quorumquake.checkers.models import MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES
-from quorumquake.checkers.register.causal import Place
+from quorumquake.checkers.register.causal import ProcessPositions
 from quorumquake.checkers.register.columns import Operations
 from quorumquake.harness.core.interfaces import HistoryLike
 from quorumquake.harness.core.op import Op
@@ -24,7 +24,7 @@ def _is_read(op: Op) -> bool:
     return op.f == "get" or op.f.endswith("read")
 
 
-class Narrator:
+class OperationNarrator:
     """Describes the operations of a history by their numbers in ``Operations``."""
 
     def __init__(self, history: HistoryLike, ops: Operations) -> None:
@@ -99,7 +99,7 @@ class Narrator:
         return f" {preposition} key {_text(op.value[0])}" if self._keyed(op) else ""
 
 
-class CausalNarrator(Narrator):
+class CausalNarrator(OperationNarrator):
     """Explains anomalies of causal and sequential consistency, and of the session guarantees."""
 
     def cycle(self, numbers: list[int]) -> Explained:
@@ -107,7 +107,7 @@ class CausalNarrator(Narrator):
         text = "each of these comes before the next in the causal order, and the last before the first"
         return self.indices(numbers[:_STEPS]), f"{text}: {self.listed(numbers, _STEPS)}."
 
-    def missed(self, place: Place, miss: list[int]) -> Explained:
+    def missed(self, place: ProcessPositions, miss: list[int]) -> Explained:
         """Explain why an operation saw an old value, from a row of ``causal.Misses``."""
         observer, written, write = miss
         operations = [observer, write, *([written] if written >= 0 else [])]
@@ -129,7 +129,7 @@ class CausalNarrator(Narrator):
             why += ", which is newer" if model == MONOTONIC_WRITES else ", which saw a newer value"
         return self.indices([by, observer]), f"{self._saw(observer, written)}, but {why}."
 
-    def no_order(self, cycle: list[Step], members: list[int]) -> Explained:
+    def no_order(self, cycle: list[LabelledEdge], members: list[int]) -> Explained:
         """Explain why the operations on all keys together have no order, from a ``sequential.Contradiction``."""
         text = "no order of all operations keeps the order of each process and fits what was read"
         if cycle:
@@ -156,7 +156,7 @@ class CausalNarrator(Narrator):
     def _saw(self, observer: int, written: int) -> str:
         return f"{self.op(observer)} saw the initial value" if written < 0 else self._step(written, observer, WR)
 
-    def _path(self, place: Place, first: int, last: int) -> str:
+    def _path(self, place: ProcessPositions, first: int, last: int) -> str:
         """The steps by which one operation comes causally before another."""
         came: dict[int, int] = {last: -1}
         rim = [last]

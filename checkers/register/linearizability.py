@@ -46,8 +46,16 @@ from quorumquake.checkers.register.columns import (
     operations_of,
     sources,
 )
-from quorumquake.checkers.register.explain import Narrator
-from quorumquake.checkers.register.search import STORE, Call, Found, explain_stuck, linearize, register, search_keys
+from quorumquake.checkers.register.explain import OperationNarrator
+from quorumquake.checkers.register.search import (
+    STORE,
+    Found,
+    SearchCall,
+    explain_stuck,
+    linearize,
+    register,
+    search_keys,
+)
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import CheckContext, HistoryLike
 from quorumquake.harness.core.verdict import Validity, Verdict, worst
@@ -60,7 +68,7 @@ class Disorder(NamedTuple):
     earlier: int
 
 
-class Conflict(NamedTuple):
+class BlockConflict(NamedTuple):
     """Two blocks that must both precede the other. A block is identified by its first operation.
 
     Attributes:
@@ -93,22 +101,22 @@ class Blocks(NamedTuple):
     part: Longs
 
 
-class Zones(NamedTuple):
+class ZoneFindings(NamedTuple):
     """The blocks of all keys, and their contradictions. ``broken`` marks the keys that are not linearizable."""
 
     blocks: Blocks
     disorders: list[Disorder]
-    conflicts: list[Conflict]
+    conflicts: list[BlockConflict]
     broken: Mask
 
 
-def zones(ops: Operations, found: Sources, n: int) -> Zones:
+def zones(ops: Operations, found: Sources, n: int) -> ZoneFindings:
     """Decide all keys on which each observed value has one writer. ``n`` is the length of the history."""
     keys = len(ops.initial)
     blocks = _blocks(ops, found)
     broken = np.zeros(keys, bool)
     if not keys:
-        return Zones(blocks, [], [], broken)
+        return ZoneFindings(blocks, [], [], broken)
     for odd in (blocks.thin_air, blocks.rivals, blocks.circular):
         broken[ops.key[odd]] = True
     # The initial value of a key is an operation, too. It completed before all others began.
@@ -131,7 +139,7 @@ def zones(ops: Operations, found: Sources, n: int) -> Zones:
     conflicts = _conflicts(heads, key_of[heads] * (n + 4) + 2, first_done, last_begun)
     broken[key_of[np.array([disorder.later for disorder in disorders], np.int64)]] = True
     broken[key_of[np.array([conflict.forward for conflict in conflicts], np.int64)]] = True
-    return Zones(blocks, disorders, conflicts, broken)
+    return ZoneFindings(blocks, disorders, conflicts, broken)
 
 
 def _blocks(ops: Operations, found: Sources) -> Blocks:
@@ -189,7 +197,7 @@ def _disorders(number: Longs, head: Longs, part: Longs, invoked: Longs, complete
     return [Disorder(*pair) for pair in zip(number[wrong].tolist(), number[earlier].tolist(), strict=True)]
 
 
-def _conflicts(heads: Longs, base: Longs, first_done: Longs, last_begun: Longs) -> list[Conflict]:
+def _conflicts(heads: Longs, base: Longs, first_done: Longs, last_begun: Longs) -> list[BlockConflict]:
     forward = np.flatnonzero(first_done < last_begun)
     low = base[forward] + first_done[forward]
     order = np.argsort(low)
@@ -209,7 +217,7 @@ def _conflicts(heads: Longs, base: Longs, first_done: Longs, last_begun: Longs) 
     found, first, count = np.unique(np.concatenate(by), return_index=True, return_counts=True)
     other = np.concatenate(others)[first]
     rows = zip(heads[forward[found]].tolist(), heads[other].tolist(), count.tolist(), strict=True)
-    return [Conflict(*row) for row in rows]
+    return [BlockConflict(*row) for row in rows]
 
 
 _VALUES_SHOWN: Final = 5  # of a chain of cas
@@ -243,7 +251,7 @@ def linearizability(
     found = sources(ops)
     by_zones = zones(ops, found, history.n)
     evidence = FoundAnomalies()
-    explain = _Explanations(Narrator(history, ops), Narrator(history, failed), by_zones)
+    explain = _BlockExplanations(OperationNarrator(history, ops), OperationNarrator(history, failed), by_zones)
     blocks = by_zones.blocks
     evidence.add_all("ThinAirRead", blocks.thin_air, explain.thin_air)
     evidence.add_all("double-cas", blocks.rivals.reshape(-1, 2), explain.rivals)
@@ -287,7 +295,7 @@ def verdict_on(
     )
 
 
-def search_calls(ops: Operations, own: Any, n: int) -> list[Call]:
+def search_calls(ops: Operations, own: Any, n: int) -> list[SearchCall]:
     """Convert the operations that ``own`` selects to calls for ``linearize``, with slots as their values.
 
     ``n`` is the length of the history.
@@ -298,7 +306,9 @@ def search_calls(ops: Operations, own: Any, n: int) -> list[Call]:
     calls = []
     for access, value, old, invoked, completed in rows:
         expires = max(invoked, last_seen.get(value, 0)) if completed >= n else n
-        calls.append(Call((access, value, old), invoked, *(end if end < n else None for end in (completed, expires))))
+        calls.append(
+            SearchCall((access, value, old), invoked, *(end if end < n else None for end in (completed, expires)))
+        )
     return calls
 
 
@@ -332,10 +342,10 @@ class _Block(NamedTuple):
     members: list[int]
 
 
-class _Explanations:
+class _BlockExplanations:
     """Explains the anomalies; each method returns the indices of the operations and the text."""
 
-    def __init__(self, narrator: Narrator, failed: Narrator, found: Zones) -> None:
+    def __init__(self, narrator: OperationNarrator, failed: OperationNarrator, found: ZoneFindings) -> None:
         self.narrator = narrator
         self._failed = failed
         self._found = found
@@ -374,7 +384,7 @@ class _Explanations:
         text = f"{say.op(later)} {say.done(later)}, but {why}."
         return sorted(int(ops.invoked[number]) for number in disorder), text
 
-    def conflict(self, conflict: Conflict) -> Explained:
+    def conflict(self, conflict: BlockConflict) -> Explained:
         forward, other = self._block(conflict.forward), self._block(conflict.other)
         if other.first_done < other.last_begun:
             why = "but a register has only one value at a time"
@@ -433,7 +443,7 @@ class KvLinearizability:
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
         """Decide whether the gets, puts and appends on each key are linearizable."""
         ops, _ = operations_of(history, KV_F)
-        narrator = Narrator(history, ops)
+        narrator = OperationNarrator(history, ops)
         evidence = FoundAnomalies()
         parts = grouped(np.arange(len(ops.key)), ops.key)
 
@@ -456,27 +466,27 @@ class KvLinearizability:
         return verdict
 
 
-def _calls(history: HistoryLike, ops: Any, own: Sequence[int]) -> tuple[list[int], list[Call]]:
+def _calls(history: HistoryLike, ops: Any, own: Sequence[int]) -> tuple[list[int], list[SearchCall]]:
     """Return the numbers and calls of the operations on a key.
 
     A put or append of unknown outcome is left out if its value is part of no value that was read: no get lies between
     it and the next put.
     """
     read = []
-    calls: list[tuple[int, Call]] = []
+    calls: list[tuple[int, SearchCall]] = []
     for number in own:
         invoked, completed = int(ops.invoked[number]), int(ops.completed[number])
         access = int(ops.access[number])
         value = history.op(completed if access == READ else invoked).value[1] or ""  # None: the key was absent
         if access == READ:
             read.append(value)
-        calls.append((number, Call((access, value, None), invoked, completed if completed < history.n else None)))
+        calls.append((number, SearchCall((access, value, None), invoked, completed if completed < history.n else None)))
     text = "\n".join(read)
     kept = [(number, call) for number, call in calls if call.completed is not None or call.action[1] in text]
     return [number for number, _ in kept], [call for _, call in kept]
 
 
-def _states(found: Found, calls: Sequence[Call]) -> str:
+def _states(found: Found, calls: Sequence[SearchCall]) -> str:
     assert found.stuck is not None
     states = " or ".join(_short(state) for state in found.states)
     access, value, _ = calls[found.stuck].action

@@ -19,7 +19,7 @@ from quorumquake.checkers.client_library import CLIENT_ERRORS, REPEATED_WRITE, V
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
 from quorumquake.checkers.models import LINEARIZABLE
 from quorumquake.checkers.register.columns import CAS, RegisterEncoder, operations_of, seen
-from quorumquake.checkers.register.explain import Narrator
+from quorumquake.checkers.register.explain import OperationNarrator
 from quorumquake.checkers.register.linearizability import Judgement, linearizability, verdict_on
 from quorumquake.harness.core.interfaces import CheckContext
 from quorumquake.harness.core.op import ATTEMPTS, FAIL, INFO, INVOKE, NEMESIS, OK, READ, Op, OpType
@@ -54,7 +54,7 @@ class RepeatedWrites:
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Look for swaps that the library denied, and judge the history in which each write happens at most once."""
         once = _Registers(history, with_repeats=False)
-        say = Narrator(once.history, once.ops)
+        say = OperationNarrator(once.history, once.ops)
         evidence = FoundAnomalies()
 
         def explain(number: int) -> Explained:

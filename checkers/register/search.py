@@ -32,7 +32,7 @@ from typing import Any, Final, NamedTuple
 
 from quorumquake.checkers.evidence import SHOWN_OF_EACH, Explained, FoundAnomalies
 from quorumquake.checkers.register.columns import CAS, READ, WRITE
-from quorumquake.checkers.register.explain import Narrator
+from quorumquake.checkers.register.explain import OperationNarrator
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.core.verdict import Validity
 
@@ -41,7 +41,7 @@ IMPOSSIBLE: Final = object()  # the result of ``step`` if the action contradicts
 Action = tuple[int, Any, Any]  # the access, the value, and the value that a cas expects
 
 
-class Machine(NamedTuple):
+class ObjectModel(NamedTuple):
     """The model of an object, as pure functions of its state (after Porcupine).
 
     Attributes:
@@ -58,9 +58,9 @@ class Machine(NamedTuple):
     shows: Callable[[Any, Sequence[Action]], bool]
 
 
-def register(initial: Any) -> Machine:
+def register(initial: Any) -> ObjectModel:
     """A register with read, write and successful cas."""
-    return Machine(initial, step_register, _leads_register, _shows_register)
+    return ObjectModel(initial, step_register, _leads_register, _shows_register)
 
 
 def step_register(state: Any, action: Action) -> Any:
@@ -97,7 +97,7 @@ def _shows_store(state: str, others: Sequence[Action]) -> bool:
     return any(access == CAS or (access == READ and value.startswith(state)) for access, value, _ in others)
 
 
-STORE: Final = Machine("", _step_store, _leads_store, _shows_store)  # one key of a key-value store
+STORE: Final = ObjectModel("", _step_store, _leads_store, _shows_store)  # one key of a key-value store
 
 _STEPS_BETWEEN_CLOCK_READS: Final = 1024
 _FIRST_S: Final = 1.0  # for each search, before any gets more
@@ -105,7 +105,7 @@ _STATES_KEPT: Final = 8
 _MEMO: Final = 2_000_000  # configurations, about a gigabyte
 
 
-class Call(NamedTuple):
+class SearchCall(NamedTuple):
     """An operation, and the positions of its two entries. ``completed`` is None if the outcome is unknown.
 
     Such an operation ``expires`` after this position, unless that is None.
@@ -169,9 +169,9 @@ class _Memo:
         return True
 
 
-def linearize(calls: Sequence[Call], machine: Machine, deadline: float) -> Found:
+def linearize(calls: Sequence[SearchCall], machine: ObjectModel, deadline: float) -> Found:
     """Search for an order of the calls to one object that its model allows. ``deadline`` is in ``process_time()``."""
-    return _Search(calls, machine).run(deadline)
+    return _LinearizationSearch(calls, machine).run(deadline)
 
 
 def in_turns(searches: Sequence[Callable[[float], Found]], deadline: float) -> Iterator[tuple[int, Found]]:
@@ -193,8 +193,8 @@ def in_turns(searches: Sequence[Callable[[float], Found]], deadline: float) -> I
         yield number, searches[number](now + (deadline - now) / (len(left) - place))
 
 
-class _Search:
-    def __init__(self, calls: Sequence[Call], machine: Machine) -> None:
+class _LinearizationSearch:
+    def __init__(self, calls: Sequence[SearchCall], machine: ObjectModel) -> None:
         self._calls = calls
         self._step = machine.step
         self._machine = machine
@@ -362,7 +362,7 @@ def search_keys(
     evidence: FoundAnomalies,
     report: Callable[[FoundAnomalies], None],
     *,
-    narrator: Narrator,
+    narrator: OperationNarrator,
     deadline: float,
 ) -> tuple[list[Validity], str]:
     """Search each key on its own, and add an anomaly to ``evidence`` for each key without a linearization.
@@ -393,7 +393,7 @@ def search_keys(
     return verdicts, f"the search ran out of time for {', '.join(late[:SHOWN_OF_EACH])}" if late else ""
 
 
-def explain_stuck(narrator: Narrator, numbers: Sequence[int], found: Found, states: str) -> Explained:
+def explain_stuck(narrator: OperationNarrator, numbers: Sequence[int], found: Found, states: str) -> Explained:
     """Explain why the searched operations have no order. ``states`` has the possible values at the end, in words."""
     assert found.stuck is not None
     number = int(numbers[found.stuck])

@@ -15,7 +15,7 @@ import numpy as np
 
 from quorumquake.checkers.graph.acyclicity_solver import OutOfTime
 from quorumquake.checkers.graph.cycles import CycleFinder
-from quorumquake.checkers.graph.dsg import NEVER, NONE, Case, Intervals, Versions, edges_of_pairs, with_orders
+from quorumquake.checkers.graph.dsg import NEVER, NONE, GraphInput, Intervals, Versions, edges_of_pairs, with_orders
 from quorumquake.checkers.graph.levels import groups_at, ordered
 from quorumquake.checkers.graph.order_search import Orders
 from quorumquake.checkers.graph.version_orders import chains_of, prefix_pairs
@@ -27,12 +27,12 @@ from quorumquake.checkers.register.search import IMPOSSIBLE, Action, step_regist
 _STEPS_BETWEEN_CLOCK_READS: Final = 256
 _MEMO: Final = 2_000_000  # combinations; more would be gigabytes
 
-Step = tuple[int, Action, bool, int]  # the key, the action, whether it certainly happened, when it was invoked
+ProcessStep = tuple[int, Action, bool, int]  # the key, the action, whether it certainly happened, when it was invoked
 _State = tuple[tuple[int, ...], tuple[int, ...]]
 
 
 def interleave(
-    processes: list[list[Step]], initial: list[int], deadline: float, roots: Mapping[int, tuple[int, int]]
+    processes: list[list[ProcessStep]], initial: list[int], deadline: float, roots: Mapping[int, tuple[int, int]]
 ) -> bool:
     """Whether the steps of all processes can be interleaved so that every register allows them.
 
@@ -80,7 +80,7 @@ def interleave(
     return False
 
 
-def _with_reads(processes: list[list[Step]], places: tuple[int, ...], values: tuple[int, ...]) -> _State:
+def _with_reads(processes: list[list[ProcessStep]], places: tuple[int, ...], values: tuple[int, ...]) -> _State:
     reached = list(places)
     for process, own in enumerate(processes):
         at = reached[process]
@@ -141,7 +141,7 @@ def sequential(ops: Operations, found: Sources, n: int, deadline: float) -> Cont
 
 def _interleaves(ops: Operations, found: Sources, n: int, deadline: float) -> bool:
     place = places(ops, found)
-    processes: list[list[Step]] = [[] for _ in range(place.processes)]
+    processes: list[list[ProcessStep]] = [[] for _ in range(place.processes)]
     columns = (place.process, ops.key, ops.access, ops.slot, ops.old_slot, ops.completed, ops.invoked)
     for process, key, access, slot, old, completed, invoked in zip(*(each.tolist() for each in columns), strict=True):
         processes[process].append((key, (access, slot, old), completed < n, invoked))
@@ -150,7 +150,7 @@ def _interleaves(ops: Operations, found: Sources, n: int, deadline: float) -> bo
     return interleave(processes, ops.initial.tolist(), deadline, roots)
 
 
-def _case(ops: Operations, found: Sources, n: int) -> Case:
+def _case(ops: Operations, found: Sources, n: int) -> GraphInput:
     """Turn each operation into a transaction. The versions are the initial values, then the written ones."""
     keys = len(ops.initial)
     writes = np.flatnonzero(ops.access != READ)
@@ -161,7 +161,7 @@ def _case(ops: Operations, found: Sources, n: int) -> Case:
     cas = np.flatnonzero((ops.access == CAS) & (found.writer >= 0))
     parent[version_of[cas]] = version_of[found.writer[cas]]
     readers = observers(ops, found)
-    return Case(
+    return GraphInput(
         Intervals(ops.invoked.astype(np.int32), np.where(ops.completed < n, ops.completed, NEVER).astype(np.int32), n),
         ops.process.astype(np.int32),
         Versions(np.concatenate((np.full(keys, NONE, np.int32), writes.astype(np.int32))), parent),

@@ -23,7 +23,7 @@ import numpy as np
 from quorumquake.checkers.arrays import first_of_each
 from quorumquake.checkers.graph.acyclicity_solver import check_deadline
 from quorumquake.checkers.models import MONOTONIC_READS, MONOTONIC_WRITES, READ_YOUR_WRITES, WRITES_FOLLOW_READS
-from quorumquake.checkers.register.causal import Clocks, Latest, Misses, observers, older
+from quorumquake.checkers.register.causal import Latest, Misses, VectorClocks, observers, older
 from quorumquake.checkers.register.columns import READ, Operations, Sources
 from quorumquake.harness.core.arrays import Ints, Longs, Mask
 
@@ -31,7 +31,7 @@ from quorumquake.harness.core.arrays import Ints, Longs, Mask
 class SessionCheck:
     """Finds the operations that break each guarantee. It raises ``OutOfTime`` after the deadline."""
 
-    def __init__(self, ops: Operations, found: Sources, clocks: Clocks, deadline: float) -> None:
+    def __init__(self, ops: Operations, found: Sources, clocks: VectorClocks, deadline: float) -> None:
         self._ops = ops
         self._clocks = clocks
         self._deadline = deadline

@@ -40,10 +40,10 @@ WRONG_SCAN: Final = "wrong-scan"
 
 _NAMED: Final = 6  # further keys in an explanation
 
-Version = tuple[int, Any]  # a key and its value
+KeyAndValue = tuple[int, Any]  # a key and its value
 
 
-class Write(NamedTuple):
+class ToggleWrite(NamedTuple):
     """A toggle: the positions of its invocation and its completion, its outcome, and its commit timestamp if known."""
 
     begin: int
@@ -51,18 +51,18 @@ class Write(NamedTuple):
     outcome: str
     commit_ts: int | None = None
 
-    def precedes(self, other: Write) -> bool:
+    def precedes(self, other: ToggleWrite) -> bool:
         """Return whether this write certainly committed before ``other``."""
         if self.commit_ts and other.commit_ts:
             return self.commit_ts < other.commit_ts
         return self.outcome == OK and self.end < other.begin
 
 
-_SETUP: Final = Write(-1, -1, OK)
+_SETUP: Final = ToggleWrite(-1, -1, OK)
 
 
 @dataclass(slots=True)
-class Read:
+class ReadResult:
     """The result of one successful get or scan.
 
     Attributes:
@@ -81,25 +81,25 @@ class Read:
     covered: range | list[int]
     is_scan: bool = False
 
-    def must_see(self, write: Write) -> bool:
+    def must_see(self, write: ToggleWrite) -> bool:
         """Return whether the write certainly committed before this read, so that the read must reflect it."""
         if self.ts and write.commit_ts and write.commit_ts <= self.ts:
             return True
         return write.outcome == OK and write.end < self.begin and self.op.f != STALE_READ
 
-    def may_see(self, write: Write) -> bool:
+    def may_see(self, write: ToggleWrite) -> bool:
         """Return whether the write can have committed before this read."""
         is_later = self.ts and write.commit_ts and write.commit_ts > self.ts
         return write.outcome != FAIL and write.begin < self.op.index and not is_later
 
 
-class Case(NamedTuple):
+class WrongKey(NamedTuple):
     """A key about which a read is wrong: the anomaly, and the write that proves it if there is one."""
 
     anomaly: str
-    read: Read
+    read: ReadResult
     key: Any
-    write: Write | None = None
+    write: ToggleWrite | None = None
     found_again: bool = False  # whether another read returned the missing value, no earlier than this one began
 
 
@@ -107,8 +107,8 @@ class Lives:
     """The operations that inserted and deleted each value of each key."""
 
     def __init__(self, history: History) -> None:
-        self._inserts: dict[Version, Write] = {}
-        self._deletes: dict[Version, list[Write]] = defaultdict(list)
+        self._inserts: dict[KeyAndValue, ToggleWrite] = {}
+        self._deletes: dict[KeyAndValue, list[ToggleWrite]] = defaultdict(list)
         self._silent: dict[int, int] = {}  # where the first toggle of a key began whose client reported nothing
         self._by_end: dict[int, list[tuple[int, int]]] = defaultdict(list)  # successful inserts, with their values
         self._by_ts: dict[int, list[tuple[int, int]]] = defaultdict(list)
@@ -116,13 +116,13 @@ class Lives:
             other = int(history.pair[op.index])
             if op.f == TOGGLE and op.type != INVOKE:
                 commit_ts = (op.ext or {}).get("commit_ts") if op.type == OK else None
-                self._add(Write(other, op.index, op.type, commit_ts), history.op(other).value | (op.value or {}))
+                self._add(ToggleWrite(other, op.index, op.type, commit_ts), history.op(other).value | (op.value or {}))
             elif op.f == TOGGLE and other < 0:
-                self._add(Write(op.index, op.index, INFO), op.value)
+                self._add(ToggleWrite(op.index, op.index, INFO), op.value)
         for inserts in self._by_ts.values():
             inserts.sort()
 
-    def _add(self, write: Write, value: Mapping[str, Any]) -> None:
+    def _add(self, write: ToggleWrite, value: Mapping[str, Any]) -> None:
         found = dict(value.get("found") or ())
         for key in value["keys"]:
             if key in found:
@@ -136,11 +136,11 @@ class Lives:
             elif write.outcome == INFO and "found" not in value:
                 self._silent[key] = min(self._silent.get(key, write.begin), write.begin)
 
-    def insert_of(self, key: int, value: Any) -> Write | None:
+    def insert_of(self, key: int, value: Any) -> ToggleWrite | None:
         """Return the operation that may have inserted a value."""
         return _SETUP if value == INITIAL else self._inserts.get((key, value))
 
-    def latest_values(self, key: int, read: Read) -> list[int]:
+    def latest_values(self, key: int, read: ReadResult) -> list[int]:
         """Return the last value that was certainly inserted before a read: by timestamps, and by real time."""
         values = []
         if read.ts and (place := bisect_right(self._by_ts[key], (read.ts, math.inf))):
@@ -150,7 +150,7 @@ class Lives:
             values.append(self._by_end[key][place - 1][1] if place else INITIAL)
         return values
 
-    def missing(self, read: Read) -> Iterator[Version]:
+    def missing(self, read: ReadResult) -> Iterator[KeyAndValue]:
         """Yield the values that a read lacks, although no operation can have deleted them before it."""
         for key in read.covered:
             if key in read.found or self._silent.get(key, math.inf) < read.op.index:
@@ -160,23 +160,23 @@ class Lives:
                     yield key, value
                     break
 
-    def judge_value(self, key: int, value: Any, read: Read) -> Case | None:
+    def judge_value(self, key: int, value: Any, read: ReadResult) -> WrongKey | None:
         """Return what is wrong with a value that a read returned."""
         insert = self.insert_of(key, value)
         if insert is None:
-            return Case("garbage-read", read, key)
+            return WrongKey("garbage-read", read, key)
         if not read.may_see(insert):
-            return Case("G1a" if insert.outcome == FAIL else "future-read", read, key, insert)
+            return WrongKey("G1a" if insert.outcome == FAIL else "future-read", read, key, insert)
         for delete in self._deletes.get((key, value), ()):
             if read.must_see(delete):
-                return Case(RETURNED_KEY, read, key, delete)
+                return WrongKey(RETURNED_KEY, read, key, delete)
         for other in self.latest_values(key, read):  # the outcome of the deletion between the two may be unknown
             if other not in (value, INITIAL) and insert.precedes(self._inserts[key, other]):
-                return Case("stale-read", read, key, self._inserts[key, other])
+                return WrongKey("stale-read", read, key, self._inserts[key, other])
         return None
 
 
-def find_cases(history: History) -> Iterator[list[Case]]:
+def find_cases(history: History) -> Iterator[list[WrongKey]]:
     """Yield the cases of each read that have the same anomaly, in the order of the history.
 
     A scan has skipped a missing key, unless several reads miss that value and none finds it again: then it is lost.
@@ -188,18 +188,18 @@ def find_cases(history: History) -> Iterator[list[Case]]:
     misses = Counter(version for versions in missing for version in versions)
     for read, versions in zip(reads, missing, strict=True):
         if read.is_scan and _flaw(read.op.value):
-            yield [Case(WRONG_SCAN, read, None)]
+            yield [WrongKey(WRONG_SCAN, read, None)]
             continue
         cases = [case for key, value in read.found.items() if (case := lives.judge_value(key, value, read))]
         for key, value in versions:
             found_again = last_seen.get((key, value), -1) > read.begin
             name = SKIPPED_KEY if read.is_scan and (found_again or misses[key, value] == 1) else LOST_KEY
-            cases.append(Case(name, read, key, lives.insert_of(key, value), found_again))
+            cases.append(WrongKey(name, read, key, lives.insert_of(key, value), found_again))
         for anomaly in dict.fromkeys(case.anomaly for case in cases):
             yield [case for case in cases if case.anomaly == anomaly]
 
 
-def _reads(history: History) -> Iterator[Read]:
+def _reads(history: History) -> Iterator[ReadResult]:
     for op in history.ops(OK_CODE):
         if op.f not in (TOGGLE, READ, STALE_READ):
             continue
@@ -207,11 +207,11 @@ def _reads(history: History) -> Iterator[Read]:
         begin = int(history.pair[op.index])
         ts = read_timestamp(op.ext or {})
         if op.f == TOGGLE:
-            yield Read(op, begin, ts, dict(value["found"]), value["keys"])
+            yield ReadResult(op, begin, ts, dict(value["found"]), value["keys"])
             continue
-        yield Read(op, begin, ts, dict(value["found"]), _covered(value), is_scan=True)
+        yield ReadResult(op, begin, ts, dict(value["found"]), _covered(value), is_scan=True)
         if "got" in value:
-            yield Read(op, begin, ts, dict(value["got"]), range(value["start"], value["end"]))
+            yield ReadResult(op, begin, ts, dict(value["got"]), range(value["start"], value["end"]))
 
 
 def _covered(scan: Mapping[str, Any]) -> range:
@@ -250,7 +250,7 @@ def find_wrong_scans(history: History) -> Iterator[Finding]:
         yield first.anomaly, [*proof, first.read.begin], text
 
 
-def _name_read(history: History, read: Read) -> str:
+def _name_read(history: History, read: ReadResult) -> str:
     value = read.op.value
     who = f"by process {read.op.process} (index {history.number(read.begin)})"
     if not read.is_scan:
@@ -259,7 +259,7 @@ def _name_read(history: History, read: Read) -> str:
     return f"the {way} of keys {value['start']} to {value['end'] - 1} with limit {value['limit']} {who}"
 
 
-def _explain(history: History, case: Case) -> str:
+def _explain(history: History, case: WrongKey) -> str:
     read, key, write = case.read, case.key, case.write
     if case.anomaly == WRONG_SCAN:
         return _flaw(read.op.value)

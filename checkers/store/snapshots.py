@@ -39,7 +39,7 @@ from quorumquake.harness.history.history import History
 _NEVER: Final = 2**64  # above all timestamps
 
 
-class Version(NamedTuple):
+class CommittedVersion(NamedTuple):
     """A version of a key: when it was committed, where its writer completed, and whether this deleted the key."""
 
     commit_ts: int
@@ -47,19 +47,19 @@ class Version(NamedTuple):
     deleted: bool = False
 
 
-class Timelines:
+class CommitTimelines:
     """The versions of all keys in the order of their commit timestamps."""
 
     def __init__(self) -> None:
-        self.versions: dict[Key, list[Version]] = defaultdict(list)
+        self.versions: dict[Key, list[CommittedVersion]] = defaultdict(list)
         self._times: dict[Key, list[int]] = {}  # the commit timestamps of the versions
-        self._of_writer: dict[str, Version] = {}
+        self._of_writer: dict[str, CommittedVersion] = {}
         self._seen_at: dict[tuple[Key, str], int] = {}  # of versions without a timestamp: the earliest read
 
     def add(self, txn: SeenTxn) -> None:
         """Add the versions that a transaction has committed."""
         if txn.commit_ts is not None:
-            version = self._of_writer[txn.writer or ""] = Version(txn.commit_ts, txn.position)
+            version = self._of_writer[txn.writer or ""] = CommittedVersion(txn.commit_ts, txn.position)
             for key in txn.written:
                 self.versions[key].append(version._replace(deleted=True) if key in txn.deleted else version)
 
@@ -86,7 +86,7 @@ class Timelines:
         version = self._of_writer.get(writer)
         return version.commit_ts if version else self._seen_at.get((key, writer))
 
-    def newest(self, key: Key, ts: int) -> Version | None:
+    def newest(self, key: Key, ts: int) -> CommittedVersion | None:
         """Return the newest version of a key that was committed at or before ``ts``."""
         place = bisect_right(self._times.get(key, ()), ts)
         return self.versions[key][place - 1] if place else None
@@ -141,7 +141,7 @@ class Snapshots:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Compare all reads with the commit timestamps. Anomalies that the requested models allow are no failure."""
-        timelines = Timelines()
+        timelines = CommitTimelines()
         txns = []
         named = False
         shared = _Shared().__getitem__
@@ -170,7 +170,7 @@ class Snapshots:
 class _Contradictions:
     """Yields what contradicts the timestamps, one kind of anomaly after the other."""
 
-    def __init__(self, history: History, timelines: Timelines, txns: list[SeenTxn]) -> None:
+    def __init__(self, history: History, timelines: CommitTimelines, txns: list[SeenTxn]) -> None:
         self._history = history
         self._timelines = timelines
         self._txns = txns
@@ -266,7 +266,7 @@ class _Contradictions:
     def _read(self, txn: SeenTxn, key: Key) -> str:
         return f"{self._name(txn.position)} read key {key!r} at timestamp {txn.read_ts}"
 
-    def _missed(self, txn: SeenTxn, key: Key, seen: int, ts: int) -> Version | None:
+    def _missed(self, txn: SeenTxn, key: Key, seen: int, ts: int) -> CommittedVersion | None:
         """Return the version that was there at ``ts``, if it is newer than the one that was committed at ``seen``.
 
         ``seen`` is -1 if the transaction found the key absent, which a deletion explains.

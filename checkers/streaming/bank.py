@@ -36,8 +36,8 @@ from quorumquake.checkers.streaming.compaction import (
     WRITER,
     FailedIds,
     Floors,
+    HistoryWindow,
     Past,
-    Window,
     anomaly_of,
     foldable,
     latest_cut,
@@ -153,7 +153,7 @@ class StreamingBank:
         table = np.concatenate((self._table, table, np.array(opened, np.int64).reshape(-1, WIDTH)))
         rows = np.concatenate((self._rows, rows))
         self._largest = max(self._largest, len(table))
-        window = Window(table, rows, self._past.floors)
+        window = HistoryWindow(table, rows, self._past.floors)
         facts = bank_facts(window)
         graph = dependencies(facts.versions, facts.read_txn, facts.read_version)
         intervals = intervals_of(window, facts)
@@ -188,7 +188,9 @@ class StreamingBank:
             rows = np.concatenate((rows, np.array(late_rows, np.int64).reshape(-1, ROW_WIDTH)))
         return table, rows
 
-    def _violation(self, window: Window, facts: BankFacts, graph: Dependencies, intervals: Intervals) -> Anomaly | None:
+    def _violation(
+        self, window: HistoryWindow, facts: BankFacts, graph: Dependencies, intervals: Intervals
+    ) -> Anomaly | None:
         odd = facts.contradictions
         table = window.table
         for row in np.concatenate((odd.garbage, odd.aborted))[:, 0].tolist():
@@ -209,7 +211,7 @@ class StreamingBank:
         text = f"{found.name} among {members}: the check of the recorded history explains it."
         return Anomaly(found.name, at, text, rules_out=found.rules_out)
 
-    def _fold(self, window: Window, facts: BankFacts, graph: Dependencies, intervals: Intervals) -> None:
+    def _fold(self, window: HistoryWindow, facts: BankFacts, graph: Dependencies, intervals: Intervals) -> None:
         low = min((invoked for invoked, _, _ in self._open.values()), default=self._entries)
         cut = min(latest_cut(window, self._accounts.union(self._past.floors), low), self._entries - self._keep)
         folded = foldable(window, facts, graph, intervals, cut)

@@ -146,7 +146,7 @@ def rebased(rows: Longs, floors: dict[int, Floor]) -> Longs:
     return rows
 
 
-class Window:
+class HistoryWindow:
     """The kept operations, with the part of ``harness.history.history.History`` that the bank's checkers use.
 
     Attributes:
@@ -311,7 +311,7 @@ class Past:
                 self.floors[account] = Floor(floor.version, floor.writer, balance, previous, has_values=True)
         return Floors.of(rows, self.floors) if missing.any() else own
 
-    def contradicted(self, window: Window, facts: BankFacts) -> Anomaly | None:
+    def contradicted(self, window: HistoryWindow, facts: BankFacts) -> Anomaly | None:
         """Compare reads at old timestamps with folded commits, and new commits with folded reads."""
         if not self._committed_at and not self._read_at:
             return None
@@ -335,7 +335,7 @@ class Past:
                 return anomaly_of(name, one, f"{who(one)} contradicts the commit timestamps of what was done before.")
         return None
 
-    def take(self, window: Window, facts: BankFacts, folded: Mask) -> None:
+    def take(self, window: HistoryWindow, facts: BankFacts, folded: Mask) -> None:
         """Update the floors and timestamps by the folded transactions of a window."""
         slots = facts.slots
         writer = facts.versions.writer
@@ -386,7 +386,7 @@ def _below(name: str, one: Any, row: Any, floor: int) -> Anomaly:
     return anomaly_of(name, one, text)
 
 
-def foldable(window: Window, facts: BankFacts, graph: Dependencies, intervals: Intervals, cut: int) -> Mask:
+def foldable(window: HistoryWindow, facts: BankFacts, graph: Dependencies, intervals: Intervals, cut: int) -> Mask:
     """Mark the transactions before the position ``cut`` that the checker may forget.
 
     The proof at the top of this module calls them F, and the cut c.
@@ -416,7 +416,7 @@ def foldable(window: Window, facts: BankFacts, graph: Dependencies, intervals: I
         before = left
 
 
-def latest_cut(window: Window, known: set[int], low: int) -> int:
+def latest_cut(window: HistoryWindow, known: set[int], low: int) -> int:
     """Return the latest position from which on every account still has an operation that succeeded before ``low``.
 
     The result is below 0 if the window lacks one of the ``known`` accounts. The proof at the top of this module calls

@@ -45,7 +45,7 @@ from quorumquake.checkers.register.columns import (
     seen,
     sources,
 )
-from quorumquake.checkers.register.linearizability import Zones, zones
+from quorumquake.checkers.register.linearizability import ZoneFindings, zones
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.op import INFO, INVOKE, OK, Op
 from quorumquake.harness.core.verdict import Anomaly, Verdict
@@ -56,7 +56,7 @@ ACCESS, KEY, VALUE, OLD, INVOKED, COMPLETED, WIDTH = range(7)
 NEVER: Final = 1 << 62  # the completion of an operation of unknown outcome
 
 
-def folded(table: Longs, is_open: Mask, known: Mask, decided: Zones, low: Longs) -> Longs:
+def folded(table: Longs, is_open: Mask, known: Mask, decided: ZoneFindings, low: Longs) -> Longs:
     """Return the operations that must be kept.
 
     Args:
@@ -282,7 +282,7 @@ def _operations(table: Longs, keys: int, end: int) -> Operations:
     )
 
 
-def _anomaly(decided: Zones, table: Longs) -> Anomaly | None:
+def _anomaly(decided: ZoneFindings, table: Longs) -> Anomaly | None:
     blocks = decided.blocks
     at = np.maximum(table[:, INVOKED], 0)
     if len(blocks.thin_air):

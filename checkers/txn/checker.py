@@ -17,12 +17,12 @@ from msgspec import UNSET
 from quorumquake.checkers.arrays import first_of_each
 from quorumquake.checkers.evidence import FoundAnomalies
 from quorumquake.checkers.graph.decide import judge_graph
-from quorumquake.checkers.graph.dsg import Case
+from quorumquake.checkers.graph.dsg import GraphInput
 from quorumquake.checkers.initial_values import (
     NEVER,
-    Accesses,
     Beginning,
     Observed,
+    RegisterAccesses,
     Start,
     code_of,
     derive_beginning,
@@ -39,7 +39,7 @@ from quorumquake.harness.core.verdict import Verdict
 from quorumquake.harness.history.columns import FAIL_CODE, OK_CODE
 from quorumquake.harness.history.interning import NIL
 
-_Read = tuple[Case, FoundAnomalies, TxnNarrator]
+_Analysis = tuple[GraphInput, FoundAnomalies, TxnNarrator]
 
 
 class _TxnChecker(ABC):
@@ -50,7 +50,7 @@ class _TxnChecker(ABC):
         from_nil, begin, code = self._beginning(history, context)
         return judge_from(begin, lambda start, own: self._check_from(code(start), history, from_nil, own), context)
 
-    def case_of(self, history: HistoryLike, context: CheckContext) -> tuple[Case, Integers]:
+    def case_of(self, history: HistoryLike, context: CheckContext) -> tuple[GraphInput, Integers]:
         """Return the transactions without the reads whose writer is ambiguous, and the position of each invocation."""
         from_nil, begin, code = self._beginning(history, context)
         (case, _, narrator), repeated = self._read_from(code(begin.start), history, from_nil)
@@ -60,7 +60,7 @@ class _TxnChecker(ABC):
 
     def _beginning(
         self, history: HistoryLike, context: CheckContext
-    ) -> tuple[_Read, Beginning, Callable[[Start], int]]:
+    ) -> tuple[_Analysis, Beginning, Callable[[Start], int]]:
         """Analyse the history as if the keys began with nil, and derive the possible initial values.
 
         Return the analysis, the initial values, and a function that gives the integer code of such a value.
@@ -71,7 +71,7 @@ class _TxnChecker(ABC):
             return from_nil, Beginning(), lambda _: NIL if case.prefix else _code_given(context.initial, narrator)
         return from_nil, _beginning_of(history, narrator), lambda start: _code_derived(start, narrator.facts)
 
-    def _read_from(self, initial: int, history: HistoryLike, from_nil: _Read) -> tuple[_Read, RepeatedValues]:
+    def _read_from(self, initial: int, history: HistoryLike, from_nil: _Analysis) -> tuple[_Analysis, RepeatedValues]:
         """Analyse the history with the initial value whose code is ``initial``; also return the ambiguous reads.
 
         ``from_nil`` is the analysis for keys that begin with nil.
@@ -80,7 +80,7 @@ class _TxnChecker(ABC):
         read = from_nil if initial == NIL else self._read(history, facts.txns, _begin_with(initial, facts))
         return read, RepeatedValues(read[2].facts, of_lists=read[0].prefix, initial=initial)
 
-    def _check_from(self, initial: int, history: HistoryLike, from_nil: _Read, context: CheckContext) -> Verdict:
+    def _check_from(self, initial: int, history: HistoryLike, from_nil: _Analysis, context: CheckContext) -> Verdict:
         read, repeated = self._read_from(initial, history, from_nil)
 
         def judged(ops: MicroOps, context: CheckContext) -> Verdict:
@@ -90,22 +90,22 @@ class _TxnChecker(ABC):
         return decide_repeated(repeated, judged, context) if repeated.reads else judge_graph(self.name, *read, context)
 
     @abstractmethod
-    def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Read:
+    def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Analysis:
         """Analyse the history: return the input of the graph, the anomalies that need no cycle, and a narrator."""
 
 
-class ListAppend(_TxnChecker):
+class ListAppendChecker(_TxnChecker):
     """Checks histories with the columns of ``ListAppendEncoder``."""
 
     name = "list-append"
 
-    def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Read:
+    def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Analysis:
         found = list_append.append_facts(txns, ops)
         narrator = list_append.AppendNarrator(history, found)
         return found.facts.case(history.n)._replace(prefix=True), list_append.anomalies(found, narrator), narrator
 
 
-class RwRegister(_TxnChecker):
+class RwRegisterChecker(_TxnChecker):
     """Checks histories with the columns of ``RwRegisterEncoder``.
 
     Args:
@@ -120,7 +120,7 @@ class RwRegister(_TxnChecker):
         self._sequential = sequential_keys
         self._linearizable = linearizable_keys
 
-    def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Read:
+    def _read(self, history: HistoryLike, txns: Transactions, ops: MicroOps) -> _Analysis:
         found = rw_register.register_facts(txns, ops)
         narrator = rw_register.RegisterNarrator(history, found.facts)
         case = found.facts.case(history.n)
@@ -157,10 +157,12 @@ def _beginning_of(history: HistoryLike, narrator: TxnNarrator) -> Beginning:
     values, number = np.unique(ops.value, return_inverse=True)
     ended = np.where(txns.status == OK_CODE, txns.completion.astype(np.int64), NEVER)
 
-    def accesses(rows: Integers) -> Accesses:
+    def accesses(rows: Integers) -> RegisterAccesses:
         key = ops.key[rows].astype(np.int64)
         txn = ops.txn[rows]
-        return Accesses(key, ops.value[rows], key * len(values) + number[rows], txns.invocation[txn], ended[txn])
+        return RegisterAccesses(
+            key, ops.value[rows], key * len(values) + number[rows], txns.invocation[txn], ended[txn]
+        )
 
     def unsuccessful() -> tuple[Integers, Integers]:
         rows = np.flatnonzero(txns.status[ops.txn] != OK_CODE)

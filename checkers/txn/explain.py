@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from quorumquake.checkers.graph.explain import Narrator
+from quorumquake.checkers.graph.explain import GraphNarrator
 from quorumquake.checkers.txn.columns import ELEMENT, HIDDEN, micro_op_name
 from quorumquake.checkers.txn.facts import Facts
 from quorumquake.harness.core.interfaces import HistoryLike
@@ -45,7 +45,7 @@ def micro_op_text(micro_op: list[Any]) -> str:
     return f"read key {value_text(key)} as {value_text(value)}"
 
 
-class TxnNarrator(Narrator):
+class TxnNarrator(GraphNarrator):
     """Quotes micro-operations, and explains dependencies. ``T40`` is the transaction that was invoked at index 40."""
 
     wrote = "wrote"  # the verb for a write

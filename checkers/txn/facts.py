@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 
 from quorumquake.checkers.arrays import first_of_each, grouped, last_of_each, last_where, sorted_with_order
-from quorumquake.checkers.graph.dsg import NEVER, NONE, Case, Intervals, Versions
+from quorumquake.checkers.graph.dsg import NEVER, NONE, GraphInput, Intervals, Versions
 from quorumquake.checkers.txn.columns import MicroOps, Transactions, Written
 from quorumquake.harness.core.arrays import Codes, Integers, Ints, Mask
 from quorumquake.harness.history.columns import INFO_CODE, OK_CODE
@@ -39,14 +39,14 @@ class Facts(NamedTuple):
     read_row: Integers
     odd: dict[str, Integers]
 
-    def case(self, length: int) -> Case:
+    def case(self, length: int) -> GraphInput:
         """Convert the facts to the input of the dependency graph. ``length`` counts the entries of the history."""
         txns = self.txns
         # Only committed transactions constrain anything. One of unknown outcome may take effect at any later time.
         invoked = np.where(self.committed, txns.invocation, NEVER).astype(np.int32)
         ended = np.where(self.committed & (txns.status == OK_CODE), txns.completion, NEVER).astype(np.int32)
         intervals = Intervals(invoked, ended, length)
-        return Case(intervals, txns.process, self.versions, self.read_txn, self.read_version, self.version_key)
+        return GraphInput(intervals, txns.process, self.versions, self.read_txn, self.read_version, self.version_key)
 
 
 class Groups(NamedTuple):

@@ -21,7 +21,7 @@ from typing import Final
 import numpy as np
 
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
-from quorumquake.checkers.txn.checker import ListAppend, RwRegister
+from quorumquake.checkers.txn.checker import ListAppendChecker, RwRegisterChecker
 from quorumquake.checkers.txn.columns import READ, WRITE, MicroOps, Transactions, micro_ops_of, transactions_of
 from quorumquake.checkers.txn.explain import TxnNarrator
 from quorumquake.checkers.txn.facts import Facts, groups_of
@@ -36,7 +36,7 @@ from quorumquake.harness.history.interning import NIL
 MISSED_COMMIT: Final = "missed-commit"
 
 
-class _Reads(ABC):
+class _AcknowledgedReads(ABC):
     """The reads of acknowledged transactions, and the writes that they must not miss.
 
     Attributes:
@@ -103,7 +103,7 @@ class _Reads(ABC):
         return self._quotes.value(int(self.facts.written.row[write]))
 
 
-class _ListReads(_Reads):
+class _ListReads(_AcknowledgedReads):
     """The reads of lists to check for staleness.
 
     Lists that contradict the longest list of their key are left out, because read committed forbids them anyway.
@@ -124,7 +124,7 @@ class _ListReads(_Reads):
         return [], f"the list lacks its element {self._written(write)}"
 
 
-class _RegisterReads(_Reads):
+class _RegisterReads(_AcknowledgedReads):
     """The reads of registers to check for staleness.
 
     Reads of own writes are left out, and so are values that no transaction can have committed by then.
@@ -186,8 +186,8 @@ class _RegisterReads(_Reads):
 
 
 _READS: Final[Mapping[str, type[_ListReads | _RegisterReads]]] = {
-    ListAppend.name: _ListReads,
-    RwRegister.name: _RegisterReads,
+    ListAppendChecker.name: _ListReads,
+    RwRegisterChecker.name: _RegisterReads,
 }
 
 

@@ -46,7 +46,7 @@ _UNDECIDED: Final = (
 _BEGINNING: Final = -1  # stands for a write of the initial value
 
 
-class Read(NamedTuple):
+class AmbiguousRead(NamedTuple):
     """An ambiguous read of a register, or an ambiguous element of a list.
 
     Attributes:
@@ -67,7 +67,7 @@ class RepeatedValues:
     """
 
     def __init__(self, facts: Facts, *, of_lists: bool, initial: int = NIL) -> None:
-        self.reads: list[Read] = []
+        self.reads: list[AmbiguousRead] = []
         txns, ops, wrote = facts.txns, facts.ops, facts.written
         twice = wrote.twice
         if initial != NIL:
@@ -107,7 +107,9 @@ class RepeatedValues:
             found.setdefault(int(value[write]), of_initial).append(write)
         return found
 
-    def _registers(self, shown: Integers, writes_of: Mapping[int, list[int]]) -> Iterator[tuple[list[int], Read]]:
+    def _registers(
+        self, shown: Integers, writes_of: Mapping[int, list[int]]
+    ) -> Iterator[tuple[list[int], AmbiguousRead]]:
         """Find the ambiguous reads of registers. A transaction that reads a value again reads the same version."""
         wrote = self._wrote
         own: dict[tuple[int, int], list[int]] = {}
@@ -126,12 +128,14 @@ class RepeatedValues:
             # The likely writer is the last one that began before the read ended.
             ended = self._txns.completion[txn] if self._txns.status[txn] == OK_CODE else math.inf
             begun = bisect(writes, ended, key=self._begun)
-            yield same, Read(same[0], writes, writes[max(begun - 1, 0)])
+            yield same, AmbiguousRead(same[0], writes, writes[max(begun - 1, 0)])
 
     def _begun(self, write: int) -> int:
         return -1 if write == _BEGINNING else int(self._txns.invocation[self._wrote.txn[write]])
 
-    def _elements(self, shown: Integers, writes_of: Mapping[int, list[int]]) -> Iterator[tuple[list[int], Read]]:
+    def _elements(
+        self, shown: Integers, writes_of: Mapping[int, list[int]]
+    ) -> Iterator[tuple[list[int], AmbiguousRead]]:
         """Find the ambiguous elements of lists. Equal elements at one position of a key count as one."""
         ops, wrote = self._ops, self._wrote
         is_head = ops.what != ELEMENT
@@ -162,7 +166,7 @@ class RepeatedValues:
             writes = writes_of[value]
             likely = min(left[value], key=lambda write: abs(int(wrote.txn[write]) - near), default=writes[-1])
             left[value] = [write for write in left[value] if write != likely]
-            yield same, Read(key, writes, likely)
+            yield same, AmbiguousRead(key, writes, likely)
 
     def supposing(self, choice: Choice, *, others: bool) -> MicroOps:
         """Return the micro-operations for a choice of writers.
@@ -215,7 +219,7 @@ def decide_repeated(repeated: RepeatedValues, check: Check, context: CheckContex
         if model not in context.asked:
             quiet.deadline = min(quiet.deadline, time.process_time() + UNASKED_S)
         try:
-            anomaly = _Search(repeated, check, replace(quiet, models=(model,))).refute({})
+            anomaly = _WriterSearch(repeated, check, replace(quiet, models=(model,))).refute({})
         except OutOfTime:
             continue
         if anomaly is None:
@@ -238,7 +242,7 @@ def decide_repeated(repeated: RepeatedValues, check: Check, context: CheckContex
     return verdict
 
 
-class _Search:
+class _WriterSearch:
     """Searches for writers that satisfy one model."""
 
     def __init__(self, repeated: RepeatedValues, check: Check, context: CheckContext) -> None:

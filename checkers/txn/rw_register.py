@@ -15,7 +15,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import grouped, last_of_each
 from quorumquake.checkers.evidence import Explained, FoundAnomalies
-from quorumquake.checkers.graph.dsg import NONE, Case, Versions
+from quorumquake.checkers.graph.dsg import NONE, GraphInput, Versions
 from quorumquake.checkers.txn.columns import READ, WRITE, MicroOps, Transactions, Written, written
 from quorumquake.checkers.txn.explain import TxnNarrator
 from quorumquake.checkers.txn.facts import Facts, Groups, committed_of, groups_of, several, without_cycles
@@ -46,7 +46,7 @@ class _Installed(NamedTuple):
     place: Integers  # the position of the write of each version in the groups, without the initial versions
 
 
-class _Reads(NamedTuple):
+class _ResolvedReads(NamedTuple):
     row: Integers  # the external reads
     version: Ints  # the version that each of them read
     first: Ints  # for each place in the groups, the version that it read if it begins its group; otherwise NONE
@@ -103,7 +103,7 @@ def _installed(ops: MicroOps, wrote: Written, groups: Groups, writes: Integers) 
 
 def _reads(  # noqa: PLR0917 (a part of register_facts)
     ops: MicroOps, txns: Transactions, wrote: Written, groups: Groups, of_write: Ints, at: Integers
-) -> _Reads:
+) -> _ResolvedReads:
     """Find the versions that the reads at these places in the groups returned, and the reads that are anomalies."""
     row = groups.row[at]
     seen = wrote.seen[row].astype(np.int64)
@@ -134,7 +134,7 @@ def _reads(  # noqa: PLR0917 (a part of register_facts)
     first[at[later]] = NONE
     is_first[internal] = True  # a read that contradicts the one before it is external, too
     external = is_first & (version >= 0)
-    return _Reads(row[external], version[external], first, odd)
+    return _ResolvedReads(row[external], version[external], first, odd)
 
 
 _END: Final = 1 << 62
@@ -142,7 +142,7 @@ _END: Final = 1 << 62
 Pairs = tuple[Ints, Ints]
 
 
-def orders_of(facts: Facts, case: Case, *, linearizable: bool) -> tuple[Pairs, Pairs]:
+def orders_of(facts: Facts, case: GraphInput, *, linearizable: bool) -> tuple[Pairs, Pairs]:
     """Derive the order of versions from the order of the transactions that read or wrote them, for ``--key-order``.
 
     This holds for stores in which each key is ``linearizable`` (by real time), or sequentially consistent (by process).

@@ -77,7 +77,7 @@ class OrderedStops:
         return any(begin <= at <= end for begin, end in self._periods.get(node, ()))
 
 
-class ExitWatch:
+class ExitFinder:
     """Finds the exits of the servers of one cluster, from ``begin`` on.
 
     Attributes:

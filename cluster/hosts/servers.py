@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.hosts.exits import Events, ExitWatch, OrderedStops
+from quorumquake.cluster.hosts.exits import Events, ExitFinder, OrderedStops
 from quorumquake.cluster.hosts.host import Host, Order, ServerProfile, ServerState, Status
 from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -62,7 +62,7 @@ class Servers:
         self._profile = profile
         self._stops = OrderedStops()
         self._servers = {host.name: Server(host, self._stops, profile) for host in hosts}
-        self.exits = ExitWatch(events, self._stops, profile)
+        self.exits = ExitFinder(events, self._stops, profile)
         self.in_doubt: set[str] = set()
         self.on_end: Callable[[int], None] = lambda _: None
         self.diagnose: Callable[[str], Awaitable[str]] | None = None

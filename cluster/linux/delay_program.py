@@ -54,7 +54,7 @@ def _packet_id(message: bytes) -> bytes:
         at += length + -length % 4
 
 
-class Queue:
+class PacketQueue:
     """One queue of the kernel. All its packets wait equally long, so they keep their order.
 
     Attributes:
@@ -115,7 +115,7 @@ class Queue:
 
 def serve(harness: socket.socket) -> None:
     """Delay packets until the harness closes the connection."""
-    queues: list[Queue] = []
+    queues: list[PacketQueue] = []
     orders = harness.makefile("rb", buffering=0)
     while True:
         due = min((queue.held[0][0] for queue in queues if queue.held), default=None)
@@ -130,7 +130,7 @@ def serve(harness: socket.socket) -> None:
                 return
             error = 0
             try:
-                queues.append(Queue(int(line)))
+                queues.append(PacketQueue(int(line)))
             except OSError as refusal:
                 error = refusal.errno or -1
             harness.sendall(b"%d\n" % error)

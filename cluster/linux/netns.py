@@ -58,7 +58,7 @@ def is_privileged() -> bool:
 
 
 @dataclass
-class Namespace:
+class NetworkNamespace:
     """Implements ``SharesSockets`` for root on this machine. ``pid`` holds the node's network namespace."""
 
     name: str
@@ -116,7 +116,7 @@ def try_commands(commands: Sequence[Sequence[str]]) -> list[CommandResult]:
 
 
 @contextlib.contextmanager
-def _open_namespace(node: Namespace) -> Iterator[int]:
+def _open_namespace(node: NetworkNamespace) -> Iterator[int]:
     """Open the node's namespace as a file, and make sure that it is not the host's or this process's own."""
     try:
         namespace = os.open(f"/proc/{node.pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)

@@ -8,7 +8,7 @@ from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.cluster.api.errors import KeyExists
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import PessimisticLocks, collect_garbage
-from quorumquake.cluster.sim.client_rpc import Connection
+from quorumquake.cluster.sim.client_rpc import ClusterConnection
 from quorumquake.cluster.sim.commit import Committer
 from quorumquake.cluster.sim.snapshot import SimSnapshot
 from quorumquake.harness.core.errors import UsageError
@@ -20,7 +20,7 @@ class SimStore:
 
     pd_addresses: Sequence[str] = ()
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: ClusterConnection) -> None:
         self._connection = connection
 
     @replaces(mode="locks")
@@ -54,7 +54,7 @@ class SimTxn:
     """
 
     def __init__(
-        self, connection: Connection, locks: Locks, commit: CommitMode, read_from: ReadFrom, start_ts: int
+        self, connection: ClusterConnection, locks: Locks, commit: CommitMode, read_from: ReadFrom, start_ts: int
     ) -> None:
         self._connection = connection
         self.start_ts = start_ts

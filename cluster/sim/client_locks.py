@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.api.errors import Aborted, LostValue, RolledBack
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.client_rpc import LOCK_ON_LOCK, LOCK_ON_READ, Budget, Cause, Connection
+from quorumquake.cluster.sim.client_rpc import LOCK_ON_LOCK, LOCK_ON_READ, Budget, Cause, ClusterConnection
 from quorumquake.cluster.sim.states import ASYNC_FINISHED, LOCK_COMMITTED, LOCK_ROLLED_BACK
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import Timer
@@ -21,7 +21,7 @@ _TTL_OF_MIB_MS: Final = 6000  # of a commit that writes one MiB
 
 
 async def resolve_locks(
-    connection: Connection, locks: Iterable[wire.Locked], budget: Budget, cause: Cause = LOCK_ON_READ
+    connection: ClusterConnection, locks: Iterable[wire.Locked], budget: Budget, cause: Cause = LOCK_ON_READ
 ) -> None:
     """Remove locks of transactions that have ended, and wait a while for the others. The caller then tries again.
 
@@ -46,7 +46,7 @@ async def resolve_locks(
         await budget.back_off(cause, alive_ms * MILLISECOND)
 
 
-async def collect_garbage(connection: Connection, safe_point: int) -> int:
+async def collect_garbage(connection: ClusterConnection, safe_point: int) -> int:
     """Resolve all locks up to ``safe_point``, then raise the safe point in PD; return the one in force.
 
     Garbage collection removes the records that decide about such locks.
@@ -66,7 +66,7 @@ async def collect_garbage(connection: Connection, safe_point: int) -> int:
             start = route.region.end
 
 
-async def _txn_status(connection: Connection, lock: wire.Locked, now: int, budget: Budget) -> wire.TxnStatus:
+async def _txn_status(connection: ClusterConnection, lock: wire.Locked, now: int, budget: Budget) -> wire.TxnStatus:
     """Ask the region of the primary key for the outcome of the lock's transaction.
 
     If there is neither a lock nor a record, the prewrite of the primary may still arrive. So the transaction counts as
@@ -95,7 +95,7 @@ def require_value(answer: Any) -> None:
 
 
 async def _finish_async_commit(
-    connection: Connection, lock: wire.Locked, status: wire.TxnStatus, now: int, budget: Budget
+    connection: ClusterConnection, lock: wire.Locked, status: wire.TxnStatus, now: int, budget: Budget
 ) -> wire.TxnStatus:
     """Commit or roll back an async commit whose client has left its locks, and return the outcome.
 
@@ -121,7 +121,7 @@ async def _finish_async_commit(
     return wire.TxnStatus(commit_ts=commit_ts)
 
 
-async def _resolve(connection: Connection, lock: wire.Locked, commit_ts: int, budget: Budget) -> None:
+async def _resolve(connection: ClusterConnection, lock: wire.Locked, commit_ts: int, budget: Budget) -> None:
     """Commit or roll back one lock of a transaction that has ended."""
     connection.reached[LOCK_COMMITTED if commit_ts else LOCK_ROLLED_BACK] += 1
     if lock.kind == "pessimistic":  # it protects no write, so the outcome does not matter
@@ -152,7 +152,7 @@ class PessimisticLocks:
         for_update_ts: the timestamp of the last request for a lock.
     """
 
-    def __init__(self, connection: Connection, start_ts: int) -> None:
+    def __init__(self, connection: ClusterConnection, start_ts: int) -> None:
         self._connection = connection
         self._start_ts = start_ts
         self._began = connection.loop.now()
@@ -235,7 +235,7 @@ class PessimisticLocks:
             elif isinstance(answer, wire.Locked):
                 locks.append(answer)
                 again += share
-            elif isinstance(answer, wire.WriteConflict):
+            elif isinstance(answer, wire.WriteConflictAnswer):
                 again += share
             elif isinstance(answer, wire.AlreadyRolledBack):
                 raise RolledBack(f"another client rolled back the transaction of {self._start_ts} at {answer.key!r}")

@@ -166,7 +166,7 @@ class PdClient:
                 await budget.back_off(STALE_ROUTE)
 
 
-class Route:
+class RegionRoute:
     """A region, the header for requests to it, and the server that probably leads it."""
 
     __slots__ = ("context", "leader", "region")
@@ -183,30 +183,30 @@ class RegionCache:
     def __init__(self, pd: PdClient) -> None:
         self._pd = pd
         self._starts: list[bytes] = []
-        self._routes: list[Route] = []
+        self._routes: list[RegionRoute] = []
         self._suspects: dict[int, str] = {}  # region id -> the server that failed last
 
-    async def locate(self, key: bytes, budget: Budget) -> Route:
+    async def locate(self, key: bytes, budget: Budget) -> RegionRoute:
         """Return the route of a key, and ask PD if it is unknown. Raises UnavailableBeforeCommit."""
         return self._find(key) or await self._ask_pd(key, budget)
 
-    async def locate_before(self, key: bytes, budget: Budget) -> Route:
+    async def locate_before(self, key: bytes, budget: Budget) -> RegionRoute:
         """Return the route of the keys just before a key, as ``locate`` does."""
         index = bisect_left(self._starts, key) - 1
         if index >= 0 and self._routes[index].region.reaches(key):
             return self._routes[index]
         return await self._ask_pd(key, budget, before=True)
 
-    async def _ask_pd(self, key: bytes, budget: Budget, *, before: bool = False) -> Route:
+    async def _ask_pd(self, key: bytes, budget: Budget, *, before: bool = False) -> RegionRoute:
         while True:
             info = await self._pd.region(key, budget, before=before)
             if info.region is not None:
                 return self.add(info.region, info.leader)
             await budget.back_off(NO_LEADER)
 
-    async def group(self, keys: Sequence[bytes], budget: Budget) -> list[tuple[Route, list[bytes]]]:
+    async def group(self, keys: Sequence[bytes], budget: Budget) -> list[tuple[RegionRoute, list[bytes]]]:
         """Group keys by route, in the order in which the routes first appear. Raises UnavailableBeforeCommit."""
-        shares: dict[int, tuple[Route, list[bytes]]] = {}
+        shares: dict[int, tuple[RegionRoute, list[bytes]]] = {}
         for key in keys:
             route = self._find(key) or await self._ask_pd(key, budget)
             share = shares.get(route.region.id)
@@ -218,7 +218,7 @@ class RegionCache:
                 return await self.group(keys, budget)
         return list(shares.values())
 
-    def add(self, region: wire.Region, leader: str | None) -> Route:
+    def add(self, region: wire.Region, leader: str | None) -> RegionRoute:
         """Add a region, and remove all regions that overlap it.
 
         Also removes what the cache has of the same region: after a merge and a split, its keys may all be others.
@@ -233,18 +233,18 @@ class RegionCache:
         last = first
         while last < len(self._routes) and self._routes[last].region.overlaps(region):
             last += 1
-        route = Route(region, self._choose_server(region, leader))
+        route = RegionRoute(region, self._choose_server(region, leader))
         self._starts[first:last] = [region.start]
         self._routes[first:last] = [route]
         return route
 
-    def drop(self, route: Route) -> None:
+    def drop(self, route: RegionRoute) -> None:
         """Forget a route, so that the next request asks PD."""
         index = bisect_right(self._starts, route.region.start) - 1
         if index >= 0 and self._routes[index] is route:
             del self._starts[index], self._routes[index]
 
-    def suspect(self, route: Route) -> None:
+    def suspect(self, route: RegionRoute) -> None:
         """Forget a route whose server failed. If PD still names that server, the next route tries another replica."""
         self._suspects[route.region.id] = route.leader
         self.drop(route)
@@ -256,7 +256,7 @@ class RegionCache:
         peers = region.peers
         return peers[(peers.index(failed) + 1) % len(peers)] if failed in peers else peers[0]
 
-    def _find(self, key: bytes) -> Route | None:
+    def _find(self, key: bytes) -> RegionRoute | None:
         index = bisect_right(self._starts, key) - 1
         if index < 0:
             return None
@@ -268,7 +268,7 @@ class RegionCache:
 _RETRY: Final = frozenset((RpcError, *get_args(wire.RegionError)))
 
 
-class Connection:
+class ClusterConnection:
     """One client's connection: its routes, its requests to TiKV servers, and its work in the background.
 
     Attributes:
@@ -309,7 +309,7 @@ class Connection:
             if answer is not None:
                 return answer
 
-    async def try_once(self, route: Route, command: wire.Command, budget: Budget) -> Any:
+    async def try_once(self, route: RegionRoute, command: wire.Command, budget: Budget) -> Any:
         """Send a command once. After a region error, correct the cache, back off and return None."""
         answer = await self.call(route.leader, wire.StoreRequest(route.context, command), budget)
         if type(answer) not in _RETRY:
@@ -351,7 +351,7 @@ class Connection:
             keys = again
         return answers
 
-    def _handle_region_error(self, route: Route, error: Any, budget: Budget) -> Cause:
+    def _handle_region_error(self, route: RegionRoute, error: Any, budget: Budget) -> Cause:
         """Correct the cache, and return the cause of the retry."""
         if isinstance(error, wire.ServerIsBusy):
             return BUSY

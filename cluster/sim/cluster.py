@@ -27,7 +27,7 @@ from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, PESSIMISTIC_TTL_MS
-from quorumquake.cluster.sim.client_rpc import CALL_BUDGET_NS, RPC_TIMEOUT_NS, Connection
+from quorumquake.cluster.sim.client_rpc import CALL_BUDGET_NS, RPC_TIMEOUT_NS, ClusterConnection
 from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.cluster.sim.leaders import wait_until
 from quorumquake.cluster.sim.meter import SimMeter
@@ -137,7 +137,7 @@ class SimCluster:
             stores = [names[first::count] for first in range(count)]
             zone_of = [(index + i) % count if count >= REPLICAS else i % count for i in range(REPLICAS)]
             peers = tuple(stores[zone][(index + i // count) % len(stores[zone])] for i, zone in enumerate(zone_of))
-        return wire.Region(index + 1, start, end, wire.Epoch(1, 1), peers)
+        return wire.Region(index + 1, start, end, wire.RegionEpoch(1, 1), peers)
 
     def _serves(self, regions: Sequence[wire.Region]) -> bool:
         faults = self.faults
@@ -152,7 +152,7 @@ class SimCluster:
         """Return a new client. It replaces a client of the same name, which should be closed."""
         if self._network.zones:
             self._network.zone_of[client] = self._network.zones.clients
-        connection = self.pruner.connections[client] = Connection(client, self._network, PD_NAMES)
+        connection = self.pruner.connections[client] = ClusterConnection(client, self._network, PD_NAMES)
         self.faults.add_client(client)
         return SimStore(connection)
 
@@ -200,14 +200,14 @@ class Pruner:
     """
 
     def __init__(self, network: Network, faults: SimFaults, pd: Sequence[PdMember], tikv: Sequence[TikvServer]) -> None:
-        self.connections: dict[str, Connection] = {}
+        self.connections: dict[str, ClusterConnection] = {}
         self._network = network
         self._faults = faults
         self._pd = pd
         self._tikv = tikv
         self._ts = 0  # these three as of the round before
         self._locking: set[int] = set()
-        self._closed: dict[str, Connection] = {}
+        self._closed: dict[str, ClusterConnection] = {}
 
     def prune_versions(self, reach_ms: int) -> bool:
         """Remove the versions that were older than ``reach_ms`` in the round before. No history shows this.

@@ -30,7 +30,7 @@ from quorumquake.cluster.api import CommitMode
 from quorumquake.cluster.api.errors import Aborted, KeyExists, RolledBack, Undetermined, WriteConflict
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import PessimisticLocks, commit_ttl_ms, resolve_locks
-from quorumquake.cluster.sim.client_rpc import LOCK_ON_PREWRITE, Budget, Connection
+from quorumquake.cluster.sim.client_rpc import LOCK_ON_PREWRITE, Budget, ClusterConnection
 from quorumquake.cluster.sim.states import (
     ABORTED_BY_OTHER,
     ASYNC_GIVEN_UP,
@@ -60,7 +60,7 @@ class Committer:
 
     def __init__(  # noqa: PLR0917 (the parts of a transaction, all of different types)
         self,
-        connection: Connection,
+        connection: ClusterConnection,
         mutations: dict[bytes, wire.Mutation],
         start_ts: int,
         began: int,
@@ -236,7 +236,7 @@ def _must_give_way(lock: wire.Locked, start_ts: int, now: int) -> bool:
 
 
 def _prewrite_error(answer: Any) -> Aborted:
-    if isinstance(answer, wire.WriteConflict):
+    if isinstance(answer, wire.WriteConflictAnswer):
         return WriteConflict(f"{answer.key!r} was written at {answer.conflict_commit_ts}, after {answer.start_ts}")
     if isinstance(answer, wire.AlreadyExists):
         return KeyExists(f"{answer.key!r} exists")

@@ -30,7 +30,7 @@ class Concurrency:
         """Choose all further commit timestamps above ``ts``."""
         self.max_ts = max(self.max_ts, ts)
 
-    def read(self, command: wire.Read) -> wire.Locked | None:
+    def read(self, command: wire.ReadCommand) -> wire.Locked | None:
         """Protect the snapshot that ``command`` reads from now on; return a memory lock that it must wait for."""
         ts = command.ts
         if ts > self.max_ts:  # noqa: PLR1730 (a hot path: max() is slower)
@@ -67,7 +67,7 @@ class Concurrency:
         return [lock.start_ts for lock in self._locks.values()]
 
 
-def _reads(command: wire.Read, key: bytes) -> bool:
+def _reads(command: wire.ReadCommand, key: bytes) -> bool:
     if isinstance(command, wire.Get):
         return command.key == key
     if isinstance(command, wire.BatchGet):

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Any, Final
 
 from quorumquake.cluster.api import Cut, Degradation, Evidence
-from quorumquake.cluster.sim.leaders import CONTROL, Leaders
+from quorumquake.cluster.sim.leaders import CONTROL, SimLeaders
 from quorumquake.cluster.sim.network import Network
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.harness.core.time import MILLISECOND
@@ -66,7 +66,7 @@ class Probes:
         return bool(answered)
 
 
-class SimFaults(Leaders):
+class SimFaults(SimLeaders):
     """Injects faults into the simulated cluster, and verifies them. Implements ``cluster.api.Faults``."""
 
     restart_resets_clocks = False

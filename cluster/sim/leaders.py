@@ -36,7 +36,7 @@ async def wait_until(loop: VirtualLoop, condition: Callable[[], bool], limit_ns:
     return True
 
 
-class Leaders(CombinedFaults):
+class SimLeaders(CombinedFaults):
     """The methods of ``cluster.api.Faults`` about leaders and regions."""
 
     def __init__(self, network: Network, nodes: Sequence[SimNode]) -> None:

@@ -27,7 +27,7 @@ from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 
 
-class Machine:
+class ServiceMachine:
     """The clocks and the randomness that the tasks of a simulated service see.
 
     Args:
@@ -64,7 +64,7 @@ class Machine:
         raise error
 
 
-MACHINE: Final[ContextVar[Machine | None]] = ContextVar("MACHINE", default=None)
+MACHINE: Final[ContextVar[ServiceMachine | None]] = ContextVar("MACHINE", default=None)
 """The machine of the current task; None: the real one."""
 
 
@@ -111,11 +111,11 @@ def _refusal(real: Callable[..., Any], what: str, instead: str) -> Callable[...,
 
 
 _FUNCTIONS: Final[tuple[tuple[Any, str, Callable[..., Any]], ...]] = (
-    (time, "monotonic_ns", Machine.monotonic_ns),
-    (time, "perf_counter_ns", Machine.monotonic_ns),
+    (time, "monotonic_ns", ServiceMachine.monotonic_ns),
+    (time, "perf_counter_ns", ServiceMachine.monotonic_ns),
     (time, "monotonic", lambda machine: machine.monotonic_ns() / SECOND),
     (time, "perf_counter", lambda machine: machine.monotonic_ns() / SECOND),
-    (os, "urandom", Machine.random_bytes),  # also of uuid4 and secrets
+    (os, "urandom", ServiceMachine.random_bytes),  # also of uuid4 and secrets
     (time, "sleep", lambda machine, _: machine.refuse("calls time.sleep", "use asyncio.sleep")),
 )
 _ASYNC: Final = "FastAPI runs handlers, dependencies and background tasks in threads unless they are `async def`"

@@ -29,7 +29,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 if TYPE_CHECKING:
     from quorumquake.cluster.sim.peer import Peer
     from quorumquake.cluster.sim.raft import Raft
-    from quorumquake.cluster.sim.raft_messages import Entry
+    from quorumquake.cluster.sim.raft_messages import RaftEntry
     from quorumquake.cluster.sim.tikv import TikvServer
 
 # TiKV's defaults: raftstore.merge-max-log-gap and merge-check-tick-interval.
@@ -133,7 +133,7 @@ def _can_merge(source: wire.Region, target: wire.Region) -> bool:
     return adjacent and set(source.peers) == set(target.peers)
 
 
-def _append_committed(raft: Raft, entries: tuple[Entry, ...]) -> None:
+def _append_committed(raft: Raft, entries: tuple[RaftEntry, ...]) -> None:
     """Add entries to a member's log which are committed, although no leader may be left to say so."""
     log = raft.log
     last = entries[-1]

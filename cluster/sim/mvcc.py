@@ -52,7 +52,7 @@ class Lock(Struct, frozen=True, gc=False):
     secondaries: tuple[bytes, ...] = ()
 
 
-class Write(Struct, frozen=True, gc=False):
+class WriteRecord(Struct, frozen=True, gc=False):
     """A record of a key: the transaction of ``start_ts`` did ``kind`` to it, visible from ``commit_ts`` on.
 
     A rollback has ``commit_ts == start_ts``. If another transaction committed at that timestamp, its record stands for
@@ -75,7 +75,7 @@ class MvccSnapshot(Struct, frozen=True):
 
     default: dict[tuple[bytes, int], bytes]
     lock: dict[bytes, Lock]
-    write: dict[bytes, tuple[Write, ...]]
+    write: dict[bytes, tuple[WriteRecord, ...]]
 
 
 class Mvcc:
@@ -86,7 +86,7 @@ class Mvcc:
     def __init__(self) -> None:
         self.default: dict[tuple[bytes, int], bytes] = {}
         self.lock: dict[bytes, Lock] = {}
-        self.write: dict[bytes, list[Write]] = {}
+        self.write: dict[bytes, list[WriteRecord]] = {}
         self._keys: list[bytes] = []  # sorted keys of ``write``; a key that was only locked has an empty list there
         self._journal: list[tuple[int, Any, Any, Any]] = []
 
@@ -112,19 +112,19 @@ class Mvcc:
                 return None
         return None
 
-    def newest(self, key: bytes) -> Write | None:
+    def newest(self, key: bytes) -> WriteRecord | None:
         """Return the record with the highest commit_ts, of any kind."""
         records = self.write.get(key)
         return records[-1] if records else None
 
-    def newest_commit(self, key: bytes) -> Write | None:
+    def newest_commit(self, key: bytes) -> WriteRecord | None:
         """Return the newest record that is not a rollback."""
         for record in reversed(self.write.get(key, ())):
             if record.kind != "rollback":
                 return record
         return None
 
-    def record_at(self, key: bytes, commit_ts: int) -> Write | None:
+    def record_at(self, key: bytes, commit_ts: int) -> WriteRecord | None:
         """Return the record with exactly this commit_ts."""
         records = self.write.get(key)
         if not records or records[-1].commit_ts < commit_ts:
@@ -177,7 +177,7 @@ class Mvcc:
                 else:
                     self.default[key] = value
 
-    def _put_record(self, key: bytes, record: Write) -> None:
+    def _put_record(self, key: bytes, record: WriteRecord) -> None:
         records = self.write.get(key)
         if records is None:
             records = self._add(key)
@@ -192,8 +192,8 @@ class Mvcc:
             records.insert(place, record)
         self._journal.append((WRITE, key, previous, commit_ts))
 
-    def _add(self, key: bytes) -> list[Write]:
-        records: list[Write] = []
+    def _add(self, key: bytes) -> list[WriteRecord]:
+        records: list[WriteRecord] = []
         self.write[key] = records
         insort(self._keys, key)
         return records
@@ -232,10 +232,10 @@ class Mvcc:
                 end = bisect_left(records, limits.get(key, ts), key=_COMMIT_TS)
                 records[:end] = self._needed(key, records[:end], undecided)
 
-    def _needed(self, key: bytes, old: list[Write], undecided: Container[int]) -> list[Write]:
+    def _needed(self, key: bytes, old: list[WriteRecord], undecided: Container[int]) -> list[WriteRecord]:
         """Return the old records to keep, and remove the values of the others."""
         visible = next((record for record in reversed(old) if record.kind in ("put", "delete")), None)
-        kept: list[Write] = []
+        kept: list[WriteRecord] = []
         for record in old:
             if record is visible or record.start_ts in undecided or record.commit_ts in undecided:
                 kept.append(record)
@@ -262,7 +262,7 @@ class Mvcc:
                 else:
                     contents[key] = previous
 
-    def _undo_record(self, key: bytes, previous: Write | None, commit_ts: int) -> None:
+    def _undo_record(self, key: bytes, previous: WriteRecord | None, commit_ts: int) -> None:
         records = self.write[key]
         place = bisect_left(records, commit_ts, key=_COMMIT_TS)
         if previous is None:

@@ -23,7 +23,7 @@ from quorumquake.cluster.sim.network import Network
 from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.raft import Raft, RaftConfig, RaftNode
 from quorumquake.cluster.sim.raft_log import RaftLog
-from quorumquake.cluster.sim.raft_messages import Entry, Message
+from quorumquake.cluster.sim.raft_messages import Message, RaftEntry
 from quorumquake.cluster.sim.states import NO_TIMESTAMP
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
@@ -53,7 +53,7 @@ class PdMachine:
     def __init__(self) -> None:
         self.state = self._on_disk = PdState(0, 0, 1)
 
-    def apply(self, entry: Entry) -> None:
+    def apply(self, entry: RaftEntry) -> None:
         """Apply a committed entry: a window, or a request that changes the state."""
         state = replace(self.state, index=entry.index)
         change = entry.data
@@ -324,7 +324,7 @@ class PdMember(RaftNode):
             reply(wire.PdNotLeader(self._raft.leader))
         elif request_type is wire.RegionHeartbeat:
             self._regions.heartbeat(request.region, request.leader, request.term)
-            reply(wire.SafePoint(self._machine.state.safe_point))
+            reply(wire.SafePointResult(self._machine.state.safe_point))
         elif self._waits:
             reply(wire.PdNotLeader(None))
         elif request_type is wire.GetRegion:
@@ -332,7 +332,7 @@ class PdMember(RaftNode):
         elif request_type is wire.AskSplit:
             self._replicate(request, reply, lambda state: wire.SplitId(state.next_id - 1))
         elif request_type is wire.RaiseSafePoint:
-            self._replicate(request, reply, lambda state: wire.SafePoint(state.safe_point))
+            self._replicate(request, reply, lambda state: wire.SafePointResult(state.safe_point))
         else:
             raise TypeError(f"{self.name} does not serve {request!r}")
 

@@ -15,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.mvcc import DEFAULT, LOCK, WRITE, Batch, Change, Lock, MissingValue, Mvcc, Write
+from quorumquake.cluster.sim.mvcc import DEFAULT, LOCK, WRITE, Batch, Change, Lock, MissingValue, Mvcc, WriteRecord
 
 
 class Evaluation(Struct, frozen=True):
@@ -94,7 +94,7 @@ def _read(mvcc: Mvcc, keys: list[bytes], ts: int, limit: int) -> Evaluation:
     return Evaluation(wire.PairsResult(tuple(pairs)))
 
 
-def read_settled(mvcc: Mvcc, command: wire.Read) -> object:
+def read_settled(mvcc: Mvcc, command: wire.ReadCommand) -> object:
     """Read at a timestamp at or below which no transaction can commit any more, so that locks do not matter."""
     ts = command.ts
     try:
@@ -146,10 +146,10 @@ def _lock_key(mvcc: Mvcc, changes: list[Change], command: wire.PessimisticLock, 
         if outcome == 0:
             return wire.AlreadyRolledBack(key, start_ts)
         if outcome is not None:  # this request arrived after the transaction had committed
-            return wire.WriteConflict(key, start_ts, start_ts, outcome)
+            return wire.WriteConflictAnswer(key, start_ts, start_ts, outcome)
         write = mvcc.newest(key)
         if write is not None and write.commit_ts > for_update_ts:
-            return wire.WriteConflict(key, start_ts, write.start_ts, write.commit_ts)
+            return wire.WriteConflictAnswer(key, start_ts, write.start_ts, write.commit_ts)
     changes.append((LOCK, key, Lock("pessimistic", command.primary, start_ts, ttl_ms, for_update_ts)))
     return None
 
@@ -256,7 +256,7 @@ def _newer_write(mvcc: Mvcc, command: wire.Prewrite, key: bytes) -> object | Non
         return wire.PessimisticLockNotFound(key, start_ts) if write and write.commit_ts > for_update_ts else None
     write = mvcc.newest(key)
     if write is not None and write.commit_ts > start_ts:
-        return wire.WriteConflict(key, start_ts, write.start_ts, write.commit_ts)
+        return wire.WriteConflictAnswer(key, start_ts, write.start_ts, write.commit_ts)
     return None
 
 
@@ -361,7 +361,7 @@ def _commit_key(mvcc: Mvcc, changes: list[Change], key: bytes, lock: Lock, commi
     existing = mvcc.record_at(key, commit_ts)
     overlaps = existing is not None and (existing.kind == "rollback" or existing.overlapped_rollback)
     kind = "lock" if lock.kind == "pessimistic" else lock.kind
-    changes.append((WRITE, key, Write(commit_ts, kind, lock.start_ts, overlaps)))
+    changes.append((WRITE, key, WriteRecord(commit_ts, kind, lock.start_ts, overlaps)))
     changes.append((LOCK, key, None))
 
 
@@ -389,7 +389,7 @@ def _record_rollback(mvcc: Mvcc, changes: list[Change], key: bytes, start_ts: in
     """Record a rollback. If another transaction committed at this very timestamp, its record gets a flag instead."""
     existing = mvcc.record_at(key, start_ts)
     if existing is None:
-        record = Write(start_ts, "rollback", start_ts)
+        record = WriteRecord(start_ts, "rollback", start_ts)
     elif existing.kind == "rollback" or existing.overlapped_rollback:
         return
     else:

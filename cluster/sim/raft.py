@@ -22,11 +22,11 @@ from quorumquake.cluster.sim.raft_log import RaftLog
 from quorumquake.cluster.sim.raft_messages import (
     AppendEntries,
     AppendReply,
-    Entry,
     Heartbeat,
     HeartbeatReply,
     InstallSnapshot,
     Message,
+    RaftEntry,
     TimeoutNow,
     VoteReply,
     VoteRequest,
@@ -51,7 +51,7 @@ class RaftConfig(Struct, frozen=True):
 class StateMachine(Protocol):
     """The state that a log of commands produces."""
 
-    def apply(self, entry: Entry) -> bool | None:
+    def apply(self, entry: RaftEntry) -> bool | None:
         """Apply a committed entry. Called in the order of the log, once for each entry until a restart.
 
         Returns True if the entry must wait: it then has had no effect, and the next ``apply_committed`` tries it again.

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING
 from quorumquake.cluster.sim.raft_messages import (
     AppendEntries,
     AppendReply,
-    Entry,
     Heartbeat,
     HeartbeatReply,
     InstallSnapshot,
+    RaftEntry,
     TimeoutNow,
     VoteReply,
     VoteRequest,
@@ -95,7 +95,7 @@ def _accept_leader(raft: Raft, message: AppendEntries | Heartbeat | InstallSnaps
     return True
 
 
-def _missing_entries(raft: Raft, message: AppendEntries) -> list[Entry] | None:
+def _missing_entries(raft: Raft, message: AppendEntries) -> list[RaftEntry] | None:
     """Return the entries that this log lacks, or None if it does not match the leader's at ``prev_index``."""
     log = raft.log
     prev = message.prev_index

@@ -17,10 +17,10 @@ from quorumquake.cluster.sim.raft_log import RaftLog
 from quorumquake.cluster.sim.raft_messages import (
     AppendEntries,
     AppendReply,
-    Entry,
     Heartbeat,
     HeartbeatReply,
     InstallSnapshot,
+    RaftEntry,
     TimeoutNow,
 )
 from quorumquake.cluster.sim.states import LEADER_LOST_WRITE, LEASE_EXPIRED, READ_BETWEEN_LEADERS
@@ -145,7 +145,7 @@ class Leadership:
 
     def _append(self, data: Any) -> None:
         raft = self._raft
-        raft.log.write_entries([Entry(raft.log.last_index + 1, self.term, data)])
+        raft.log.write_entries([RaftEntry(raft.log.last_index + 1, self.term, data)])
         for peer, progress in self._progress.items():
             self._send_append(peer, progress)
         raft.entries_written(self._advance_commit)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
-from quorumquake.cluster.sim.raft_messages import Entry
+from quorumquake.cluster.sim.raft_messages import RaftEntry
 
 
 class RaftLog:
@@ -31,10 +31,10 @@ class RaftLog:
         self.vote: str | None = None
         self.base_index = self.last_index = self.stable = base_index
         self.base_term = self.last_term = base_term
-        self._entries: list[Entry] = []
-        self._durable: list[Entry] = []
+        self._entries: list[RaftEntry] = []
+        self._durable: list[RaftEntry] = []
         self._durable_hard_state: tuple[int, str | None] = (base_term, None)
-        self._records: deque[list[Entry] | tuple[int, str | None]] = deque()  # written, not yet synced
+        self._records: deque[list[RaftEntry] | tuple[int, str | None]] = deque()  # written, not yet synced
         self.position = 0
 
     # Reading.
@@ -59,7 +59,7 @@ class RaftLog:
             return self._entries[index - self.base_index - 1].term
         return None
 
-    def entries(self, first: int, last: int) -> list[Entry]:
+    def entries(self, first: int, last: int) -> list[RaftEntry]:
         """Return the entries ``first .. last``, both included. The log must contain them."""
         return self._entries[first - self.base_index - 1 : last - self.base_index]
 
@@ -84,7 +84,7 @@ class RaftLog:
         self._records.append((term, vote))
         self.position += 1
 
-    def write_entries(self, entries: list[Entry]) -> None:
+    def write_entries(self, entries: list[RaftEntry]) -> None:
         """Write entries without a gap. They replace all entries from the first new index on."""
         first = entries[0].index
         if first <= self.last_index:
@@ -111,7 +111,7 @@ class RaftLog:
                 stable = min(stable, record[0].index - 1)
         self.stable = stable
 
-    def _persist_entries(self, entries: Sequence[Entry]) -> None:
+    def _persist_entries(self, entries: Sequence[RaftEntry]) -> None:
         keep = entries[0].index - self.base_index - 1
         if keep < len(self._durable):
             # A record written before a compaction may begin before the base.

@@ -12,7 +12,7 @@ from typing import Any
 from msgspec import Struct
 
 
-class Entry(Struct, frozen=True, gc=False):
+class RaftEntry(Struct, frozen=True, gc=False):
     """One entry of the log. ``data`` is None in the no-op with which a leader begins its term."""
 
     index: int
@@ -57,7 +57,7 @@ class AppendEntries(_Numbered, frozen=True, gc=False):
 
     prev_index: int
     prev_term: int
-    entries: list[Entry]
+    entries: list[RaftEntry]
     commit: int
 
 

@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.mvcc import Batch, Mvcc, MvccSnapshot
-from quorumquake.cluster.sim.raft_messages import Entry
+from quorumquake.cluster.sim.raft_messages import RaftEntry
 from quorumquake.harness.core import reach
 
 _FLUSH_EVERY: Final = 100  # entries
@@ -63,7 +63,7 @@ class CommitMerge(Struct, frozen=True):
 
     version: int
     source: wire.Region
-    entries: tuple[Entry, ...]
+    entries: tuple[RaftEntry, ...]
 
 
 class Merging(Struct, frozen=True):
@@ -128,7 +128,7 @@ class RegionMachine:
         self._on_prepare_merge = on_prepare_merge
         self._remove_source = remove_source
 
-    def apply(self, entry: Entry) -> bool:
+    def apply(self, entry: RaftEntry) -> bool:
         """Apply a committed entry. Returns True if it must wait for the source of a merge."""
         self._index = entry.index
         change = entry.data
@@ -157,7 +157,7 @@ class RegionMachine:
         if not whole.contains(split.key) or split.key == whole.start:
             self.discarded = True
             return
-        epoch = wire.Epoch(whole.epoch.conf_ver, whole.epoch.version + 1)
+        epoch = wire.RegionEpoch(whole.epoch.conf_ver, whole.epoch.version + 1)
         right = wire.Region(split.new_id, split.key, whole.end, epoch, whole.peers)
         data = self.data.split(split.key)
         self.region = wire.Region(whole.id, whole.start, split.key, epoch, whole.peers)
@@ -166,7 +166,7 @@ class RegionMachine:
         self._on_split(right, data)
 
     def _prepare_or_roll_back(self, region: wire.Region, change: PrepareMerge | RollbackMerge) -> None:
-        epoch = wire.Epoch(region.epoch.conf_ver, region.epoch.version + 1)
+        epoch = wire.RegionEpoch(region.epoch.conf_ver, region.epoch.version + 1)
         self.region = wire.Region(region.id, region.start, region.end, epoch, region.peers)
         prepares = isinstance(change, PrepareMerge)
         self.merging = Merging(self._index, change.target, change.first_index) if prepares else None
@@ -185,7 +185,7 @@ class RegionMachine:
         else:
             start = merge.source.start
         # Above both versions, so that PD and the clients prefer this region to both.
-        epoch = wire.Epoch(region.epoch.conf_ver, max(region.epoch.version, merge.source.epoch.version) + 1)
+        epoch = wire.RegionEpoch(region.epoch.conf_ver, max(region.epoch.version, merge.source.epoch.version) + 1)
         self.region = wire.Region(region.id, start, end, epoch, region.peers)
         self.data.add(source.data)
         self.merged += (*source.merged, merge.source.id)

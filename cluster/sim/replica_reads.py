@@ -94,11 +94,11 @@ class ReplicaReads:
         else:
             reply(error)
 
-    def serve_read_index(self, command: wire.Read, reply: Reply) -> None:
+    def serve_read_index(self, command: wire.ReadCommand, reply: Reply) -> None:
         """Answer a follower that wants to serve ``command``, if this peer leads."""
         self._peer.raft.read(partial(self._serve_read_index, command, reply))
 
-    def _serve_read_index(self, command: wire.Read, reply: Reply, confirmed: bool) -> None:
+    def _serve_read_index(self, command: wire.ReadCommand, reply: Reply, confirmed: bool) -> None:
         raft = self._peer.raft
         if not confirmed or raft.leadership is None:
             reply(wire.NotLeader(self._peer.region_id, raft.leader))
@@ -106,7 +106,7 @@ class ReplicaReads:
         lock = self._memory_lock(command)
         reply(wire.AppliedIndex(self._read_index(), raft.applied_term) if lock is None else lock)
 
-    def _memory_lock(self, command: wire.Read) -> wire.Locked | None:
+    def _memory_lock(self, command: wire.ReadCommand) -> wire.Locked | None:
         """Return the lock in memory that the read would meet here, and prevent commits below its timestamp."""
         return self._server.concurrency.read(command)
 

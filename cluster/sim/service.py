@@ -27,7 +27,7 @@ from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.service import BROKEN, REFUSED, NoAnswer, Request, Response
 from quorumquake.cluster.sim.client import SimStore
 from quorumquake.cluster.sim.cluster import SimCluster
-from quorumquake.cluster.sim.machine import MACHINE, Machine, simulated_machines
+from quorumquake.cluster.sim.machine import MACHINE, ServiceMachine, simulated_machines
 from quorumquake.cluster.sim.network import LATENCY_NS
 from quorumquake.cluster.tikv.clients.library import SIMULATED
 from quorumquake.harness.core.errors import UsageError
@@ -147,7 +147,7 @@ class SimService:
         self._log.append(f"{seconds:.6f} s: {text.rstrip()}\n")
 
 
-class Process(Machine):
+class Process(ServiceMachine):
     """A process of the application, from its start to its end."""
 
     def __init__(

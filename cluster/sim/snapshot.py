@@ -9,7 +9,7 @@ from quorumquake.cluster.api import ReadFrom, ReadSource
 from quorumquake.cluster.api.errors import TooOld
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_locks import require_value, resolve_locks
-from quorumquake.cluster.sim.client_rpc import Budget, Connection, Route
+from quorumquake.cluster.sim.client_rpc import Budget, ClusterConnection, RegionRoute
 from quorumquake.cluster.sim.network import RpcError
 from quorumquake.harness.core.time import SECOND
 
@@ -26,7 +26,7 @@ class SimSnapshot:
     client-go, only ``get`` and ``batch_get`` read stale data: a scan, and whatever has met a lock, asks the leader.
     """
 
-    def __init__(self, connection: Connection, ts: int, read_from: ReadFrom = "leader") -> None:
+    def __init__(self, connection: ClusterConnection, ts: int, read_from: ReadFrom = "leader") -> None:
         self._connection = connection
         self.ts = ts
         self._read_from: ReadFrom = read_from
@@ -109,8 +109,8 @@ class SimSnapshot:
 
     # Who answers.
 
-    async def _read(self, route: Route, command: wire.Read, budget: Budget, read_from: ReadFrom) -> Any:
-        """Read in one region; return None after a region error of the leader, as ``Connection.try_once`` does."""
+    async def _read(self, route: RegionRoute, command: wire.ReadCommand, budget: Budget, read_from: ReadFrom) -> Any:
+        """Read in one region; return None after a region error of the leader, like ``ClusterConnection.try_once``."""
         if read_from != "leader" and (replica := self._choose_replica(route, read_from)) is not None:
             request = wire.StoreRequest(route.context, command, read_from)
             answer = self._take(replica, await self._connection.call(replica, request, budget))
@@ -150,7 +150,7 @@ class SimSnapshot:
     def _batch(self, share: list[bytes]) -> wire.BatchGet:
         return wire.BatchGet(tuple(share), self.ts)
 
-    def _choose_replica(self, route: Route, read_from: ReadFrom) -> str | None:
+    def _choose_replica(self, route: RegionRoute, read_from: ReadFrom) -> str | None:
         """Draw the replica for a read that need not ask the leader. As in client-go, its zone counts first."""
         connection = self._connection
         now = connection.loop.now()

@@ -264,7 +264,7 @@ class TikvServer(RaftNode):
 
     def _learn_safe_point(self, answer: Any) -> None:
         """Remove old versions if PD has a new safe point. Real servers ask for it; here heartbeats return it."""
-        if isinstance(answer, wire.SafePoint) and answer.ts > self._safe_point:
+        if isinstance(answer, wire.SafePointResult) and answer.ts > self._safe_point:
             self._safe_point = answer.ts
             for peer in self._peers.values():
                 if peer.region is not None:

@@ -32,7 +32,7 @@ def is_expired(start_ts: int, ttl_ms: int, now: int) -> bool:
 # Regions.
 
 
-class Epoch(Struct, frozen=True):
+class RegionEpoch(Struct, frozen=True):
     """The version of a region. ``conf_ver`` counts changes of its replicas, ``version`` changes of its bounds."""
 
     conf_ver: int
@@ -45,7 +45,7 @@ class Region(Struct, frozen=True):
     id: int
     start: bytes
     end: bytes
-    epoch: Epoch
+    epoch: RegionEpoch
     peers: tuple[str, ...]
 
     def reaches(self, end: bytes) -> bool:
@@ -65,7 +65,7 @@ class RegionContext(Struct, frozen=True):
     """The header of a request: the region as the client knows it."""
 
     region_id: int
-    epoch: Epoch
+    epoch: RegionEpoch
 
 
 # Region errors. The request was not executed, except perhaps after StaleCommand. The client retries it.
@@ -135,7 +135,7 @@ class Locked(Struct, frozen=True):
     for_update_ts: int = 0
 
 
-class WriteConflict(_TxnError, frozen=True):
+class WriteConflictAnswer(_TxnError, frozen=True):
     """Another transaction has written the key after this one's timestamp."""
 
     conflict_start_ts: int
@@ -216,7 +216,7 @@ class Scan(Struct, frozen=True):
     reverse: bool = False
 
 
-Read = Get | BatchGet | Scan
+ReadCommand = Get | BatchGet | Scan
 
 
 class EarlyCommit(Struct, frozen=True):
@@ -437,7 +437,7 @@ class ReadIndex(Struct, frozen=True):
     """
 
     region_id: int
-    command: Read
+    command: ReadCommand
 
 
 class AppliedIndex(Struct, frozen=True):
@@ -531,7 +531,7 @@ class RaiseSafePoint(Struct, frozen=True):
     ts: int
 
 
-class SafePoint(Struct, frozen=True):
+class SafePointResult(Struct, frozen=True):
     """The highest safe point so far; 0: there was none."""
 
     ts: int

@@ -32,7 +32,7 @@ class _Unusable(Exception):
     """The table cannot be used; the message says why."""
 
 
-class _Txn(SqlTxn):
+class _PredicateTxn(SqlTxn):
     async def run(self, statement: str) -> Rows:
         return await self._fetch(statement)
 
@@ -41,12 +41,12 @@ class _Txn(SqlTxn):
         await self._call(self._lease.connection.execute, statement)
 
 
-class _Store(SqlStore):
-    async def reserve(self) -> _Txn:
+class _PredicateStore(SqlStore):
+    async def reserve(self) -> _PredicateTxn:
         """Return a transaction that has a connection, and has not begun."""
-        return _Txn(await self._lease(), self._dialect)
+        return _PredicateTxn(await self._lease(), self._dialect)
 
-    async def start(self) -> _Txn:
+    async def start(self) -> _PredicateTxn:
         """Begin a transaction that prepares or inspects the table. Its reads take no locks."""
         txn = await self.reserve()
         await txn.begin(dialects.Begin(READ_COMMITTED))
@@ -65,7 +65,7 @@ class _Table:
 
     def __init__(self, session: Session, connections: int) -> None:
         self._level = session.level
-        self._store = _Store(session)
+        self._store = _PredicateStore(session)
         self._dialect = dialect_of(session.server)
         self._is_mysql = issubclass(self._dialect, dialects.Mysql)
         self._room = asyncio.Semaphore(max(1, connections // 2))
@@ -130,7 +130,7 @@ class _Table:
         return rows
 
     async def _try(self, trial: Trial, number: int) -> None:
-        txns: dict[int, _Txn] = {}
+        txns: dict[int, _PredicateTxn] = {}
         async with self._room:
             try:
                 for who in (1, 2):
@@ -150,7 +150,7 @@ class _Table:
                 for txn in txns.values():
                     await txn.rollback()
 
-    async def _step(self, trial: Trial, number: int, txn: _Txn, who: int, action: Action) -> None:
+    async def _step(self, trial: Trial, number: int, txn: _PredicateTxn, who: int, action: Action) -> None:
         """Run a statement and record its result. An error is raised unless it is a way to prevent the anomaly."""
         statement = _add(trial, number, who) if action == "add" else self._statement(action, trial.predicate, number)
         step = Step(who, action, statement, error="no answer")

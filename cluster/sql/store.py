@@ -17,7 +17,7 @@ from quorumquake.cluster.sql import claims, mysql, postgresql
 from quorumquake.cluster.sql.connection import Connection, SqlError
 from quorumquake.cluster.sql.dialects import Begin, Dialect, Mysql, Postgresql, Tidb
 from quorumquake.cluster.sql.parameters import parameters_of
-from quorumquake.cluster.sql.transactions import Lease, OneStatement, SeveralStatements, SqlTxn, sources_of
+from quorumquake.cluster.sql.transactions import OneStatement, ReservedConnection, SeveralStatements, SqlTxn, sources_of
 from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl
 from quorumquake.harness.core.user_errors import OperationError
 
@@ -120,14 +120,14 @@ class SqlStore:
         await txn.begin(how)
         return txn
 
-    async def _lease(self, on_replica: bool = False) -> Lease:
+    async def _lease(self, on_replica: bool = False) -> ReservedConnection:
         try:
             connection = self._idle[on_replica].pop() if self._idle[on_replica] else await self._connect(on_replica)
         except SqlError as error:
             await asyncio.sleep(RECONNECT_S)
             raise UnavailableBeforeCommit(str(error)) from None
         self._busy.add(connection)
-        return Lease(connection, partial(self._release, connection, on_replica), self._before_commit)
+        return ReservedConnection(connection, partial(self._release, connection, on_replica), self._before_commit)
 
     async def _connect(self, on_replica: bool) -> Connection:
         url = self._session.reader if on_replica else self._session.url

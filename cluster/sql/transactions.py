@@ -18,7 +18,7 @@ from quorumquake.cluster.sql.dialects import Begin, Dialect
 T = TypeVar("T")
 
 
-class Lease(NamedTuple):
+class ReservedConnection(NamedTuple):
     """A connection that a transaction has for itself.
 
     Attributes:
@@ -42,7 +42,7 @@ class SqlTxn:
 
     for_update_ts = None
 
-    def __init__(self, lease: Lease, dialect: Dialect) -> None:
+    def __init__(self, lease: ReservedConnection, dialect: Dialect) -> None:
         self._lease = lease
         self._dialect = dialect
         self._is_open = True
@@ -176,7 +176,7 @@ class SeveralStatements(Exception):
 class OneStatement(SqlTxn):
     """A transaction at read committed that reads one snapshot, or else raises ``SeveralStatements``."""
 
-    def __init__(self, lease: Lease, dialect: Dialect) -> None:
+    def __init__(self, lease: ReservedConnection, dialect: Dialect) -> None:
         super().__init__(lease, dialect)
         self._has_read = False
         self._ahead: dict[bytes, bytes | None] = {}

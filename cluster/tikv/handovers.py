@@ -29,7 +29,7 @@ class Handovers:
         region = regions[at]
         names = {number: self._name_at(each.address) for number, each in stores.items()}
         ready = {number: each for number, each in stores.items() if not each.is_busy}
-        followers = [each for each in region.heirs if each in ready]
+        followers = [each for each in region.leader_candidates if each in ready]
         zones = {stores[each].zone for each in followers}
         neighbour = regions[at - 1 if at else min(1, len(regions) - 1)]
         is_beside = neighbour is not region and set(neighbour.stores) == set(region.stores)
@@ -48,19 +48,21 @@ class Handovers:
         """Let a store lead the region of a key. If it has no replica, it first replaces a follower of its zone."""
         stores = {each.id: each for each in await self._api.stores()}
         region = await self._api.region_of(key)
-        heir = next((each for each in stores.values() if self._name_at(each.address) == store), None)
-        if region is None or heir is None:
+        next_leader = next((each for each in stores.values() if self._name_at(each.address) == store), None)
+        if region is None or next_leader is None:
             raise PdError(f"PD does not know the region, or {store}")
-        if is_new := heir.id not in region.stores:
-            of_zone = [each for each in region.stores if stores[each].zone == heir.zone] or region.stores
+        if is_new := next_leader.id not in region.stores:
+            of_zone = [each for each in region.stores if stores[each].zone == next_leader.zone] or region.stores
             leaving = min(of_zone, key=lambda each: each == region.leader)
-            await self._api.transfer_region(region.id, heir.id, [each for each in region.stores if each != leaving])
+            await self._api.transfer_region(
+                region.id, next_leader.id, [each for each in region.stores if each != leaving]
+            )
         else:
-            await self._api.transfer_leader(region.id, heir.id)
+            await self._api.transfer_leader(region.id, next_leader.id)
 
         async def has_moved() -> bool:
             found = await self._api.region_of(key)
-            return found is not None and found.leader == heir.id
+            return found is not None and found.leader == next_leader.id
 
         if not (moved := bool(await until(has_moved, bool, HAND_OVER_S))):
             await self._api.withdraw(region.id)

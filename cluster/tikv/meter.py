@@ -46,7 +46,7 @@ class _Process:
 
 
 @dataclass
-class _Store:
+class _MeteredStore:
     """A store, and its processes by the time of their start.
 
     Attributes:
@@ -112,7 +112,7 @@ class StoreMeter:
         self._name_at = name_at
         self._api: PdApi | None = None  # while it counts
         self._client: httpx.AsyncClient | None = None
-        self._stores: dict[str, _Store] = {}
+        self._stores: dict[str, _MeteredStore] = {}
         self._knows_stores = False
         self._replicas = _REPLICAS
         self._last_readings: set[asyncio.Task[None]] = set()
@@ -175,17 +175,17 @@ class StoreMeter:
                 listed = await self._api.stores()
             found = {self._name_at(each.address): _status_address(each) for each in listed if each.status_address}
             for name, address in found.items():
-                self._stores.setdefault(name, _Store(address, self._knows_stores)).status_address = address
+                self._stores.setdefault(name, _MeteredStore(address, self._knows_stores)).status_address = address
             for name, store in self._stores.items():
                 store.has_left = name not in found
             self._knows_stores = True
 
-    async def _read(self, store: _Store, limit_s: float) -> _Process | None:
+    async def _read(self, store: _MeteredStore, limit_s: float) -> _Process | None:
         """Read a store if it can answer; return the process that did."""
         page = None if store.is_paused or store.has_left else await self._page(store.status_address, limit_s)
         return None if page is None else store.note(page)
 
-    async def _read_last(self, store: _Store) -> None:
+    async def _read_last(self, store: _MeteredStore) -> None:
         if process := await self._read(store, BEFORE_END_S):
             process.read_at_end = True
         store.is_paused = False

@@ -1,7 +1,7 @@
 """PD's address and its HTTP API (v1): who leads, where regions are, and orders to move, split and merge them.
 
 Methods take keys as clients know them. PD stores keys as TiKV sorts them, after the prefix of their keyspace
-(``PdApi.encode``), and the bounds of a ``Region`` are in that form. Raw keys outside a keyspace stay as they are.
+(``PdApi.encode``), and the bounds of a ``PdRegion`` are in that form. Raw keys outside a keyspace stay as they are.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class PdError(Exception):
     """No PD member gave a good answer. The text contains the answer of each."""
 
 
-class Region(msgspec.Struct, frozen=True):
+class PdRegion(msgspec.Struct, frozen=True):
     """A region as PD knows it.
 
     Attributes:
@@ -61,7 +61,7 @@ class Region(msgspec.Struct, frozen=True):
     lagging: tuple[int, ...] = ()
 
     @property
-    def heirs(self) -> list[int]:
+    def leader_candidates(self) -> list[int]:
         """The ids of the stores that could take the leadership over at once."""
         return [store for store in self.voters if store != self.leader and store not in self.lagging]
 
@@ -223,17 +223,17 @@ class PdApi:
         """Return one store, even if it is a tombstone."""
         return _store(await self._ask("GET", f"/store/{store_id}"))
 
-    async def regions(self) -> list[Region]:
+    async def regions(self) -> list[PdRegion]:
         """Return all regions in the order of their keys."""
         await self.key_prefix()
         found = await self._ask("GET", "/regions")
         return sorted((region_from(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
 
-    async def regions_and_neighbours(self) -> list[Region]:
+    async def regions_and_neighbours(self) -> list[PdRegion]:
         """Return ``regions``, and those beside them. A subclass that hides regions shows them only here."""
         return await self.regions()
 
-    async def region_of(self, key: bytes) -> Region | None:
+    async def region_of(self, key: bytes) -> PdRegion | None:
         """Return the region of a key."""
         return next((region for region in await self.regions() if region.contains(self.encode(key))), None)
 
@@ -410,12 +410,12 @@ def _store(entry: dict[str, Any]) -> StoreInfo:
     )
 
 
-def region_from(entry: dict[str, Any]) -> Region:
+def region_from(entry: dict[str, Any]) -> PdRegion:
     """Convert a region in an answer of PD."""
     leader = (entry.get("leader") or {}).get("store_id", 0)
     epoch = entry.get("epoch") or {}
     lagging = [*(entry.get("pending_peers") or ()), *(each.get("peer", {}) for each in entry.get("down_peers") or ())]
-    return Region(
+    return PdRegion(
         id=entry["id"],
         start=bytes.fromhex(entry.get("start_key", "")),
         end=bytes.fromhex(entry.get("end_key", "")),

@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, StoreInfo, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo, until
 from quorumquake.cluster.tikv.readiness import spread_leaders
 
 OPERATION_S: Final = 10.0  # the longest that PD may take for one operation
-HEIR_S: Final = 2.0  # for a store to take the leadership of a region over; then another one is asked
+TAKE_OVER_S: Final = 2.0  # for a store to take the leadership of a region over; then another one is asked
 LEAD_S: Final = 30.0  # to move the leaders of all regions
 BORDERS_S: Final = 10.0  # between two looks for borders that PD has removed
 
@@ -39,7 +39,7 @@ class PdFaults:
         self._api = api
         self._name_at = name_at
         self._pd_leader: str | None = None
-        self._regions: list[Region] = []
+        self._regions: list[PdRegion] = []
         self._stores: dict[int, str] = {}  # the names of the stores by id
         self._borders: list[bytes] = []  # the keys at which regions must begin
         self._keeper: asyncio.Task[None] | None = None
@@ -120,14 +120,16 @@ class PdFaults:
         PD learns late that a store is cut off or down. So if one does not take over soon, the next one gets the order.
         """
         region = await self._region(key)
-        if not (heirs := region.heirs):
+        if not (candidates := region.leader_candidates):
             return Evidence(verified=False, measured={"region": region.id, "why": "no other replica is up to date"})
         moved = False
         after = region
-        for _ in heirs:
-            target = heirs[next(self._turns) % len(heirs)]
+        for _ in candidates:
+            target = candidates[next(self._turns) % len(candidates)]
             await self._api.transfer_leader(region.id, target)
-            moved, after = await self._await_order(region, key, lambda now, target=target: now.leader == target, HEIR_S)
+            moved, after = await self._await_order(
+                region, key, lambda now, target=target: now.leader == target, TAKE_OVER_S
+            )
             if moved:
                 break
         leaders = {"before": self._store_name(region.leader), "after": self._store_name(after.leader)}
@@ -220,15 +222,15 @@ class PdFaults:
                 break
         return Evidence((name in running) == on, {"schedulers": running})
 
-    async def _region(self, key: bytes) -> Region:
+    async def _region(self, key: bytes) -> PdRegion:
         region = await self._api.region_of(key)
         if region is None:
             raise PdError("PD knows no region of that key")
         return region
 
     async def _await_order(
-        self, ordered: Region, key: bytes, holds: Callable[[Region], bool], limit_s: float | None = None
-    ) -> tuple[bool, Region]:
+        self, ordered: PdRegion, key: bytes, holds: Callable[[PdRegion], bool], limit_s: float | None = None
+    ) -> tuple[bool, PdRegion]:
         """Wait until ``holds`` is true of the region of ``key``; return whether it is, and the region.
 
         Otherwise withdraw the order, also after a cancellation: PD would refuse all others for that region.

@@ -12,7 +12,7 @@ from typing import Final
 from quorumquake.cluster.hosts.host import Order, ServerProfile
 from quorumquake.cluster.hosts.tunnels import knock
 from quorumquake.cluster.tikv.meter import StoreMeter
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, until
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.history.server_exits import FAILPOINT_PANIC_LINE
 
@@ -60,7 +60,7 @@ async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Aw
         EnvironmentFailure: the cluster is not ready in time, or ``check_alive`` raises it.
     """
     deadline = time.monotonic() + READY_S
-    before: list[Region] = []
+    before: list[PdRegion] = []
     stable_since = time.monotonic()
     while True:
         await check_alive()
@@ -79,7 +79,7 @@ async def wait_until_ready(api: PdApi, stores: int, check_alive: Callable[[], Aw
         await asyncio.sleep(_PAUSE_S)
 
 
-async def _require_space(api: PdApi, stores: int, regions: Sequence[Region]) -> None:
+async def _require_space(api: PdApi, stores: int, regions: Sequence[PdRegion]) -> None:
     """Raise an EnvironmentFailure if a region needs another replica, and too few stores have the space for one."""
     wanted = min(await api.replicas(), stores)
     full = await api.full_disks()
@@ -91,7 +91,7 @@ async def _require_space(api: PdApi, stores: int, regions: Sequence[Region]) -> 
         )
 
 
-async def _find_missing(api: PdApi, stores: int) -> tuple[str, list[Region]]:
+async def _find_missing(api: PdApi, stores: int) -> tuple[str, list[PdRegion]]:
     """What the cluster still lacks (empty: nothing), and its regions."""
     try:
         if await api.leader() is None:

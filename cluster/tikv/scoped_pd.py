@@ -8,7 +8,7 @@ from urllib.parse import quote, urlsplit
 
 from quorumquake.cluster.hosts.inventory.file import HostsFile, NodeEntry
 from quorumquake.cluster.tikv.access import Access
-from quorumquake.cluster.tikv.pd_api import PdApi, PdError, Region, region_from, until
+from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, region_from, until
 from quorumquake.cluster.tikv.readiness import split_at, spread_leaders
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 
@@ -48,14 +48,14 @@ class ScopedPdApi(PdApi):
             raise PdError(f"PD's leader, {leader}, is not in the hosts file")
         await super().resign_leader()
 
-    async def regions(self) -> list[Region]:
+    async def regions(self) -> list[PdRegion]:
         """Return the regions that have only keys of the run."""
         if not (found := await self.regions_and_neighbours()):
             return []
         start, end = map(self.encode, self.keys)
         return [each for each in found if start <= each.start and b"" < each.end <= end]
 
-    async def regions_and_neighbours(self) -> list[Region]:
+    async def regions_and_neighbours(self) -> list[PdRegion]:
         """Return the regions at the run's keys. PD is not asked for all, of which it may have a million."""
         if not self.keys[0]:
             return []

@@ -35,7 +35,7 @@ from quorumquake.cluster.hosts.exits import Event
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.tunnels import PROXY_VARIABLES
 from quorumquake.cluster.linux.machine import CommandResult
-from quorumquake.cluster.linux.netns import Namespace, is_privileged
+from quorumquake.cluster.linux.netns import NetworkNamespace, is_privileged
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import SECOND
 
@@ -84,7 +84,7 @@ class DockerHost:
         self.port = spec.port
         self.image = spec.image
         self.disk = NodeDisk(spec.disk, self.state) if spec.disk else None
-        self.network: Namespace | HelpedNamespace | None = None
+        self.network: NetworkNamespace | HelpedNamespace | None = None
         self._engine = engine
         self._cluster = cluster
         self._spec = spec
@@ -249,7 +249,7 @@ class DockerHost:
 
     async def _enter_network(self, pause_container: dict[str, Any]) -> None:
         if is_privileged():
-            self.network = Namespace(self.name, self.address, pause_container["State"]["Pid"], self.port)
+            self.network = NetworkNamespace(self.name, self.address, pause_container["State"]["Pid"], self.port)
         elif self.network is None:
             self.network = HelpedNamespace(self._engine, self.name, self.address, pause_container["Id"])
 

@@ -40,7 +40,7 @@ from quorumquake.cluster.linux.clock.vdso import (
     REALTIME,
     RETURN_PPM,
     TRUE,
-    Clocks,
+    ClockSettings,
     Vdso,
     check_room,
     clocks_of,
@@ -53,7 +53,9 @@ from quorumquake.cluster.linux.process import CAP_SYS_PTRACE, ProcessEnded, has_
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
-Update = Callable[[Clocks, Mapping[int, int]], Clocks]  # from the current clocks and true times to the new clocks
+Update = Callable[
+    [ClockSettings, Mapping[int, int]], ClockSettings
+]  # from the current clocks and true times to the new clocks
 
 _TIMES: Final = struct.Struct("<qqqqqq")  # three timespecs
 _COARSE_MONOTONIC = 6
@@ -86,7 +88,7 @@ class Observation(msgspec.Struct, frozen=True):
         samples: what the process reads, by clock.
     """
 
-    clocks: Clocks
+    clocks: ClockSettings
     samples: Mapping[int, Sample]
 
     @property
@@ -176,7 +178,7 @@ class _VdsoPage:
         self._low = low
         self._image = ptrace.read_at(stopped.memory, len(vdso.image), low)
 
-    def clocks(self) -> Clocks:
+    def clocks(self) -> ClockSettings:
         if not self._image:
             raise ProcessLookupError
         clocks = clocks_of(self._vdso, self._image) if len(self._image) == len(self._vdso.image) else None
@@ -187,12 +189,12 @@ class _VdsoPage:
             )
         return clocks
 
-    def prepare(self, clocks: Clocks) -> None:
+    def prepare(self, clocks: ClockSettings) -> None:
         """Write the patch without the jumps to it, so that ``samples`` can use its code."""
         if clocks == TRUE:
             self._write(self._vdso.free, patch(clocks))
 
-    def write(self, clocks: Clocks) -> None:
+    def write(self, clocks: ClockSettings) -> None:
         """Write the patch, then the jumps to it; for true clocks only remove the jumps."""
         if clocks == TRUE:
             for entry in jumps(self._vdso):
@@ -245,13 +247,13 @@ def _check_supported(pid: int) -> None:
         raise EnvironmentFailure(f"process {pid} has ended, or has its own time namespace, which is not supported")
 
 
-def _check_positive(clocks: Clocks, now: Mapping[int, int]) -> None:
+def _check_positive(clocks: ClockSettings, now: Mapping[int, int]) -> None:
     if min(clocks.rows[clock].reading(now[clock]) for clock in MONOTONIC_CLOCKS) < 0:
         up = now[MONOTONIC] / SECOND
         raise EnvironmentFailure(f"this machine is up for {up:.0f} s: no monotonic clock can go back further")
 
 
-def _rates(clocks: Clocks) -> list[tuple[int, int]]:
+def _rates(clocks: ClockSettings) -> list[tuple[int, int]]:
     return [(row.ppm, row.since_ns) for row in clocks.rows]
 
 
@@ -281,7 +283,7 @@ class ProcessClocks:
     """
 
     def __init__(self) -> None:
-        self._clocks: dict[int, Clocks] = {}  # the last ones of each process
+        self._clocks: dict[int, ClockSettings] = {}  # the last ones of each process
         self._one_at_a_time = asyncio.Lock()
         self._capability: Capability | None = None
 

@@ -4,7 +4,7 @@ The vDSO is code that the kernel maps into the memory of each process. All 64-bi
 so a difference from our own image is a patch. Its format is ELF-64, see elf(5) and vdso(7).
 
 The patch lies in the unused space at the end of the image, and the functions of the vDSO jump to it. It asks the kernel
-for the true time and adds an error, which it computes from numbers beside it. ``Clocks`` describes these numbers.
+for the true time and adds an error, which it computes from numbers beside it. ``ClockSettings`` holds these numbers.
 """
 
 from __future__ import annotations
@@ -167,7 +167,7 @@ LONGEST_TICK_NS: Final = 20 * MILLISECOND  # the most that a coarse clock is beh
 _MILLION = 1_000_000
 
 
-class Row(msgspec.Struct, frozen=True):
+class ClockRow(msgspec.Struct, frozen=True):
     """The offset and the drift of one clock. If all fields are 0, the clock shows true time."""
 
     offset_ns: int = 0
@@ -185,19 +185,19 @@ class Row(msgspec.Struct, frozen=True):
         """What the clock shows at this true time."""
         return true_ns + self.offset_ns + self.drift(true_ns)
 
-    def simplified(self, true_ns: int) -> Row:
+    def simplified(self, true_ns: int) -> ClockRow:
         """Return this clock without its rate, if the drift has reached its limit on the coarse clocks, too."""
         end = self.limit_ns if self.ppm > 0 else -self.limit_ns
         if self.ppm and self.drift(true_ns - LONGEST_TICK_NS) != end:
             return self
-        return Row(self.offset_ns + self.drift(true_ns))
+        return ClockRow(self.offset_ns + self.drift(true_ns))
 
-    def moved(self, by_ns: int) -> Row:
+    def moved(self, by_ns: int) -> ClockRow:
         """Return a copy whose offset is larger by ``by_ns``."""
         return msgspec.structs.replace(self, offset_ns=self.offset_ns + by_ns)
 
 
-class Clocks(msgspec.Struct, frozen=True):
+class ClockSettings(msgspec.Struct, frozen=True):
     """The offsets and drifts of all clocks of a process.
 
     Attributes:
@@ -206,44 +206,44 @@ class Clocks(msgspec.Struct, frozen=True):
         monotonic_ns: the sum of the requested steps of the monotonic clocks.
     """
 
-    rows: tuple[Row, ...] = (Row(),) * ROWS
+    rows: tuple[ClockRow, ...] = (ClockRow(),) * ROWS
     wall_ns: int = 0
     monotonic_ns: int = 0
 
-    def simplified(self, true_ns: Mapping[int, int]) -> Clocks:
+    def simplified(self, true_ns: Mapping[int, int]) -> ClockSettings:
         """Return a copy without the rates that have reached their limits. ``true_ns`` is each clock's true time."""
         return self._replaced({clock: self.rows[clock].simplified(_at(true_ns, clock)) for clock in CLOCKS})
 
-    def with_wall(self, offset_ns: int) -> Clocks:
+    def with_wall(self, offset_ns: int) -> ClockSettings:
         """Set the offset of the wall clocks. Their drift stays."""
         moved = {clock: self.rows[clock].moved(offset_ns - self.wall_ns) for clock in WALL_CLOCKS}
         return msgspec.structs.replace(self._replaced(moved), wall_ns=offset_ns)
 
-    def with_step(self, offset_ns: int) -> Clocks:
+    def with_step(self, offset_ns: int) -> ClockSettings:
         """Step the monotonic clocks."""
         moved = {clock: self.rows[clock].moved(offset_ns) for clock in MONOTONIC_CLOCKS}
         return msgspec.structs.replace(self._replaced(moved), monotonic_ns=self.monotonic_ns + offset_ns)
 
-    def with_rate(self, ppm: int, true_ns: Mapping[int, int]) -> Clocks:
+    def with_rate(self, ppm: int, true_ns: Mapping[int, int]) -> ClockSettings:
         """Make all clocks run fast by ``ppm`` from now on; 0 ends a drift as described above."""
-        changed: dict[int, Row] = {}
+        changed: dict[int, ClockRow] = {}
         for clock in CLOCKS:
             now = _at(true_ns, clock)
             offset = self.rows[clock].offset_ns + self.rows[clock].drift(now)
             if ppm:
-                changed[clock] = Row(offset, now, ppm, NO_LIMIT)
+                changed[clock] = ClockRow(offset, now, ppm, NO_LIMIT)
             elif clock in WALL_CLOCKS:
-                changed[clock] = Row(self.wall_ns)
+                changed[clock] = ClockRow(self.wall_ns)
             else:
                 changed[clock] = _returning(offset, offset - self.monotonic_ns, now)
         return self._replaced(changed)
 
-    def _replaced(self, changed: Mapping[int, Row]) -> Clocks:
+    def _replaced(self, changed: Mapping[int, ClockRow]) -> ClockSettings:
         rows = tuple(changed.get(clock, row) for clock, row in enumerate(self.rows))
         return msgspec.structs.replace(self, rows=rows)
 
 
-TRUE: Final = Clocks()
+TRUE: Final = ClockSettings()
 
 
 def _at(true_ns: Mapping[int, int], clock: int) -> int:
@@ -251,10 +251,10 @@ def _at(true_ns: Mapping[int, int], clock: int) -> int:
     return true_ns[FINE.get(clock, clock)]
 
 
-def _returning(offset_ns: int, drift_ns: int, now: int) -> Row:
+def _returning(offset_ns: int, drift_ns: int, now: int) -> ClockRow:
     if drift_ns == 0:
-        return Row(offset_ns)
-    return Row(offset_ns, now, RETURN_PPM if drift_ns < 0 else -RETURN_PPM, abs(drift_ns))
+        return ClockRow(offset_ns)
+    return ClockRow(offset_ns, now, RETURN_PPM if drift_ns < 0 else -RETURN_PPM, abs(drift_ns))
 
 
 # The patch:
@@ -390,7 +390,7 @@ OFFSETS: Final = dict(zip((*LISTING, "end"), accumulate(map(len, _CODES), initia
 PATCH_SIZE: Final = OFFSETS["end"]
 
 
-def patch(clocks: Clocks) -> bytes:
+def patch(clocks: ClockSettings) -> bytes:
     """The patch for these clocks."""
     head = _HEAD.pack(_MARK, clocks.wall_ns, clocks.monotonic_ns, 0)
     rows = (_ROW.pack(row.offset_ns, row.since_ns, row.ppm, row.limit_ns) for row in clocks.rows)
@@ -405,7 +405,7 @@ def jumps(vdso: Vdso) -> dict[int, bytes]:
     }
 
 
-def patched_image(vdso: Vdso, clocks: Clocks) -> bytes:
+def patched_image(vdso: Vdso, clocks: ClockSettings) -> bytes:
     """The complete vDSO of a process with these clocks."""
     if clocks == TRUE:
         return vdso.image
@@ -416,14 +416,14 @@ def patched_image(vdso: Vdso, clocks: Clocks) -> bytes:
     return bytes(image)
 
 
-def clocks_of(vdso: Vdso, image: bytes) -> Clocks | None:
+def clocks_of(vdso: Vdso, image: bytes) -> ClockSettings | None:
     """The clocks of the process with this image; None if the image is neither the kernel's nor ours."""
     if image == vdso.image:
         return TRUE
     at = vdso.free
     mark, wall_ns, monotonic_ns, _ = _HEAD.unpack_from(image, at)
-    rows = tuple(Row(*_ROW.unpack_from(image, at + _HEAD.size + number * _ROW.size)) for number in range(ROWS))
-    clocks = Clocks(rows, wall_ns, monotonic_ns)
+    rows = tuple(ClockRow(*_ROW.unpack_from(image, at + _HEAD.size + number * _ROW.size)) for number in range(ROWS))
+    clocks = ClockSettings(rows, wall_ns, monotonic_ns)
     return clocks if mark == _MARK and image == patched_image(vdso, clocks) else None
 
 

@@ -13,7 +13,7 @@ from quorumquake.cluster.api.errors import Undetermined
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.cluster.sim.client_locks import COMMIT_TTL_MS, PessimisticLocks
-from quorumquake.cluster.sim.client_rpc import Budget, Connection
+from quorumquake.cluster.sim.client_rpc import Budget, ClusterConnection
 from quorumquake.cluster.sim.commit import SAFE_WINDOW_MS, Committer
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
@@ -113,7 +113,11 @@ async def stall_before_commit(
 
 
 async def check_late(
-    right: Callable[..., Awaitable[wire.TxnStatus]], connection: Connection, lock: wire.Locked, now: int, budget: Budget
+    right: Callable[..., Awaitable[wire.TxnStatus]],
+    connection: ClusterConnection,
+    lock: wire.Locked,
+    now: int,
+    budget: Budget,
 ) -> wire.TxnStatus:
     """Ask for the outcome of a transaction only when the pessimistic lock that was met has expired."""
     if lock.kind == "pessimistic" and connection.stream.chance(*_OFTEN):

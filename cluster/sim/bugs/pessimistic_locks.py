@@ -29,7 +29,7 @@ def _lock_with_conflict(
     right: Callable[..., Any], mvcc: Mvcc, changes: list[Change], command: wire.PessimisticLock, key: bytes
 ) -> Any:
     error = right(mvcc, changes, command, key)
-    if type(error) is not wire.WriteConflict or error.conflict_start_ts == command.start_ts:
+    if type(error) is not wire.WriteConflictAnswer or error.conflict_start_ts == command.start_ts:
         return error
     _lock(changes, command, key, error.conflict_commit_ts)
     return None
@@ -58,7 +58,7 @@ def _lock_again(
     right: Callable[..., Any], mvcc: Mvcc, changes: list[Change], command: wire.PessimisticLock, key: bytes
 ) -> Any:
     error = right(mvcc, changes, command, key)
-    if type(error) is not wire.WriteConflict or error.conflict_start_ts != command.start_ts:
+    if type(error) is not wire.WriteConflictAnswer or error.conflict_start_ts != command.start_ts:
         return error
     _lock(changes, command, key, error.conflict_commit_ts)
     return None

@@ -87,7 +87,7 @@ READ_INDEX_SKIPS_LOCKS: Final = Bug(
 
 
 @READ_INDEX_SKIPS_LOCKS.replaces(ReplicaReads, "_memory_lock")
-def _check_no_memory_lock(right: Callable[..., Any], reads: ReplicaReads, command: wire.Read) -> None:
+def _check_no_memory_lock(right: Callable[..., Any], reads: ReplicaReads, command: wire.ReadCommand) -> None:
     del right, reads, command
 
 
@@ -102,7 +102,7 @@ READ_INDEX_KEEPS_MAX_TS: Final = Bug(
 
 
 @READ_INDEX_KEEPS_MAX_TS.replaces(ReplicaReads, "_memory_lock")
-def _keep_max_ts(right: Callable[..., Any], reads: ReplicaReads, command: wire.Read) -> wire.Locked | None:
+def _keep_max_ts(right: Callable[..., Any], reads: ReplicaReads, command: wire.ReadCommand) -> wire.Locked | None:
     concurrency = reads._server.concurrency
     before = concurrency.max_ts
     lock = right(reads, command)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import Bug
-from quorumquake.cluster.sim.client_rpc import RegionCache, Route
+from quorumquake.cluster.sim.client_rpc import RegionCache, RegionRoute
 from quorumquake.cluster.sim.meter import SHORT_BYTES
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.snapshot import SimSnapshot
@@ -71,15 +71,19 @@ _borders: Final[WeakKeyDictionary[RegionCache, set[bytes]]] = WeakKeyDictionary(
 
 @REVERSE_SCAN_SKIPS.replaces(RegionCache, "add")
 def _remember_the_border(
-    right: Callable[..., Route], cache: RegionCache, region: wire.Region, leader: str | None
-) -> Route:
+    right: Callable[..., RegionRoute], cache: RegionCache, region: wire.Region, leader: str | None
+) -> RegionRoute:
     _borders.setdefault(cache, set()).add(region.start)
     return right(cache, region, leader)
 
 
 @REVERSE_SCAN_SKIPS.replaces(SimSnapshot, "_read")
 async def _stop_at_the_old_border(
-    right: Callable[..., Awaitable[Any]], snapshot: SimSnapshot, route: Route, command: wire.Read, *others: Any
+    right: Callable[..., Awaitable[Any]],
+    snapshot: SimSnapshot,
+    route: RegionRoute,
+    command: wire.ReadCommand,
+    *others: Any,
 ) -> Any:
     """End the first reverse scan after a merge at the former border of the regions, so that it skips keys.
 

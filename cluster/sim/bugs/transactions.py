@@ -14,7 +14,7 @@ from quorumquake.cluster.sim.client import SimTxn
 from quorumquake.cluster.sim.client_locks import PessimisticLocks
 from quorumquake.cluster.sim.client_rpc import Budget
 from quorumquake.cluster.sim.commit import Committer
-from quorumquake.cluster.sim.mvcc import LOCK, WRITE, Change, Lock, Mvcc, Write
+from quorumquake.cluster.sim.mvcc import LOCK, WRITE, Change, Lock, Mvcc, WriteRecord
 from quorumquake.cluster.sim.percolator import Evaluation
 
 SKIP_WRITE_CONFLICT: Final = Bug(
@@ -96,7 +96,7 @@ def _replace_the_previous_one(
     """Record a rollback, and overwrite the key's previous record with a meaningless one if that is a rollback too."""
     earlier = [record for record in mvcc.write.get(key, ()) if record.commit_ts < start_ts]
     if earlier and earlier[-1].kind == "rollback":
-        changes.append((WRITE, key, Write(earlier[-1].commit_ts, "lock", 0)))
+        changes.append((WRITE, key, WriteRecord(earlier[-1].commit_ts, "lock", 0)))
     right(mvcc, changes, key, start_ts)
 
 

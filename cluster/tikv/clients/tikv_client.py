@@ -312,7 +312,7 @@ class TikvStore:
             self.roll_back(beginning.result())
 
 
-class _Reads:
+class _TikvReads:
     """The reads of a snapshot, and those of a transaction: all at its start_ts, even if it is pessimistic."""
 
     read_sources: Sequence[ReadSource] = ()  # the client does not reveal who answers a read
@@ -342,7 +342,7 @@ class _Reads:
         return self._inner
 
 
-class TikvTxn(_Reads):
+class TikvTxn(_TikvReads):
     """A transaction. After its first error it is rolled back, unless the error came from ``commit``."""
 
     start_ts: int | None = None  # the client reveals neither
@@ -431,7 +431,7 @@ class TikvTxn(_Reads):
         return inner
 
 
-class TikvSnapshot(_Reads):
+class TikvSnapshot(_TikvReads):
     """Reads at the timestamp ``ts``."""
 
     def __init__(self, store: TikvStore, inner: Any, ts: int) -> None:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from quorumquake.checkers.graph import decide, digraph
 from quorumquake.checkers.graph.cycles import find_cycles
 from quorumquake.checkers.graph.digraph import Digraph, components
-from quorumquake.checkers.graph.dsg import NOTHING, RW, WR, WW, Case, Edges, Intervals, Versions
+from quorumquake.checkers.graph.dsg import NOTHING, RW, WR, WW, Edges, GraphInput, Intervals, Versions
 from tests.checkers.graph.test_serial_order import EMPTY, random_graph
 from tests.support.properties import examples
 
@@ -64,7 +64,7 @@ def test_both_libraries_give_the_same_verdicts_and_cycles(seed, count):
 def test_networkx_gets_the_whole_graph_of_a_usual_history_even_if_it_is_valid(monkeypatch, count, is_trial, is_usual):
     txn = np.arange(count, dtype=np.int32)
     graph = {WW: Edges(txn[:-1], txn[1:]), WR: NOTHING, RW: NOTHING}
-    case = Case(Intervals(txn, txn + count, 2 * count), txn, Versions(EMPTY, EMPTY), EMPTY, EMPTY, graph=graph)
+    case = GraphInput(Intervals(txn, txn + count, 2 * count), txn, Versions(EMPTY, EMPTY), EMPTY, EMPTY, graph=graph)
     sizes, search = [], nx.strongly_connected_components
     monkeypatch.setattr(nx, "strongly_connected_components", lambda each: sizes.append(len(each)) or search(each))
     assert all(decide.decide(case._replace(is_trial=is_trial)).models.values())

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Case, Edges, Intervals, Versions
+from quorumquake.checkers.graph.dsg import NEVER, RW, WR, WW, Edges, GraphInput, Intervals, Versions
 from quorumquake.checkers.graph.levels import HIGHEST, REALTIME, groups_at, ordered
 from quorumquake.checkers.graph.serial_order import groups_in_time, moments_of
 
@@ -24,7 +24,7 @@ def random_graph(rng, count, edges, reach):
         kept = source != target
         graph[label] = Edges(source[kept].astype(np.int32), target[kept].astype(np.int32))
     process = rng.integers(0, 5, count)
-    return graph, Case(Intervals(invoked, completed, 2 * count), process, Versions(EMPTY, EMPTY), EMPTY, EMPTY)
+    return graph, GraphInput(Intervals(invoked, completed, 2 * count), process, Versions(EMPTY, EMPTY), EMPTY, EMPTY)
 
 
 @pytest.mark.parametrize("level", range(HIGHEST + 1))

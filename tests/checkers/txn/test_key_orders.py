@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from quorumquake.checkers.txn.checker import RwRegister
+from quorumquake.checkers.txn.checker import RwRegisterChecker
 from quorumquake.harness.core.interfaces import CheckContext
 from tests.checkers.txn.txn_sim import Chaos, guesses
 from tests.checkers.txn.txns import Txns, load
@@ -14,7 +14,7 @@ from tests.checkers.txn.txns import Txns, load
 
 def judge(h, model="serializable", **options):
     ops = h.ops if isinstance(h, Txns) else h
-    return RwRegister(**options).check(load(ops, "rw-register"), CheckContext(models=(model,)))
+    return RwRegisterChecker(**options).check(load(ops, "rw-register"), CheckContext(models=(model,)))
 
 
 def backwards():

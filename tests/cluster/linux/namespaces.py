@@ -11,7 +11,7 @@ import threading
 import time
 from pathlib import Path
 
-from quorumquake.cluster.linux.netns import Namespace
+from quorumquake.cluster.linux.netns import NetworkNamespace
 from tests.support.needs import need_program, need_root
 
 PORT = 20160
@@ -90,7 +90,7 @@ class NetworkLab:
         self._at(self.gateway, f"ip link add port{number} type veth peer name eth0 netns {pid}",
                  f"ip link set port{number} master bridge0 up")  # fmt: skip
         self._at(pid, f"ip address add {address}/24 dev eth0", "ip link set eth0 up", "ip link set lo up")
-        return Namespace(f"n{number}", address, pid, PORT)
+        return NetworkNamespace(f"n{number}", address, pid, PORT)
 
     def listen(self, node):
         server = inside(node.pid, lambda: socket.create_server((node.address, node.port), backlog=1000))

@@ -26,8 +26,8 @@ from quorumquake.cluster.linux.clock.vdso import (
     MONOTONIC_CLOCKS,
     TRUE,
     WALL_CLOCKS,
-    Clocks,
-    Row,
+    ClockRow,
+    ClockSettings,
     our_vdso,
     vdso_address,
 )
@@ -157,7 +157,7 @@ def test_a_drift_is_verified_and_ends_without_a_step(child, ppm):
 
 
 ROWS = st.builds(
-    Row,
+    ClockRow,
     offset_ns=st.integers(-100 * 365 * 24 * HOUR, 100 * 365 * 24 * HOUR),
     since_ns=st.integers(0, 2 * 10**18),
     ppm=st.integers(-500_000, 500_000),
@@ -179,7 +179,7 @@ def test_the_code_computes_the_same_readings_as_python(shared_child, rows):
     wanted = list(TRUE.rows)
     for clock, row in zip(WALL_CLOCKS, rows, strict=True):
         wanted[clock] = row
-    clocks = Clocks(tuple(wanted), wall_ns=1)
+    clocks = ClockSettings(tuple(wanted), wall_ns=1)
     done = change(shared_child.pid, lambda *_: clocks)
     assert done.after.consistent
     sample = done.after.samples[5]
@@ -204,7 +204,7 @@ def test_a_wrong_patch_is_detected(child, monkeypatch):
 
 
 def test_a_missing_drift_is_detected(child, monkeypatch):
-    monkeypatch.setattr(Clocks, "with_rate", lambda clocks, ppm, _: clocks.with_wall(ppm))
+    monkeypatch.setattr(ClockSettings, "with_rate", lambda clocks, ppm, _: clocks.with_wall(ppm))
     assert not asyncio.run(ProcessClocks().drift(child.pid, 20_000)).verified
 
 

@@ -12,7 +12,7 @@ from quorumquake.cluster.api import QUEUED_DELAY, Cut, Degradation
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.cluster.linux import delay_queue
 from quorumquake.cluster.linux.delays import CLIENTS, Delays
-from quorumquake.cluster.linux.netns import Namespace, try_commands
+from quorumquake.cluster.linux.netns import NetworkNamespace, try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from quorumquake.harness.core.time import MILLISECOND
@@ -76,7 +76,7 @@ def test_zones_are_as_far_apart_as_planned_and_only_nodes_have_rules(lab, play):
         table = {n2.address: 31, n3.address: 30, n4.address: 0, n5.address: 31, "": 0}
         assert await delay_queue.read_table(n1) == table
         assert (await delays.measure([(CLIENTS, "n2"), ("n2", "n3"), ("n1", "n4")])).verified
-        assert "QUORUMQUAKE" not in lab.run(Namespace("gateway", "", lab.gateway, 0), "iptables-save")
+        assert "QUORUMQUAKE" not in lab.run(NetworkNamespace("gateway", "", lab.gateway, 0), "iptables-save")
         assert "n3 has rules that delay packets by up to 61 ms" in await delays.residue()
 
     play(body)

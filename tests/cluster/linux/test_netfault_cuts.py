@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from quorumquake.cluster.api import Cut
 from quorumquake.cluster.linux import netfilter
 from quorumquake.cluster.linux.netfilter import Rule, Rules
-from quorumquake.cluster.linux.netns import Namespace, try_commands
+from quorumquake.cluster.linux.netns import NetworkNamespace, try_commands
 from quorumquake.cluster.linux.network import NodeNetworks
 from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.cluster.linux.namespaces import inside
@@ -123,7 +123,7 @@ def test_a_dead_server_does_not_prevent_the_verification(lab, networks):
     assert evidence.measured["before"] == {"datagrams": 2, "connections": 2}
 
 
-class _IgnoresRules(Namespace):
+class _IgnoresRules(NetworkNamespace):
     """Pretends to write rules."""
 
     async def run(self, command, stdin=""):
@@ -257,7 +257,7 @@ def test_missing_nodes_are_reported(lab, networks):
 
 def test_the_namespace_of_the_host_is_never_changed():
     need_program("iptables-save", "iptables")
-    node = Namespace("n1", "127.0.0.1", os.getpid(), 1)
+    node = NetworkNamespace("n1", "127.0.0.1", os.getpid(), 1)
     with pytest.raises(EnvironmentFailure, match="no network namespace of its own"):
         asyncio.run(netfilter.write(node, Rules((Rule("192.0.2.1"),))))
     with pytest.raises(EnvironmentFailure, match="no network namespace of its own"):
@@ -266,13 +266,13 @@ def test_the_namespace_of_the_host_is_never_changed():
 
 def test_the_namespace_of_another_node_is_never_changed(lab):
     mine, other = lab.nodes[:2]
-    node = Namespace("n1", mine.address, other.pid, 1)  # as if the pid had been reused
+    node = NetworkNamespace("n1", mine.address, other.pid, 1)  # as if the pid had been reused
     with pytest.raises(EnvironmentFailure, match="does not belong to"):
         asyncio.run(node.run(["iptables-save"]))
 
 
 def test_a_missing_namespace_is_an_error(lab):
-    node = Namespace("n1", lab.nodes[0].address, 2**22 - 1, 1)
+    node = NetworkNamespace("n1", lab.nodes[0].address, 2**22 - 1, 1)
     with pytest.raises(EnvironmentFailure, match="namespace of n1 is gone"):
         asyncio.run(node.run(["iptables-save"]))
 

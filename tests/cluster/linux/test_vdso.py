@@ -18,8 +18,8 @@ from quorumquake.cluster.linux.clock.vdso import (
     PATCH_SIZE,
     ROWS,
     TRUE,
-    Clocks,
-    Row,
+    ClockRow,
+    ClockSettings,
     check_room,
     clocks_of,
     our_vdso,
@@ -32,7 +32,9 @@ from quorumquake.harness.core.errors import EnvironmentFailure
 from tests.support.needs import need_program
 
 INT64 = st.integers(-(2**63), 2**63 - 1)
-ANY_CLOCKS = st.builds(Clocks, st.tuples(*[st.builds(Row, INT64, INT64, INT64, INT64)] * ROWS), INT64, INT64)
+ANY_CLOCKS = st.builds(
+    ClockSettings, st.tuples(*[st.builds(ClockRow, INT64, INT64, INT64, INT64)] * ROWS), INT64, INT64
+)
 
 
 def test_readelf_finds_the_same_functions_and_free_space(tmp_path):

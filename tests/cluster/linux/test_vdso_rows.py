@@ -12,8 +12,8 @@ from quorumquake.cluster.linux.clock.vdso import (
     RETURN_PPM,
     TRUE,
     WALL_CLOCKS,
-    Clocks,
-    Row,
+    ClockRow,
+    ClockSettings,
 )
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 
@@ -102,7 +102,7 @@ def test_steps_and_offsets_do_not_affect_a_drift(ppm, size):
 
 
 def test_a_drift_is_rounded_towards_zero_and_limited():
-    assert [Row(0, 0, ppm, NO_LIMIT).drift(1_999_999) for ppm in (1, -1)] == [1, -1]
-    assert [Row(0, 0, ppm, 5).drift(10**12) for ppm in (1, -1)] == [5, -5]
-    assert Row(7, 3, 0, 0).reading(10) == 17
-    assert Clocks().rows == (Row(),) * 12
+    assert [ClockRow(0, 0, ppm, NO_LIMIT).drift(1_999_999) for ppm in (1, -1)] == [1, -1]
+    assert [ClockRow(0, 0, ppm, 5).drift(10**12) for ppm in (1, -1)] == [5, -5]
+    assert ClockRow(7, 3, 0, 0).reading(10) == 17
+    assert ClockSettings().rows == (ClockRow(),) * 12

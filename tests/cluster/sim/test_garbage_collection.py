@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.concurrency import Concurrency
-from quorumquake.cluster.sim.mvcc import DEFAULT, WRITE, Lock, Mvcc, Write
+from quorumquake.cluster.sim.mvcc import DEFAULT, WRITE, Lock, Mvcc, WriteRecord
 from quorumquake.cluster.sim.percolator import Evaluation
 from quorumquake.harness.core.time import SECOND
 from tests.cluster.sim.clients import later, write
@@ -22,7 +22,7 @@ def test_snapshots_from_the_safe_point_on_stay_the_same(kinds, safe_point):
     for number, kind in enumerate(kinds, start=1):
         start_ts = 2 * number if kind == "rollback" else 2 * number - 1
         mvcc.apply(((DEFAULT, (b"k", start_ts), b"%d" % number),) if kind == "put" else ())
-        mvcc.apply(((WRITE, b"k", Write(2 * number, kind, start_ts)),))
+        mvcc.apply(((WRITE, b"k", WriteRecord(2 * number, kind, start_ts)),))
     mvcc.flush()
     before = [mvcc.value(b"k", ts) for ts in range(safe_point, 31)]
     mvcc.collect_garbage(safe_point)

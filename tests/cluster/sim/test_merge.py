@@ -71,7 +71,7 @@ def test_two_regions_become_one(source, target, leaders):
     world = split_world(leaders)
     expected = world.region(target)
     assert merge(world, source, target) == wire.Done()
-    assert world.region(source) == wire.Region(expected.id, b"", b"", wire.Epoch(1, 4), NAMES)
+    assert world.region(source) == wire.Region(expected.id, b"", b"", wire.RegionEpoch(1, 4), NAMES)
     assert (expected.id, 4, world.leader(expected.id)) in world.pd[1].heartbeats
     check_one_region(world, expected.id)
     assert world.split(b"m") == wire.Done()
@@ -126,7 +126,7 @@ def cut_target(world):
 
 def test_a_merging_region_serves_nothing(world):
     cut_target(world)
-    old = wire.Region(101, b"m", b"", wire.Epoch(1, 2), NAMES)
+    old = wire.Region(101, b"m", b"", wire.RegionEpoch(1, 2), NAMES)
     assert isinstance(world.command(RIGHT, wire.Get(RIGHT, 99), old), wire.EpochNotMatch)
     lock = wire.Prewrite((wire.Mutation("put", RIGHT, b"3"),), RIGHT, 1000, 3000)
     for command in (wire.Get(RIGHT, 99), lock):
@@ -159,7 +159,7 @@ def test_a_merge_is_rolled_back_if_the_target_changes(world):
     world.stores["kv2"].peer(1).change(SplitEntry(2, b"f", 102), lambda _: None)
     world.mend("kv1", ("kv2",))
     run_until(world, lambda: not merging(world, "kv1"))
-    assert world.region(RIGHT) == wire.Region(101, b"m", b"", wire.Epoch(1, 4), NAMES)
+    assert world.region(RIGHT) == wire.Region(101, b"m", b"", wire.RegionEpoch(1, 4), NAMES)
     world.put(RIGHT, b"3")
     assert world.get(RIGHT) == b"3"
     world.run(5 * SECOND)

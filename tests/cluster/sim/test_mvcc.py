@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorumquake.cluster.sim.mvcc import DEFAULT, LOCK, WRITE, Batch, Lock, Mvcc, Write
+from quorumquake.cluster.sim.mvcc import DEFAULT, LOCK, WRITE, Batch, Lock, Mvcc, WriteRecord
 
 KEYS = (b"a", b"b", b"c", b"d")
 
@@ -25,11 +25,11 @@ locks = st.builds(Lock, st.sampled_from(["put", "lock"]), keys, timestamps, st.j
 
 
 @st.composite
-def records(draw: st.DrawFn) -> Write:
+def records(draw: st.DrawFn) -> WriteRecord:
     commit_ts = draw(timestamps)
     kind = draw(st.sampled_from(["put", "delete", "lock", "rollback"]))
     start_ts = commit_ts if kind == "rollback" else draw(st.integers(0, commit_ts - 1))
-    return Write(commit_ts, kind, start_ts, draw(st.booleans()))
+    return WriteRecord(commit_ts, kind, start_ts, draw(st.booleans()))
 
 
 changes = st.one_of(
@@ -44,7 +44,7 @@ batches = st.lists(changes, max_size=5).map(tuple)
 @given(st.lists(batches, max_size=8), keys, timestamps)
 def test_reads_agree_with_a_list_of_records(written: list[Batch], key: bytes, ts: int) -> None:
     mvcc = Mvcc()
-    plain: dict[int, Write] = {}
+    plain: dict[int, WriteRecord] = {}
     for batch in written:
         mvcc.apply(batch)
         for family, k, value in batch:
@@ -67,7 +67,7 @@ def test_a_kill_restores_the_last_flush_and_a_replay_the_state_before(
 ) -> None:
     """``before`` also has splits (a key) and snapshots (None), which flush. ``after`` is lost and replayed twice."""
     mvcc, other = Mvcc(), Mvcc()
-    other.apply(((DEFAULT, (b"z", 1), b"other"), (WRITE, b"z", Write(2, "put", 1))))
+    other.apply(((DEFAULT, (b"z", 1), b"other"), (WRITE, b"z", WriteRecord(2, "put", 1))))
     for step in before:
         if step is None:
             mvcc.restore(other.snapshot())
@@ -116,7 +116,7 @@ def test_a_split_divides_the_data_without_sharing_it(written: list[Batch], at: b
     merged.lose_unflushed()
     assert contents(merged) == contents(whole)
     for key in KEYS:
-        (left if key < at else right).apply(((WRITE, key, Write(50, "delete", 49)), (LOCK, key, None)))
+        (left if key < at else right).apply(((WRITE, key, WriteRecord(50, "delete", 49)), (LOCK, key, None)))
     left.lose_unflushed()
     assert all(record.commit_ts < 50 for found in left.write.values() for record in found)
 
@@ -140,7 +140,7 @@ def test_a_snapshot_does_not_change_later(written: list[Batch], later: Batch) ->
 def test_keys_are_sorted_and_within_bounds() -> None:
     mvcc = Mvcc()
     for key in (b"m", b"a", b"z", b"mm", b"b"):
-        mvcc.apply(((WRITE, key, Write(2, "put", 1)),))
+        mvcc.apply(((WRITE, key, WriteRecord(2, "put", 1)),))
     mvcc.apply(((LOCK, b"locked only", Lock("put", b"a", 5, 3000)),))
     assert mvcc.keys(b"", b"") == [b"a", b"b", b"locked only", b"m", b"mm", b"z"]
     assert mvcc.keys(b"b", b"mm") == [b"b", b"locked only", b"m"]

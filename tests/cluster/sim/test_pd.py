@@ -13,7 +13,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 
 MEMBERS = ("pd1", "pd2", "pd3")
-WHOLE = wire.Region(4, b"", b"", wire.Epoch(1, 1), ("kv1", "kv2", "kv3"))
+WHOLE = wire.Region(4, b"", b"", wire.RegionEpoch(1, 1), ("kv1", "kv2", "kv3"))
 
 
 class Pd:
@@ -98,10 +98,10 @@ def test_a_new_leader_learns_regions_from_heartbeats() -> None:
     pd.run(SECOND)
     old = pd.leader()
     assert pd.answer(old.name, wire.GetRegion(b"x")) == wire.RegionInfo(WHOLE, None)
-    left = wire.Region(4, b"", b"m", wire.Epoch(1, 2), WHOLE.peers)
-    right = wire.Region(5, b"m", b"", wire.Epoch(1, 2), WHOLE.peers)
+    left = wire.Region(4, b"", b"m", wire.RegionEpoch(1, 2), WHOLE.peers)
+    right = wire.Region(5, b"m", b"", wire.RegionEpoch(1, 2), WHOLE.peers)
     for region in (left, right):
-        assert pd.answer(old.name, wire.RegionHeartbeat(region, "kv2", 7)) == wire.SafePoint(0)
+        assert pd.answer(old.name, wire.RegionHeartbeat(region, "kv2", 7)) == wire.SafePointResult(0)
     assert pd.answer(old.name, wire.GetRegion(b"x")) == wire.RegionInfo(right, "kv2")
     old.transfer_leader()
     pd.run(SECOND)

@@ -12,7 +12,7 @@ PEERS = ("kv1", "kv2", "kv3")
 
 
 def region(id_: int, start: bytes, end: bytes, version: int) -> wire.Region:
-    return wire.Region(id_, start, end, wire.Epoch(1, version), PEERS)
+    return wire.Region(id_, start, end, wire.RegionEpoch(1, version), PEERS)
 
 
 def split(old: wire.Region, key: bytes, new_id: int) -> list[wire.Region]:

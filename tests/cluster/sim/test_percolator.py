@@ -109,7 +109,7 @@ class Model:
             if not m.pessimistic and newest and newest[0] > (c.for_update_ts or c.start_ts):
                 if c.for_update_ts:
                     return wire.PessimisticLockNotFound(*at), None
-                return wire.WriteConflict(*at, newest[1], newest[0]), None
+                return wire.WriteConflictAnswer(*at, newest[1], newest[0]), None
             if m.kind in ("insert", "check_not_exists") and self.read(m.key, ts(1000)) is not None:
                 return wire.AlreadyExists(m.key), None
             if m.kind != "check_not_exists":
@@ -189,9 +189,9 @@ class Model:
             if not mine and (key, c.start_ts) in self.rollbacks:
                 return wire.AlreadyRolledBack(key, c.start_ts), None
             if not mine and (key, c.start_ts) in self.commits:
-                return wire.WriteConflict(key, c.start_ts, c.start_ts, self.commits[key, c.start_ts][0]), None
+                return wire.WriteConflictAnswer(key, c.start_ts, c.start_ts, self.commits[key, c.start_ts][0]), None
             if not mine and newest and newest[0] > c.for_update_ts:
-                return wire.WriteConflict(key, c.start_ts, newest[1], newest[0]), None
+                return wire.WriteConflictAnswer(key, c.start_ts, newest[1], newest[0]), None
             if not mine or (mine.kind == "pessimistic" and mine.for_update < c.for_update_ts):
                 ttl = max(c.ttl_ms, mine.ttl) if mine else c.ttl_ms
                 new[key] = ModelLock("pessimistic", None, c.primary, c.start_ts, ttl, c.for_update_ts)

@@ -94,7 +94,7 @@ class World:
         for key in sorted(keys):
             for _ in range(5):
                 answer = yield from self.ask(wire.PessimisticLock((key,), min(keys), start_ts, for_update_ts, 1500))
-                if not isinstance(answer, wire.WriteConflict):
+                if not isinstance(answer, wire.WriteConflictAnswer):
                     break
                 for_update_ts = self.now()
             if not isinstance(answer, wire.PairsResult):

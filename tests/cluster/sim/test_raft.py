@@ -3,7 +3,7 @@
 import pytest
 
 from quorumquake.cluster.sim.raft_log import RaftLog
-from quorumquake.cluster.sim.raft_messages import Entry
+from quorumquake.cluster.sim.raft_messages import RaftEntry
 from quorumquake.harness.core.time import MILLISECOND
 from tests.cluster.sim.raft_group import RaftGroup
 
@@ -268,7 +268,7 @@ def test_a_transfer_to_a_dead_member_is_given_up(group, ms):
 
 
 def entries(first, last, term):
-    return [Entry(index, term, f"{term}.{index}") for index in range(first, last + 1)]
+    return [RaftEntry(index, term, f"{term}.{index}") for index in range(first, last + 1)]
 
 
 def test_a_kill_loses_unsynced_entries():

@@ -18,7 +18,9 @@ def regions(draw):
     start = draw(BOUNDS)
     end = draw(st.one_of(st.just(0), st.integers(start + 1, 22)))
     peers = ("kv1", "kv2", "kv3")
-    return wire.Region(draw(st.integers(1, 9)), key(start), key(end), wire.Epoch(1, draw(st.integers(1, 5))), peers)
+    return wire.Region(
+        draw(st.integers(1, 9)), key(start), key(end), wire.RegionEpoch(1, draw(st.integers(1, 5))), peers
+    )
 
 
 @given(st.lists(st.tuples(regions(), st.sampled_from(["kv1", "kv2", None])), min_size=1))
@@ -47,7 +49,7 @@ def test_dropping_a_route_keeps_the_others(added):
 
 def test_after_a_failure_the_next_server_is_tried_unless_pd_names_another():
     cache = RegionCache(None)
-    region = wire.Region(1, b"", b"", wire.Epoch(1, 1), ("kv1", "kv2", "kv3"))
+    region = wire.Region(1, b"", b"", wire.RegionEpoch(1, 1), ("kv1", "kv2", "kv3"))
     route = cache.add(region, "kv1")
     cache.suspect(route)
     route = cache.add(region, "kv1")

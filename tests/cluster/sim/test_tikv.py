@@ -19,7 +19,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.virtual_time import VirtualLoop
 
 NAMES = ("kv1", "kv2", "kv3")
-WHOLE = wire.Region(1, b"", b"", wire.Epoch(1, 1), NAMES)
+WHOLE = wire.Region(1, b"", b"", wire.RegionEpoch(1, 1), NAMES)
 
 
 class FakePd(SimNode):
@@ -147,7 +147,7 @@ def test_writes_and_reads(world):
 
 def test_region_errors_have_the_same_precedence_as_in_tikv(world):
     good = wire.RegionContext(1, WHOLE.epoch)
-    old = wire.RegionContext(1, wire.Epoch(1, 0))
+    old = wire.RegionContext(1, wire.RegionEpoch(1, 0))
     assert world.ask(
         "kv1", wire.StoreRequest(wire.RegionContext(9, WHOLE.epoch), wire.Get(b"a", 1))
     ) == wire.RegionNotFound(9)
@@ -241,7 +241,7 @@ def test_a_split_creates_a_region_with_the_upper_keys(world):
     left, right = world.region(b"a"), world.region(b"z")
     assert (left.id, left.start, left.end) == (1, b"", b"m")
     assert (right.id, right.start, right.end) == (101, b"m", b"")
-    assert left.epoch == right.epoch == wire.Epoch(1, 2)
+    assert left.epoch == right.epoch == wire.RegionEpoch(1, 2)
     assert world.leader(101) == "kv1"  # without waiting for an election timeout
     assert (world.get(b"a"), world.get(b"z")) == (b"1", b"2")
     assert world.command(b"a", wire.Get(b"a", 99), WHOLE) == wire.EpochNotMatch((left, right))
@@ -373,7 +373,7 @@ def test_a_new_leader_detects_write_conflicts(world):
     commit_ts = world.put(b"a", b"1")
     world.ask("kv1", wire.TransferLeader(1, "kv3"))
     late = wire.Prewrite((wire.Mutation("put", b"a", b"2"),), b"a", commit_ts - 5, 3000)
-    assert isinstance(world.command(b"a", late), wire.WriteConflict)
+    assert isinstance(world.command(b"a", late), wire.WriteConflictAnswer)
 
 
 # Planted bugs. The same faults do no harm without the bug.

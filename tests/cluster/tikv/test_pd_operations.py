@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from quorumquake.cluster.tikv import pd_operations
-from quorumquake.cluster.tikv.pd_api import Region, StoreInfo, encode_key
+from quorumquake.cluster.tikv.pd_api import PdRegion, StoreInfo, encode_key
 from quorumquake.cluster.tikv.pd_operations import PdFaults, drain_store
 
 
@@ -20,7 +20,7 @@ class Pd:
         self.orders = set()
         self.left = []
         split = encode_key(b"m")
-        self.found = [Region(1, b"", split, (1, 2), 1, True), Region(2, split, b"", (1, 2), 1, True)]
+        self.found = [PdRegion(1, b"", split, (1, 2), 1, True), PdRegion(2, split, b"", (1, 2), 1, True)]
 
     async def regions(self):
         return self.found
@@ -34,7 +34,7 @@ class Pd:
     async def merge(self, source, target):
         self.orders = {source, target}
         if self.carries_out:
-            self.orders, self.found = set(), [Region(target, b"", b"", (1, 2), 1, True)]
+            self.orders, self.found = set(), [PdRegion(target, b"", b"", (1, 2), 1, True)]
 
     async def transfer_peer(self, region, source, target):
         self.orders = {region}
@@ -94,7 +94,7 @@ class PdWithADeafStore(Pd):
 
     def __init__(self):
         super().__init__(carries_out=True)
-        self.found, self.asked = [Region(1, b"", b"", (1, 2, 3, 4), 1, False, (1, 2, 3, 4), lagging=(4,))], []
+        self.found, self.asked = [PdRegion(1, b"", b"", (1, 2, 3, 4), 1, False, (1, 2, 3, 4), lagging=(4,))], []
 
     async def transfer_leader(self, region, store):
         assert not self.orders
@@ -106,7 +106,7 @@ class PdWithADeafStore(Pd):
 
 
 def test_a_leader_moves_to_another_store_if_the_first_does_not_answer(monkeypatch):
-    monkeypatch.setattr(pd_operations, "HEIR_S", 0.01)
+    monkeypatch.setattr(pd_operations, "TAKE_OVER_S", 0.01)
     pd = PdWithADeafStore()
     assert asyncio.run(PdFaults(pd, str).transfer_region_leader(b"z")).verified
     assert (pd.asked, pd.orders) == ([2, 3], set())

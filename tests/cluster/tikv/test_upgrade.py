@@ -14,7 +14,7 @@ from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv import upgrade as module
 from quorumquake.cluster.tikv.layout import Layout
-from quorumquake.cluster.tikv.pd_api import MemberInfo, Region, StoreInfo
+from quorumquake.cluster.tikv.pd_api import MemberInfo, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import ProgramVersion
 from quorumquake.harness.config.options import DockerOptions
@@ -115,8 +115,8 @@ class FakeCluster:
         addresses = {spec.name: spec.host_port for spec in self.layout.nodes}
         return [StoreInfo(int(name[2]), addresses[name], self.versions[name], "Up", 3) for name in STORES]
 
-    async def regions(self) -> list[Region]:
-        return [Region(at, b"", b"", self.replicas, leader, healthy=True) for at, leader in enumerate(self.leaders)]
+    async def regions(self) -> list[PdRegion]:
+        return [PdRegion(at, b"", b"", self.replicas, leader, healthy=True) for at, leader in enumerate(self.leaders)]
 
     async def evict_leaders(self, store_id: int) -> None:
         await self._do(f"evict {store_id}")

@@ -11,7 +11,7 @@ import pytest
 
 from quorumquake.cluster.hosts.docker.engine import NODE
 from quorumquake.cluster.hosts.docker.host import find_events
-from quorumquake.cluster.hosts.exits import ExitWatch, OrderedStops, explain_exit
+from quorumquake.cluster.hosts.exits import ExitFinder, OrderedStops, explain_exit
 from quorumquake.cluster.tikv.readiness import TikvProfile
 from quorumquake.harness.core.time import SECOND
 
@@ -98,7 +98,7 @@ class Events:
 
 
 def watching(engine, stops):
-    return ExitWatch(partial(find_events, engine, "test"), stops, PROFILE)
+    return ExitFinder(partial(find_events, engine, "test"), stops, PROFILE)
 
 
 async def find(events, stops, log=SERVES, **engine):
