@@ -21,7 +21,7 @@ _ARROW: Final = "\N{RIGHTWARDS ARROW}"
 _VIA: Final = {"batch_get": "batch get", "old-snapshot": "old snapshot"}
 
 
-class Trace(NamedTuple):
+class TraceLink(NamedTuple):
     """The id of a trace, and its address; that is empty without ``--trace-url``."""
 
     id: str
@@ -41,12 +41,12 @@ class Traces(NamedTuple):
         url = spec.get("trace_url")
         return Traces(seed if isinstance(seed, str) else "", url if is_trace_url(url) else "")
 
-    def find(self, invocation: Op, completion: Op | None) -> Trace | None:
+    def find(self, invocation: Op, completion: Op | None) -> TraceLink | None:
         """Return the trace of an operation; None unless the history records that a request was sent."""
         if not self.seed or completion is None or not (completion.ext or {}).get("requests"):
             return None
         found = trace_id(self.seed, invocation.index)
-        return Trace(found, self.url.replace(PLACEHOLDER, found))
+        return TraceLink(found, self.url.replace(PLACEHOLDER, found))
 
 
 NO_TRACES: Final = Traces()
@@ -78,7 +78,7 @@ class OpView(msgspec.Struct):
     facts: list[str]
     value: str
     error: str
-    trace: Trace | None = None
+    trace: TraceLink | None = None
 
     @property
     def when(self) -> str:
@@ -106,7 +106,7 @@ def views(history: History, indices: Iterable[int], traces: Traces = NO_TRACES) 
 
 
 def _view(
-    history: History, invocation: Op, completion: Op | None, written: frozenset[int], trace: Trace | None
+    history: History, invocation: Op, completion: Op | None, written: frozenset[int], trace: TraceLink | None
 ) -> OpView:
     last = completion or invocation
     index = history.number(invocation.index)

@@ -27,7 +27,7 @@ _LANE, _LANE_NAMED = 20.0, 38.0  # heights of a lane, without and with names abo
 _LANES, _BARS = 20, 900  # that are drawn at most
 
 
-class Window(msgspec.Struct, frozen=True):
+class TimelineWindow(msgspec.Struct, frozen=True):
     """The part of a history that is drawn. ``times`` has the time of each entry in ns; unless ``timed``, its place."""
 
     times: Longs
@@ -47,7 +47,7 @@ class _Bar(msgspec.Struct, frozen=True):
     type: int
 
 
-def window_around(history: History, ops: Sequence[OpView], outage: Outage | None) -> Window | None:
+def window_around(history: History, ops: Sequence[OpView], outage: Outage | None) -> TimelineWindow | None:
     """Return the time around the operations of an anomaly, or else around the longest outage."""
     timed = bool(history.n and history.time[-1])
     times = history.time if timed else np.arange(history.n)
@@ -65,11 +65,11 @@ def window_around(history: History, ops: Sequence[OpView], outage: Outage | None
     else:
         return None
     margin = max((last - first) // 6, 20 * MILLISECOND if timed else 2)
-    return Window(times, timed, max(first - margin, 0), min(last + margin, int(times[-1])), title)
+    return TimelineWindow(times, timed, max(first - margin, 0), min(last + margin, int(times[-1])), title)
 
 
 def draw_timeline(
-    history: History, window: Window, involved: Sequence[OpView], faults: Sequence[InjectedFault]
+    history: History, window: TimelineWindow, involved: Sequence[OpView], faults: Sequence[InjectedFault]
 ) -> Markup:
     """Draw the ``window`` as an ``svg`` element, with names at the operations in ``involved``."""
     labels = {op.position: op.label for op in involved}
@@ -96,7 +96,7 @@ def draw_timeline(
     )
 
 
-def _bars(history: History, window: Window) -> list[_Bar]:
+def _bars(history: History, window: TimelineWindow) -> list[_Bar]:
     begin = np.flatnonzero((history.process >= 0) & (history.type == INVOKE_CODE) & (window.times <= window.end))
     pair = history.pair[begin]
     seen = (pair < 0) | (window.times[pair] >= window.begin)
@@ -121,7 +121,7 @@ def _lanes(bars: Sequence[_Bar], labels: Mapping[int, str]) -> tuple[list[int], 
 
 
 def _draw_lanes(
-    lanes: Sequence[int], bars: Sequence[_Bar], window: Window, labels: Mapping[int, str]
+    lanes: Sequence[int], bars: Sequence[_Bar], window: TimelineWindow, labels: Mapping[int, str]
 ) -> tuple[list[Markup], float]:
     """Return the lanes with their bars, and their height."""
     y = _TOP
@@ -142,7 +142,7 @@ def _draw_lanes(
     return parts, y + 4
 
 
-def _draw_bar(bar: _Bar, middle: float, window: Window, *, involved: bool) -> Markup:
+def _draw_bar(bar: _Bar, middle: float, window: TimelineWindow, *, involved: bool) -> Markup:
     x, end = _x(bar.begin, window), _x(_end(bar, window), window)
     half = 6.5 if involved else 4.0
     kind = TYPES[bar.type]
@@ -151,7 +151,7 @@ def _draw_bar(bar: _Bar, middle: float, window: Window, *, involved: bool) -> Ma
     return _tag("rect", title, x=x, y=middle - half, width=max(end - x, 2.0), height=2 * half, rx=2, class_=classes)
 
 
-def _bands(faults: Sequence[InjectedFault], window: Window, height: float) -> Iterable[Markup]:
+def _bands(faults: Sequence[InjectedFault], window: TimelineWindow, height: float) -> Iterable[Markup]:
     """Shade the time of each fault."""
     for fault in faults:
         if fault.end_ns >= window.begin and fault.start_ns <= window.end:
@@ -160,7 +160,7 @@ def _bands(faults: Sequence[InjectedFault], window: Window, height: float) -> It
             yield _tag("rect", title, x=x, y=4, width=max(end - x, 1.5), height=height - 4, class_="band")
 
 
-def _axis(window: Window, height: float) -> Iterable[Markup]:
+def _axis(window: TimelineWindow, height: float) -> Iterable[Markup]:
     """Draw a line and its time at each round number."""
     span = max(window.end - window.begin, 1)
     magnitude = 10 ** (len(str(span)) - 1)
@@ -173,11 +173,11 @@ def _axis(window: Window, height: float) -> Iterable[Markup]:
         yield _text(label, min(x, _RIGHT - 14), height + 16, "axis", "middle")
 
 
-def _end(bar: _Bar, window: Window) -> int:
+def _end(bar: _Bar, window: TimelineWindow) -> int:
     return window.end if bar.end is None else min(bar.end, window.end)
 
 
-def _x(time: int, window: Window) -> float:
+def _x(time: int, window: TimelineWindow) -> float:
     share = (time - window.begin) / max(window.end - window.begin, 1)
     return _LEFT + min(max(share, 0.0), 1.0) * (_RIGHT - _LEFT)
 

@@ -139,9 +139,9 @@ class Bank(InEpochs):
             return f, {**value, "mode": modes.get("locks", PLAIN["locks"])}
         return f, {**value, "via": "stale"} if modes.get("read_from") == "stale" else value
 
-    def final_generator(self) -> FinalReads:
+    def final_generator(self) -> FinalBankReads:
         """Return reads of all accounts by every thread."""
-        return FinalReads(self.unique)
+        return FinalBankReads(self.unique)
 
     def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
         """Return the generator that reads a ``share`` of the committed transfers back; with anomalies, all."""
@@ -207,7 +207,7 @@ class TemporaryAccounts:
         self.open |= {account: known[account][1] for account in self.open.keys() & known.keys()}
 
 
-class FinalReads:
+class FinalBankReads:
     """Every thread reads all accounts until a read succeeds, with a pause between attempts, or gives up."""
 
     def __init__(self, ids: Iterator[int]) -> None:

@@ -25,7 +25,7 @@ CLAIMS: Final = {LEADER: LINEARIZABLE, FOLLOWER: LINEARIZABLE, OLD: None, COPY: 
 _READ_MIX: Final = by_weight({LEADER: 1, FOLLOWER: 1, OLD: 1, COPY: 3, REFRESH: 1})  # several reads for each refresh
 
 
-class Version(msgspec.Struct, frozen=True, array_like=True):
+class RegisterVersion(msgspec.Struct, frozen=True, array_like=True):
     """A version of a register.
 
     Attributes:
@@ -46,10 +46,12 @@ class LocalCopy:
         heeds_vectors: whether it also fetches what a register depends on.
     """
 
-    def __init__(self, registers: int, fetch: Callable[[int], Awaitable[Version]], *, heeds_vectors: bool) -> None:
+    def __init__(
+        self, registers: int, fetch: Callable[[int], Awaitable[RegisterVersion]], *, heeds_vectors: bool
+    ) -> None:
         self._fetch = fetch
         self._heeds_vectors = heeds_vectors
-        self._versions = [Version(None, [0] * registers)] * registers
+        self._versions = [RegisterVersion(None, [0] * registers)] * registers
 
     def value(self, register: int) -> Any:
         """Return the value of a register."""
@@ -68,12 +70,12 @@ class LocalCopy:
             versions[old] = await self._fetch(old)
         self._versions = versions
 
-    def write(self, register: int, version: Version) -> None:
+    def write(self, register: int, version: RegisterVersion) -> None:
         """Take over a version that this process has written."""
         self._versions = [*self._versions[:register], version, *self._versions[register + 1 :]]
 
 
-def _first_too_old(versions: list[Version]) -> int | None:
+def _first_too_old(versions: list[RegisterVersion]) -> int | None:
     """Return the first register whose version is older than another register's vector demands; else None."""
     needed = map(max, zip(*(version.vector for version in versions), strict=True))
     return next((at for at, number in enumerate(needed) if versions[at].vector[at] < number), None)
@@ -94,7 +96,7 @@ class Levels(TxnWorkload):
     def client(self, store: Store) -> TxnClient:
         """Make the client of one process, with a copy of its own."""
 
-        async def fetch(register: int) -> Version:
+        async def fetch(register: int) -> RegisterVersion:
             return await self._fetch(client, register)
 
         copy = LocalCopy(self.options["keys"], fetch, heeds_vectors=self.mistake == "none")
@@ -117,21 +119,25 @@ class Levels(TxnWorkload):
         client = self.client_of(store, perform)
         return client
 
-    async def _fetch(self, client: TxnClient, register: int) -> Version:
+    async def _fetch(self, client: TxnClient, register: int) -> RegisterVersion:
         found = await self.transact(client, LEADER, register)
-        return Version(None, [0] * self.options["keys"]) if found is None else msgspec.convert(found, Version)
+        return (
+            RegisterVersion(None, [0] * self.options["keys"])
+            if found is None
+            else msgspec.convert(found, RegisterVersion)
+        )
 
     async def read(self, txn: Any, register: int) -> Any:
         """Read a register with its vector."""
         return await txn.get(register)
 
-    async def write(self, txn: Transaction, order: list[Any]) -> Version:
+    async def write(self, txn: Transaction, order: list[Any]) -> RegisterVersion:
         """Write a register, with the versions that the writer knows."""
         register, new, vector = order
         before = await txn.get(register)
         vector[register] = 1 if before is None else before[1][register] + 1
         await txn.put(register, [new, vector])
-        return Version(new, vector)
+        return RegisterVersion(new, vector)
 
     def next_read(self, draw: Stream) -> tuple[str, list[Any]]:
         """Draw a read of a register from leader, follower, old snapshot or local copy, or a refresh of the copy."""

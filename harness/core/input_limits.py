@@ -18,7 +18,7 @@ _BLOCK: Final = 1 << 20  # bytes
 
 
 @dataclass
-class Limit:
+class InputLimit:
     """The most that a reader accepts of something.
 
     Attributes:
@@ -55,31 +55,37 @@ class Limit:
 
 
 # Histories.
-LINE: Final = Limit(16, MIB)
-NESTING: Final = Limit(500, "levels")  # half of Python's recursion limit
-DIGITS: Final = Limit(4_300, "digits")  # Python and msgspec convert no longer integers
-KEY_NESTING: Final = Limit(4, "levels")  # each level doubles the backslashes in the text of an EDN key
-NAME: Final = Limit(1_000, "characters")  # also in TOML
-GZIP_RATIO: Final = Limit(250, "times", "QUORUMQUAKE_MAX_GZIP_RATIO")
-GZIP_FLOOR: Final = Limit(128, MIB)
+LINE: Final = InputLimit(16, MIB)
+NESTING: Final = InputLimit(500, "levels")  # half of Python's recursion limit
+DIGITS: Final = InputLimit(4_300, "digits")  # Python and msgspec convert no longer integers
+KEY_NESTING: Final = InputLimit(4, "levels")  # each level doubles the backslashes in the text of an EDN key
+NAME: Final = InputLimit(1_000, "characters")  # also in TOML
+GZIP_RATIO: Final = InputLimit(250, "times", "QUORUMQUAKE_MAX_GZIP_RATIO")
+GZIP_FLOOR: Final = InputLimit(128, MIB)
 
 # Spreadsheets.
-SHEET_LINES: Final = Limit(10_000_000, "lines", "QUORUMQUAKE_MAX_SHEET_LINES")
-SHEET_COLUMNS: Final = Limit(2_000, "columns")
-LITERAL: Final = Limit(500_000, "characters", "QUORUMQUAKE_MAX_LITERAL")  # Python's parser needs 500 bytes for each
+SHEET_LINES: Final = InputLimit(10_000_000, "lines", "QUORUMQUAKE_MAX_SHEET_LINES")
+SHEET_COLUMNS: Final = InputLimit(2_000, "columns")
+LITERAL: Final = InputLimit(
+    500_000, "characters", "QUORUMQUAKE_MAX_LITERAL"
+)  # Python's parser needs 500 bytes for each
 
 # TOML.
-TOML_SIZE: Final = Limit(16, MIB, "QUORUMQUAKE_MAX_TOML_MIB")
-TOML_TABLES: Final = Limit(300_000, "tables and arrays", "QUORUMQUAKE_MAX_TOML_TABLES")  # tomllib needs 1 KB for each
-TOML_KEY: Final = Limit(20, "parts")
-TOML_NESTING: Final = Limit(20, "levels")  # each level may have a key of many parts, so the product is below NESTING
+TOML_SIZE: Final = InputLimit(16, MIB, "QUORUMQUAKE_MAX_TOML_MIB")
+TOML_TABLES: Final = InputLimit(
+    300_000, "tables and arrays", "QUORUMQUAKE_MAX_TOML_TABLES"
+)  # tomllib needs 1 KB for each
+TOML_KEY: Final = InputLimit(20, "parts")
+TOML_NESTING: Final = InputLimit(
+    20, "levels"
+)  # each level may have a key of many parts, so the product is below NESTING
 
 # The other files of a run folder, and tallies.
-RECORD_SIZE: Final = Limit(256, MIB, "QUORUMQUAKE_MAX_RECORD_MIB")
-RECORD_NESTING: Final = Limit(600, "levels")  # results quote the values of a history
+RECORD_SIZE: Final = InputLimit(256, MIB, "QUORUMQUAKE_MAX_RECORD_MIB")
+RECORD_NESTING: Final = InputLimit(600, "levels")  # results quote the values of a history
 
 
-def read_limited(file: BinaryIO, path: Path, limit: Limit) -> bytes:
+def read_limited(file: BinaryIO, path: Path, limit: InputLimit) -> bytes:
     """Return the content of an open file or pipe.
 
     Raises:

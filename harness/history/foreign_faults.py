@@ -84,7 +84,7 @@ def is_of_fault(f: str) -> bool:
     return f not in _OF_DATA and (name.verb in _ENDS or any(word in _FAULTS for word in name.words))
 
 
-class Event(NamedTuple):
+class NemesisEvent(NamedTuple):
     """An operation of the nemesis: its invocation, and its completion if there is one."""
 
     invocation: Op
@@ -109,11 +109,11 @@ class Span(NamedTuple):
 
     kind: str
     targets: list[str]
-    begin: Event
-    end: Event | None = None
+    begin: NemesisEvent
+    end: NemesisEvent | None = None
 
 
-class Spans(NamedTuple):
+class ForeignFaults(NamedTuple):
     """The faults of a history.
 
     Attributes:
@@ -162,22 +162,22 @@ def _start_or_stop(name: _Name, known: list[_Name]) -> Meaning:
     return "begin" if name.verb == "start" else "end"
 
 
-def events_of(ops: Sequence[Op]) -> Iterator[Event]:
+def events_of(ops: Sequence[Op]) -> Iterator[NemesisEvent]:
     """Join each invocation with its completion, which is the next operation and has the same name."""
     waiting: Op | None = None
     for op in ops:
         if waiting is not None and op.f == waiting.f:
-            yield Event(waiting, op)
+            yield NemesisEvent(waiting, op)
             waiting = None
             continue
         if waiting is not None:
-            yield Event(waiting, None)
+            yield NemesisEvent(waiting, None)
         waiting = op
     if waiting is not None:
-        yield Event(waiting, None)
+        yield NemesisEvent(waiting, None)
 
 
-def spans_of(ops: Sequence[Op]) -> Spans:
+def spans_of(ops: Sequence[Op]) -> ForeignFaults:
     """Return the faults that these operations of a nemesis began and ended."""
     events = [*events_of(ops)]
     times = Counter(event.invocation.f for event in events)
@@ -204,10 +204,10 @@ def spans_of(ops: Sequence[Op]) -> Spans:
         elif means[f] == "unclear":
             found.append(Span(f, _targets(event), event, event))
             unclear = event.invocation.time if unclear is None else unclear
-    return Spans(found, unclear)
+    return ForeignFaults(found, unclear)
 
 
-def _ends(event: Event, span: Span, names: Mapping[str, _Name]) -> bool:
+def _ends(event: NemesisEvent, span: Span, names: Mapping[str, _Name]) -> bool:
     healed = _targets(event)
     all_of_them = not healed or set(span.targets) <= set(healed)
     return all_of_them and names[event.invocation.f].ends(names[span.begin.invocation.f])
@@ -223,7 +223,7 @@ def _kind(name: _Name, f: str, in_values: str) -> str:
     return "-".join(name.rest) if _FAULTS.intersection(name.rest) else in_values
 
 
-def _targets(event: Event) -> list[str]:
+def _targets(event: NemesisEvent) -> list[str]:
     """Return the nodes, if the completion has a map with their names: ``{"n1": "killed"}``."""
     value: Any = event.completion and event.completion.value
     if isinstance(value, list) and len(value) == 2 and value[0] == "isolated":

@@ -80,7 +80,7 @@ class Recording:
     def __init__(self, file: SharedHistory, failures: _Failures) -> None:
         self._file = file
         self._failures = failures
-        self._workers = _Workers()
+        self._workers = _IdleProcesses()
 
     @contextmanager
     def operation(self, f: str, value: Any = None) -> Iterator[Operation]:
@@ -143,7 +143,7 @@ def _open_again(path: Path, identity: tuple[int, int], failures: _Failures) -> R
     return Recording(SharedHistory(path, identity), failures)
 
 
-class _Workers(threading.local):
+class _IdleProcesses(threading.local):
     """The process numbers of each worker that have no open operation. Each thread has its own attributes."""
 
     def __init__(self) -> None:

@@ -30,7 +30,7 @@ _BLOCK: Final = 1 << 20
 _NEWLINE: Final = 10
 
 
-class Dialect(NamedTuple):
+class ClientNames(NamedTuple):
     """The number of each client that has a name in its file."""
 
     clients: dict[str, int]
@@ -49,7 +49,7 @@ class Source:
 
     numbers: Longs | None = None
     implied: Mask | None = None
-    dialect: Dialect | None = None
+    dialect: ClientNames | None = None
     mapping = ""
     is_literal = False
 

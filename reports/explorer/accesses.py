@@ -9,7 +9,14 @@ from quorumquake.checkers.seen import SeenTxn, is_record, records_of
 from quorumquake.checkers.txn.columns import micro_op_name
 from quorumquake.harness.core.op import INFO, OK, READBACK, Op
 from quorumquake.harness.core.text import ELLIPSIS, count, printable
-from quorumquake.reports.explorer.lives import Order, VersionHistories, VersionHistory, Write, describe, identity
+from quorumquake.reports.explorer.lives import (
+    KeyWrite,
+    VersionHistories,
+    VersionHistory,
+    VersionOrdering,
+    describe,
+    identity,
+)
 
 Call = tuple[Op, Op | None]  # an invocation, and its completion if there is one
 
@@ -20,7 +27,7 @@ _ONLY_REGISTER: Final = "register"  # the name of the key in a history without k
 _RETURNING: Final = frozenset({"read", "get", "dequeue", "drain"})
 
 
-class Accesses:
+class AccessCollector:
     """Adds operations to the version histories of their keys."""
 
     def __init__(self, sample: Sequence[Call]) -> None:
@@ -87,12 +94,15 @@ class Accesses:
         self, history: VersionHistory, version: Hashable, rank: Any = None, text: str = "", outcome: str = ""
     ) -> None:
         history.texts[version] = text or describe(version)
-        history.writes.append(Write(self._op, version, outcome or self._outcome, rank if type(rank) is int else None))
+        history.writes.append(
+            KeyWrite(self._op, version, outcome or self._outcome, rank if type(rank) is int else None)
+        )
 
     def _bank(self, invocation: Op, last: Op) -> None:
         op = self._op
         used = self._used
-        for record in _items(last.value.get("read")) if isinstance(last.value, dict) else ():
+        records = _items(last.value.get("read")) if isinstance(last.value, dict) else ()
+        for record in records:
             try:  # most records of a wide read were seen before
                 key, readers = self._records[tuple(record)]
             except (KeyError, TypeError):
@@ -112,19 +122,23 @@ class Accesses:
         account, balance, number, writer, _ = record
         history = self._use(account)
         version = (number, writer, balance)
-        history.order = Order.NUMBERS
+        history.order = VersionOrdering.NUMBERS
         history.texts[version] = f"version {number}, balance {balance:,}"
         return history, version
 
     def _transaction(self, invocation: Op, last: Op) -> None:
         succeeded = last.type == OK and is_transaction(last.value)
         steps = last.value if succeeded else invocation.value
-        for step in steps if succeeded or is_transaction(steps) else ():
+        if not succeeded and not is_transaction(steps):
+            return
+        for step in steps:
             name = micro_op_name(step)
             history = self._use(identity(step[1]))
             value = step[2]
-            if history.order is Order.COMMITS and (name == "append" or (name == "r" and isinstance(value, list))):
-                history.order = Order.LISTS
+            if history.order is VersionOrdering.COMMITS and (
+                name == "append" or (name == "r" and isinstance(value, list))
+            ):
+                history.order = VersionOrdering.LISTS
             if name == "append":
                 self._write(history, identity(value), text=_ending_in(value))
             elif name != "r":
@@ -210,7 +224,7 @@ class Accesses:
 
     def _events(self, key: Any) -> VersionHistory:
         history = self._use(identity(key))
-        history.order = Order.EVENTS
+        history.order = VersionOrdering.EVENTS
         return history
 
 

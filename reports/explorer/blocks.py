@@ -31,7 +31,7 @@ _LOG_SECONDS: Final = 900
 _LOG_LINES: Final = 40  # of one node in one second
 
 
-class Entry(msgspec.Struct, frozen=True):
+class TimelineEntry(msgspec.Struct, frozen=True):
     """An operation, with what the timeline has found out about it.
 
     Attributes:
@@ -73,7 +73,7 @@ class OperationBlocks:
         """The characters to which the room has limited values; None if it has not."""
         return _LENGTHS[self._level] if self._level else None
 
-    def add(self, entries: Sequence[Entry]) -> None:
+    def add(self, entries: Sequence[TimelineEntry]) -> None:
         """Pack the entries into a new block, and shorten their values until it fits into the room."""
         self._left += self._share * len(entries)
         while True:
@@ -84,7 +84,7 @@ class OperationBlocks:
         self._left -= len(block)
         self.blocks.append(block)
 
-    def _describe(self, entries: Sequence[Entry]) -> dict[str, Any]:
+    def _describe(self, entries: Sequence[TimelineEntry]) -> dict[str, Any]:
         """Return the details of the entries in columns, as an ``OperationBlock`` of types.d.ts.
 
         Columns compress to half the size of rows.
@@ -123,7 +123,7 @@ def _title(op: Op) -> str:
     )
 
 
-def _fields(entry: Entry, limit: int) -> dict[str, int | str]:
+def _fields(entry: TimelineEntry, limit: int) -> dict[str, int | str]:
     """Return what the history records of an operation: the parts of its value and of ``ext``."""
     invocation = entry.invocation
     last = entry.last

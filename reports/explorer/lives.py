@@ -18,7 +18,7 @@ NO_WRITER: Final = -1  # no operation of the history wrote this version
 _NAME: Final = 80  # characters of a key
 
 
-class Order(enum.StrEnum):
+class VersionOrdering(enum.StrEnum):
     """What the order of a key's versions rests on. The values are sentences for the reader."""
 
     NUMBERS = "In the order of the version numbers: each transfer wrote the number that it had read, plus one."
@@ -41,7 +41,7 @@ class Order(enum.StrEnum):
     )
 
 
-class Place(enum.IntEnum):
+class RowCertainty(enum.IntEnum):
     """How certain the position of a row in a key's version history is."""
 
     ORDERED = 0
@@ -50,7 +50,7 @@ class Place(enum.IntEnum):
     NO_VERSION = 3  # the row of the operations that failed, or whose result is unknown
 
 
-class Write(NamedTuple):
+class KeyWrite(NamedTuple):
     """A write; ``rank`` is its version number or commit timestamp, if it has one."""
 
     op: int
@@ -59,12 +59,12 @@ class Write(NamedTuple):
     rank: int | None
 
 
-class Row(NamedTuple):
+class VersionRow(NamedTuple):
     """A row in a key's version history: a version or a single event, with its writer and its readers."""
 
     text: str
     writer: int
-    place: Place
+    place: RowCertainty
     readers: Collection[int]
 
 
@@ -82,10 +82,10 @@ class VersionHistory:
 
     def __init__(self, number: int) -> None:
         self.number = number
-        self.order = Order.COMMITS
+        self.order = VersionOrdering.COMMITS
         self.texts: dict[Hashable, str] = {}
         self.ranks: dict[Hashable, int] = {}
-        self.writes: list[Write] = []
+        self.writes: list[KeyWrite] = []
         self.readers: defaultdict[Hashable, list[int]] = defaultdict(list)
         self.others: list[int] = []
         self._longest: list[Any] = []
@@ -94,14 +94,14 @@ class VersionHistory:
         """Keep the longest list that was read, and note a disagreement if the shorter is no prefix of it."""
         short, self._longest = sorted((elements, self._longest), key=len)
         if self._longest[: len(short)] != short:
-            self.order = Order.DISAGREE
+            self.order = VersionOrdering.DISAGREE
 
-    def rows(self) -> tuple[Order, list[Row]]:
+    def rows(self) -> tuple[VersionOrdering, list[VersionRow]]:
         """Return the rows, and the order that they are in."""
         possible = Counter(write.version for write in self.writes if write.outcome != FAIL)
         repeats = any(times > 1 for times in possible.values()) or None in possible  # None is also the initial version
-        if self.order is Order.EVENTS or repeats:
-            order = Order.EVENTS
+        if self.order is VersionOrdering.EVENTS or repeats:
+            order = VersionOrdering.EVENTS
             writes = [write for write in self.writes if write.outcome != FAIL]
             rows = self._events(writes)
         else:
@@ -109,10 +109,10 @@ class VersionHistory:
             writes = [write for write in self.writes if write.outcome != FAIL or write.version in seen]
             order, rows = self._versions(writes)
         if others := {*self.others, *(write.op for write in self.writes)} - {write.op for write in writes}:
-            rows.append(Row("", NO_WRITER, Place.NO_VERSION, others))
+            rows.append(VersionRow("", NO_WRITER, RowCertainty.NO_VERSION, others))
         return order, rows
 
-    def _events(self, writes: Sequence[Write]) -> list[Row]:
+    def _events(self, writes: Sequence[KeyWrite]) -> list[VersionRow]:
         """Return a row for each write, and one for each series of reads that saw the same."""
         events = [(op, False, version) for version, ops in self.readers.items() for op in ops]
         events += [(write.op, True, write.version) for write in writes]
@@ -124,36 +124,39 @@ class VersionHistory:
                 series[-1][2].append(op)
             else:
                 series.append((version, NO_WRITER, [op]))
-        return [Row(self.texts[version], writer, Place.ORDERED, ops) for version, writer, ops in series]
+        return [VersionRow(self.texts[version], writer, RowCertainty.ORDERED, ops) for version, writer, ops in series]
 
-    def _versions(self, writes: Sequence[Write]) -> tuple[Order, list[Row]]:
+    def _versions(self, writes: Sequence[KeyWrite]) -> tuple[VersionOrdering, list[VersionRow]]:
         """Return a row for each version: first those with a rank, then the others by the time of their writes."""
         written = {write.version for write in writes}
-        unwritten = [Write(NO_WRITER, version, OK, None) for version in self.readers if version not in written]
+        unwritten = [KeyWrite(NO_WRITER, version, OK, None) for version in self.readers if version not in written]
         every = sorted(
             [*writes, *unwritten], key=lambda each: each.op if each.op != NO_WRITER else self.readers[each.version][0]
         )
         order = self.order
         ranks = dict(self.ranks)
-        if order is Order.LISTS:
+        if order is VersionOrdering.LISTS:
             places = {identity(element): place for place, element in enumerate(self._longest)}
-            order = order if len(places) == len(self._longest) else Order.DISAGREE
+            order = order if len(places) == len(self._longest) else VersionOrdering.DISAGREE
             ranks |= places
         else:
             took_effect = (each for each in writes if each.outcome == OK or each.version in self.readers)
             ranks |= {each.version: each.rank for each in took_effect if each.rank is not None}
-            if order is Order.COMMITS and not any(each.rank is not None for each in writes):
-                order = Order.UNPROVED
-        if order in (Order.DISAGREE, Order.UNPROVED):
+            if order is VersionOrdering.COMMITS and not any(each.rank is not None for each in writes):
+                order = VersionOrdering.UNPROVED
+        if order in (VersionOrdering.DISAGREE, VersionOrdering.UNPROVED):
             every.sort(key=lambda each: each.version not in self.ranks)
-            return order, [self._row(each, Place.ORDERED) for each in every]
+            return order, [self._row(each, RowCertainty.ORDERED) for each in every]
         ranked = sorted((each for each in every if each.version in ranks), key=lambda each: ranks[each.version])
         tied = {ranks[a.version] for a, b in pairwise(ranked) if ranks[a.version] == ranks[b.version] and a.op != b.op}
-        rows = [self._row(each, Place.TIED if ranks[each.version] in tied else Place.ORDERED) for each in ranked]
-        return order, rows + [self._row(each, Place.UNKNOWN) for each in every if each.version not in ranks]
+        rows = [
+            self._row(each, RowCertainty.TIED if ranks[each.version] in tied else RowCertainty.ORDERED)
+            for each in ranked
+        ]
+        return order, rows + [self._row(each, RowCertainty.UNKNOWN) for each in every if each.version not in ranks]
 
-    def _row(self, write: Write, place: Place) -> Row:
-        return Row(self.texts[write.version], write.op, place, self.readers.get(write.version, ()))
+    def _row(self, write: KeyWrite, place: RowCertainty) -> VersionRow:
+        return VersionRow(self.texts[write.version], write.op, place, self.readers.get(write.version, ()))
 
 
 class VersionHistories(dict[Hashable, VersionHistory]):

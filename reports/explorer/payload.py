@@ -20,9 +20,17 @@ from quorumquake.harness.history.columns import INFO_CODE
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.leaders import LeaderChange
 from quorumquake.harness.system.tuning import no_garbage_collection
-from quorumquake.reports.explorer.accesses import Accesses, Call, stores_of
-from quorumquake.reports.explorer.blocks import BLOCK_OPS, EXACT, Entry, OperationBlocks, pack, pack_logs, pack_versions
-from quorumquake.reports.explorer.scene import Scene, Selection, find_invocations, select_operations
+from quorumquake.reports.explorer.accesses import AccessCollector, Call, stores_of
+from quorumquake.reports.explorer.blocks import (
+    BLOCK_OPS,
+    EXACT,
+    OperationBlocks,
+    TimelineEntry,
+    pack,
+    pack_logs,
+    pack_versions,
+)
+from quorumquake.reports.explorer.scene import KeptOperations, Scene, find_invocations, select_operations
 from quorumquake.reports.node_logs import NodeLogs
 from quorumquake.reports.operations import Traces
 
@@ -69,7 +77,7 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         "traceUrl": extras.traces.url.split(PLACEHOLDER) if extras.traces.url else [],
     }
     room = int(ROOM * (1 - _OF_QUOTED_LOGS)) if extras.logs else ROOM
-    trial = Accesses(sample)
+    trial = AccessCollector(sample)
     keys = sum(len(trial.add(number, *call)) for number, call in enumerate(sample)) / max(len(sample), 1)
     while True:
         limit = limit if len(every) <= limit else min(limit, _IN_WINDOWS)
@@ -77,7 +85,7 @@ def build_payload(history: History, results: Results, extras: Extras) -> str:
         left = room - sum(map(len, logs.values())) - len(kept.begins) * (_PER_OPERATION + keys * _PER_KEY)
         details = OperationBlocks(len(kept.begins), int(min(left, room * 0.7)), set(scene.named_positions()))
         with no_garbage_collection():
-            index, blocks = _describe(history, scene, kept, Accesses(sample), details, extras=extras)
+            index, blocks = _describe(history, scene, kept, AccessCollector(sample), details, extras=extras)
         if kept.windows is not None:
             index["notes"].insert(0, _explain_windows(len(kept.begins), len(every), around))
         text = "\n".join([pack(shared | index), *blocks, *logs.values()])
@@ -99,7 +107,13 @@ def _read(history: History, begins: Longs) -> Iterable[Call]:
 
 
 def _describe(
-    history: History, scene: Scene, kept: Selection, accesses: Accesses, details: OperationBlocks, *, extras: Extras
+    history: History,
+    scene: Scene,
+    kept: KeptOperations,
+    accesses: AccessCollector,
+    details: OperationBlocks,
+    *,
+    extras: Extras,
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the timeline's index of the ``kept`` operations, and the packed blocks of details and versions."""
     begins, ends = kept.begins, history.pair[kept.begins]
@@ -117,7 +131,7 @@ def _describe(
             nodes = tuple(sorted({extras.names.get(store, store) for store in stores_of(invocation, last)}))
             store_of.append(stores.setdefault(nodes, len(stores)))
             exact = _exact_times(scene, invocation, completion) if scene.timed else {}
-            entries.append(Entry(invocation, last, indices[-1], keys, trace.id if trace else "", exact))
+            entries.append(TimelineEntry(invocation, last, indices[-1], keys, trace.id if trace else "", exact))
         details.add(entries)
     versions, first_keys = pack_versions(accesses.histories.values())
     numbers = {at: number for number, at in enumerate(begins.tolist()) if at in named}

@@ -212,7 +212,7 @@ def _share_lanes(firsts: Sequence[int], lasts: Sequence[int]) -> list[int]:
     return lanes
 
 
-class Selection(NamedTuple):
+class KeptOperations(NamedTuple):
     """The operations that are kept.
 
     Attributes:
@@ -230,14 +230,14 @@ def find_invocations(history: History) -> Longs:
     return np.flatnonzero((history.type == INVOKE_CODE) & (history.process != NEMESIS_CODE))
 
 
-def select_operations(history: History, moments: Sequence[int], needed: Iterable[int], limit: int) -> Selection:
+def select_operations(history: History, moments: Sequence[int], needed: Iterable[int], limit: int) -> KeptOperations:
     """Keep at most ``limit`` operations: all of them, or those in windows around the positions in ``moments``.
 
     There is at least one moment, the most important first. The invocations at ``needed`` are kept wherever they are.
     """
     begins = find_invocations(history)
     if len(begins) <= limit:
-        return Selection(begins, None)
+        return KeptOperations(begins, None)
     points = np.unique(list(dict.fromkeys(moments))[:_MOMENTS])
     ends = np.where(history.pair[begins] < 0, history.n, history.pair[begins])
     padded = np.concatenate(([-2 * history.n], points, [3 * history.n]))
@@ -247,4 +247,4 @@ def select_operations(history: History, moments: Sequence[int], needed: Iterable
     nearest = np.argsort(distance, kind="stable")
     radius = int(distance[nearest[limit]]) - 1  # every operation that comes this close is kept
     spans = [(max(point - radius, 0), min(point + radius, history.n - 1)) for point in points.tolist()]
-    return Selection(begins[np.sort(nearest[:limit])], merge_spans(spans) if radius >= 0 else [])
+    return KeptOperations(begins[np.sort(nearest[:limit])], merge_spans(spans) if radius >= 0 else [])

@@ -14,11 +14,11 @@ from quorumquake.harness.core.verdict import Anomaly, Incident, Results
 from quorumquake.harness.history.history import History
 from quorumquake.reports.explorer import payload
 from quorumquake.reports.explorer.embed import build_explorer
-from quorumquake.reports.explorer.lives import Order, Place
+from quorumquake.reports.explorer.lives import RowCertainty, VersionOrdering
 from quorumquake.reports.html import render_report
 from tests.reports import made
 
-ORDERED, TIED, UNKNOWN, NO_VERSION = Place
+ORDERED, TIED, UNKNOWN, NO_VERSION = RowCertainty
 NO_WRITER = -1
 
 
@@ -40,7 +40,7 @@ class Data:
     def life(self, key):
         order, texts, places, writers, readers = self.lives[key]
         bases = accumulate(step or 0 for step in writers)
-        return Order(order), [
+        return VersionOrdering(order), [
             (text, NO_WRITER if step is None else base, list(accumulate(steps, initial=base))[1:], place)
             for text, place, step, steps, base in zip(texts, places, writers, readers, bases, strict=True)
         ]
@@ -88,7 +88,7 @@ def test_lists_have_the_order_of_their_reads_and_unread_elements_have_none():
         read(), append(1), append(2), append(3), append(4, "fail"), append(5, "fail"), read(2), read(2, 1, 5)
     )
     assert Data(history).life("k") == (
-        Order.LISTS,
+        VersionOrdering.LISTS,
         [
             ("empty", NO_WRITER, [0], ORDERED),
             ("[… 2]", 2, [6], ORDERED),
@@ -102,7 +102,7 @@ def test_lists_have_the_order_of_their_reads_and_unread_elements_have_none():
 
 @pytest.mark.parametrize("reads", [[read(1, 2), read(2)], [read(2), read(1, 2)], [read(1, 2, 1)]])
 def test_reads_that_contradict_each_other_prove_no_order(reads):
-    assert Data(serial(append(1), append(2), *reads)).life("k")[0] is Order.DISAGREE
+    assert Data(serial(append(1), append(2), *reads)).life("k")[0] is VersionOrdering.DISAGREE
 
 
 def test_registers_have_the_order_of_commit_timestamps_if_there_are_any():
@@ -110,15 +110,15 @@ def test_registers_have_the_order_of_commit_timestamps_if_there_are_any():
     calls = [("write", [7, "a"], "ok", late), ("write", [7, "b"], "ok", early), ("write", [7, "c"], "info")]
     calls.append(("read", [7, "a"]))
     rows = [("b", 1, [], ORDERED), ("a", 0, [3], ORDERED), ("c", 2, [], UNKNOWN)]
-    assert Data(serial(*calls)).life("7") == (Order.COMMITS, rows)
+    assert Data(serial(*calls)).life("7") == (VersionOrdering.COMMITS, rows)
     order, rows = Data(serial(*(call[:3] for call in calls))).life("7")
-    assert (order, [row[0] for row in rows]) == (Order.UNPROVED, ["a", "b", "c"])
+    assert (order, [row[0] for row in rows]) == (VersionOrdering.UNPROVED, ["a", "b", "c"])
 
 
 def test_a_read_of_a_value_that_was_written_twice_belongs_to_no_write():
     history = serial(("write", 1), ("cas", [1, 2]), ("write", 1), ("read", 1), ("read", 1))
     order, rows = Data(history).life("register")
-    assert order is Order.EVENTS
+    assert order is VersionOrdering.EVENTS
     assert [row[:3] for row in rows] == [
         ("1", 0, []),
         ("1", NO_WRITER, [1]),
@@ -133,7 +133,7 @@ def test_two_transfers_that_wrote_one_version_are_tied():
         return "transfer", {"id": identity, "read": [[3, 100, 0, 0, -1]], "write": [[3, 90, 1, identity, 0]]}, outcome
 
     order, rows = Data(serial(transfer(1, "ok"), transfer(2, "ok"), transfer(3, "info"))).life("3")
-    assert order is Order.NUMBERS
+    assert order is VersionOrdering.NUMBERS
     assert [row[1:] for row in rows] == [
         (NO_WRITER, [0, 1, 2], ORDERED),
         (0, [], TIED),
@@ -146,7 +146,10 @@ def test_other_workloads_have_the_versions_that_their_clients_noted():
     first = {"reads": [[1, None], ["1", None]], "writer": "0.1", "written": [1, "1"], "commit_ts": 5}
     second = {"reads": [[1, "0.1"]], "writer": "1.1", "written": [1], "deleted": [1], "commit_ts": 6}
     data = Data(serial(("pay", None, "fail", {"earlier": [first]}), ("pay", None, "ok", second)))
-    assert data.life("1 (2)") == (Order.COMMITS, [("absent", NO_WRITER, [0], ORDERED), ("version 0.1", 0, [], ORDERED)])
+    assert data.life("1 (2)") == (
+        VersionOrdering.COMMITS,
+        [("absent", NO_WRITER, [0], ORDERED), ("version 0.1", 0, [], ORDERED)],
+    )
     assert data.life("1")[1] == [
         ("version 0.1", 0, [1], ORDERED),
         ("version 1.1, deleted", 1, [], ORDERED),
@@ -166,7 +169,7 @@ def test_other_workloads_have_the_versions_that_their_clients_noted():
 def test_keys_of_other_tools(calls, keys):
     data = Data(serial(*calls))
     assert list(data.lives) == keys
-    assert all(data.life(key)[0] is Order.EVENTS for key in keys)
+    assert all(data.life(key)[0] is VersionOrdering.EVENTS for key in keys)
 
 
 def test_values_of_any_shape_are_accepted():
@@ -178,7 +181,7 @@ def test_values_of_any_shape_are_accepted():
         sample = [
             (Op(0, 0, 0, "invoke", *usual[:2]), Op(1, 0, 0, "ok", *usual[:2], ext=usual[3] if usual[3:] else None))
         ]
-        accesses = payload.Accesses(sample)
+        accesses = payload.AccessCollector(sample)
         for number in range(400):
             f, ext = draw.choice([usual[0], "read", "cas", "readback"]), {name: draw.choice(odd) for name in noted}
             values = [draw.choice([draw.choice(odd), draw.choices(odd, k=2)]) for _ in range(2)]

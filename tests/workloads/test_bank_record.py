@@ -9,11 +9,17 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from quorumquake.workloads.parts.bank_record import AccountKeys, CorruptRecord, Record, RecordCodec, initial_record
+from quorumquake.workloads.parts.bank_record import (
+    AccountKeys,
+    AccountRecord,
+    CorruptRecord,
+    RecordCodec,
+    initial_record,
+)
 
 numbers = st.integers(0, 2**53)
 records = st.builds(
-    Record, st.integers(0, 10**6), st.integers(-(2**53), 2**53), numbers, numbers, st.integers(-1, 2**53)
+    AccountRecord, st.integers(0, 10**6), st.integers(-(2**53), 2**53), numbers, numbers, st.integers(-1, 2**53)
 )
 CODEC = RecordCodec("run-1")
 
@@ -35,7 +41,7 @@ def test_any_changed_bit_is_detected(record, data):
 
 
 def test_every_changed_bit_of_one_record_is_detected():
-    good = CODEC.encode(Record(3, 95, 12, 4711, 4690))
+    good = CODEC.encode(AccountRecord(3, 95, 12, 4711, 4690))
     for bit in range(8 * len(good)):
         bad = bytearray(good)
         bad[bit // 8] ^= 1 << bit % 8

@@ -14,7 +14,13 @@ from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import TooOld
 from quorumquake.cluster.api.store import reads_latest
 from quorumquake.harness.core.op import EPOCH, SET_UP
-from quorumquake.workloads.parts.bank_record import AccountKeys, CorruptRecord, Record, RecordCodec, initial_record
+from quorumquake.workloads.parts.bank_record import (
+    AccountKeys,
+    AccountRecord,
+    CorruptRecord,
+    RecordCodec,
+    initial_record,
+)
 from quorumquake.workloads.parts.client import Refused, TxnClient
 from quorumquake.workloads.parts.setup import write_initial
 
@@ -90,17 +96,17 @@ class BankClient(TxnClient):
             else:
                 await txn.put(key, self._codec.encode(record))
 
-    async def _read_both(self, txn: Txn, value: dict[str, Any]) -> dict[int, Record]:
+    async def _read_both(self, txn: Txn, value: dict[str, Any]) -> dict[int, AccountRecord]:
         # All lock in ascending order, so that pessimistic transfers cannot deadlock.
         read = txn.get_for_update if value["mode"] == "pessimistic" else txn.get
-        records: dict[int, Record] = {}
+        records: dict[int, AccountRecord] = {}
         value["read"] = []
         for account in sorted((value["from"], value["to"])):
             data = await read(self._layout.keys[account])
             if data is not None:
                 records[account] = self._codec.decode(account, data)
             elif "last" in value and account == value["to"]:  # a closed account has no record
-                records[account] = Record(*value["last"])
+                records[account] = AccountRecord(*value["last"])
             if account in records:
                 value["read"].append(records[account].row())
         return records
@@ -181,7 +187,7 @@ class BankClient(TxnClient):
             self._timestamps.append(ts)
 
 
-def _reason_to_refuse(source: Record | None, target: Record | None, value: dict[str, Any]) -> str:
+def _reason_to_refuse(source: AccountRecord | None, target: AccountRecord | None, value: dict[str, Any]) -> str:
     """Return why a transfer is impossible, as the error of the operation; empty if it is possible."""
     if source is None or target is None:
         return "missing-account"

@@ -28,7 +28,7 @@ class CorruptRecord(Exception):
         self.data = data
 
 
-class Record(msgspec.Struct, frozen=True):
+class AccountRecord(msgspec.Struct, frozen=True):
     """One version of one account.
 
     Attributes:
@@ -49,9 +49,9 @@ class Record(msgspec.Struct, frozen=True):
         """Return the record as the history contains it."""
         return [self.account, self.balance, self.version, self.writer, self.previous]
 
-    def successor(self, balance: int, writer: int) -> Record:
+    def successor(self, balance: int, writer: int) -> AccountRecord:
         """Return the next version of the account."""
-        return Record(self.account, balance, self.version + 1, writer, self.writer)
+        return AccountRecord(self.account, balance, self.version + 1, writer, self.writer)
 
 
 class _Stored(msgspec.Struct, forbid_unknown_fields=True):
@@ -65,9 +65,9 @@ class _Stored(msgspec.Struct, forbid_unknown_fields=True):
 _DECODER = msgspec.json.Decoder(_Stored)
 
 
-def initial_record(account: int, balance: int) -> Record:
+def initial_record(account: int, balance: int) -> AccountRecord:
     """Return the record that the set-up writes."""
-    return Record(account, balance, version=0, writer=0, previous=-1)
+    return AccountRecord(account, balance, version=0, writer=0, previous=-1)
 
 
 class RecordCodec:
@@ -75,13 +75,13 @@ class RecordCodec:
 
     def __init__(self, run_id: str) -> None:
         self._run_id = run_id
-        self._last: dict[int, tuple[bytes, Record]] = {}  # of each account; most reads find it unchanged
+        self._last: dict[int, tuple[bytes, AccountRecord]] = {}  # of each account; most reads find it unchanged
 
     def in_epoch(self, epoch: int) -> RecordCodec:
         """Return the codec of a later epoch, in which a record of another one is corrupt."""
         return RecordCodec(f"{self._run_id}/{epoch}")
 
-    def encode(self, record: Record) -> bytes:
+    def encode(self, record: AccountRecord) -> bytes:
         """Return the record as a JSON object in canonical form."""
         body = (
             f'"balance":{record.balance},"version":{record.version},'
@@ -90,7 +90,7 @@ class RecordCodec:
         digest = hashlib.sha256(f"{self._run_id}\x1f{record.account}\x1f{body}".encode()).hexdigest()
         return f'{{{body},"sha256":"{digest}"}}'.encode()
 
-    def decode(self, account: int, data: bytes) -> Record:
+    def decode(self, account: int, data: bytes) -> AccountRecord:
         """Return the record in ``data``, the value of the key of ``account``.
 
         Raises:
@@ -103,7 +103,7 @@ class RecordCodec:
             stored = _DECODER.decode(data)
         except (msgspec.DecodeError, UnicodeDecodeError):
             raise CorruptRecord(account, data) from None
-        record = Record(account, stored.balance, stored.version, stored.writer, stored.previous)
+        record = AccountRecord(account, stored.balance, stored.version, stored.writer, stored.previous)
         # Comparing with what we would write checks the digest and the form at once.
         if self.encode(record) != data:
             raise CorruptRecord(account, data)

@@ -129,7 +129,7 @@ class Status(RequestTemplate, forbid_unknown_fields=True, kw_only=True):
         return _search(self.state, answer, "state")
 
 
-class Read(RequestTemplate, forbid_unknown_fields=True, kw_only=True):
+class BalancesRequest(RequestTemplate, forbid_unknown_fields=True, kw_only=True):
     """How to read all balances.
 
     Attributes:
@@ -160,7 +160,7 @@ class Read(RequestTemplate, forbid_unknown_fields=True, kw_only=True):
             ) from None
 
 
-class Limit(msgspec.Struct, forbid_unknown_fields=True):
+class ServiceRateLimit(msgspec.Struct, forbid_unknown_fields=True):
     """The limit of requests in any second, which the service keeps by answering others with 429.
 
     ``change`` is a request that changes the limit while the service runs.
@@ -191,12 +191,12 @@ class PaymentService(msgspec.Struct, forbid_unknown_fields=True):
 
     accounts: list[str]
     transfer: Transfer
-    read: Read
+    read: BalancesRequest
     status: Status | None = None
     setup: RequestTemplate | None = None
     headers: dict[str, str] = {}
     forged: list[dict[str, str]] = []
-    limit: Limit | None = None
+    limit: ServiceRateLimit | None = None
     keys: list[str] = []
     overdraft: bool = False
     most: int = 5

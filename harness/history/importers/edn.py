@@ -64,13 +64,13 @@ class Unfinished(EdnError):
     """The text ends inside a value."""
 
 
-class Closed(NamedTuple):
+class ClosingBracket(NamedTuple):
     """Returned instead of a value: a closing bracket without an opening one in this text."""
 
     bracket: bytes
 
 
-END: Final = Closed(b"")  # returned instead of a value: the text ends
+END: Final = ClosingBracket(b"")  # returned instead of a value: the text ends
 
 
 def skip(text: bytes, at: int = 0) -> int:
@@ -83,7 +83,7 @@ def skip(text: bytes, at: int = 0) -> int:
 def read_value(text: bytes, at: int = 0, depth: int = 0, keys: int = 0) -> tuple[Any, int]:
     """Parse the next EDN value, and return it with the position behind it.
 
-    In place of a value, return ``END`` at the end of the text, and a ``Closed`` at a closing bracket.
+    In place of a value, return ``END`` at the end of the text, and a ``ClosingBracket`` at a closing bracket.
 
     Args:
         text: the EDN.
@@ -101,7 +101,7 @@ def read_value(text: bytes, at: int = 0, depth: int = 0, keys: int = 0) -> tuple
         token = match[token_type]
         begin = match.start(token_type) - (token_type == _TAG)
         if token_type in (_INTEGER, _CLOSE):
-            return int(token) if token_type == _INTEGER else Closed(token), at
+            return int(token) if token_type == _INTEGER else ClosingBracket(token), at
         if token_type not in (_OPEN, _TAG) or (token_type == _TAG and text.endswith(b"#", 0, begin)):
             return _atom(match, token_type, text, inside=depth > 0), at
         if depth >= NESTING.most:
@@ -109,14 +109,14 @@ def read_value(text: bytes, at: int = 0, depth: int = 0, keys: int = 0) -> tuple
         items: list[Any] = []
         while token_type == _OPEN:
             value, at = read_value(text, at, depth + 1, keys + (token == b"{" and len(items) % 2 == 0))
-            if isinstance(value, Closed):
+            if isinstance(value, ClosingBracket):
                 return _collection(token, items, value.bracket, (begin, at - 1), keys), at
             items.append(value)
         is_discarded = token.startswith(b"_")
         if len(token) > NAME.default and not is_discarded:  # the namespace of a map is repeated in each key
             raise EdnLimitError(begin, f"a tag is longer than {NAME}")
         value, at = read_value(text, begin + 2 if is_discarded else at, depth + 1, keys)
-        if isinstance(value, Closed):
+        if isinstance(value, ClosingBracket):
             raise EdnError(begin, "not EDN: a tag without a value")
         if not is_discarded:
             return _tagged(token, value), at
@@ -126,7 +126,7 @@ def read_value(text: bytes, at: int = 0, depth: int = 0, keys: int = 0) -> tuple
 def only_value(text: bytes) -> Any:
     """Parse a text that is one value. Raise an ``EdnError`` if it is not."""
     value, end = read_value(text + b" ")
-    if isinstance(value, Closed) or read_value(text + b" ", end)[0] is not END:
+    if isinstance(value, ClosingBracket) or read_value(text + b" ", end)[0] is not END:
         raise EdnError(end, "a column must have one value")
     return value
 

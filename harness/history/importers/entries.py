@@ -31,9 +31,9 @@ from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.names import SKIP, Given
 from quorumquake.harness.history.importers.records import ENCODER, GAPS, NO_TIMES, UNSET, Syntax, is_transaction
-from quorumquake.harness.history.importers.survey import SECONDS, Draft, Survey, is_pair, may_have_key
+from quorumquake.harness.history.importers.survey import SECONDS, Draft, FirstPass, is_pair, may_have_key
 from quorumquake.harness.history.importers.translation import Lines, Translation
-from quorumquake.harness.history.source import Dialect, Source
+from quorumquake.harness.history.source import ClientNames, Source
 
 NO_INVOCATIONS: Final = "no invocations"
 _NO_PROCESSES: Final = "a process for each operation"
@@ -54,7 +54,7 @@ class Entries(Translation):
 
     def __init__(self, original: Source, syntax: Syntax, given: Given) -> None:
         """Translate ``original`` in two passes. Raise ``Malformed`` if the file is not a history."""
-        survey = Survey(given, original)
+        survey = FirstPass(given, original)
         with tempfile.TemporaryFile() as drafts, tempfile.TemporaryFile() as file:
             for records in syntax.records(original):
                 starts = records.starts(original, syntax)
@@ -73,7 +73,7 @@ class Entries(Translation):
         self.moments = writer.moments
         fields = survey.fields
         self.implied = np.frombuffer(writer.implied, bool)
-        self.dialect = Dialect(writer.clients)
+        self.dialect = ClientNames(writer.clients)
         self.clocks = list(fields.clocks)
         self.unread = [name for name in fields.unread if name not in self.clocks or not survey.has_invocations]
         self.timing = None if survey.has_invocations else fields.doubt_of_times(has_time=survey.has_time)
@@ -97,7 +97,7 @@ class _Writer:
         moments: see ``Entries``.
     """
 
-    def __init__(self, survey: Survey, source: Source) -> None:
+    def __init__(self, survey: FirstPass, source: Source) -> None:
         self._survey = survey
         self._assume = source.assume
         self._only_completions = not survey.has_invocations

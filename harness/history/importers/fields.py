@@ -34,7 +34,7 @@ _SHAPES: Final = 1000  # sets of names whose meaning is remembered
 _WATCHED: Final = 256  # fields whose values are compared
 
 
-class Layout(NamedTuple):
+class FieldRoles(NamedTuple):
     """The roles of the fields in all entries that have one set of field names.
 
     Attributes:
@@ -77,7 +77,7 @@ class Fields:
         self._given = given
         self._doubts = doubts
         self._ignored = UNDERSTOOD.union(given.ignored)
-        self._layouts: dict[tuple[str, ...], Layout] = {}
+        self._layouts: dict[tuple[str, ...], FieldRoles] = {}
         self._unseen = {name: role for role, (name, _) in given.fields.items() if name}
         self.unread: dict[str, None] = {}
         self.renamed: dict[str, dict[str, None]] = {}
@@ -90,7 +90,7 @@ class Fields:
         self._operations = 0
         self._has_results = False
 
-    def layout(self, names: tuple[str, ...]) -> Layout:
+    def layout(self, names: tuple[str, ...]) -> FieldRoles:
         """Return the meaning of the fields of an entry."""
         if (layout := self._layouts.get(names)) is None:
             if len(self._layouts) > _SHAPES:
@@ -98,7 +98,7 @@ class Fields:
             layout = self._layouts[names] = self._assign(names)
         return layout
 
-    def _assign(self, names: tuple[str, ...]) -> Layout:
+    def _assign(self, names: tuple[str, ...]) -> FieldRoles:
         given = self._given.fields
         named = {role: name for role, (name, _) in given.items() if name in names}
         self._unseen = {name: role for name, role in self._unseen.items() if name not in names}
@@ -122,9 +122,9 @@ class Fields:
                 self.renamed.setdefault(role, {})[name] = None
         if named.get("outcome"):
             types.append(named["outcome"])
-        return Layout(named, types, clients, [name for name in free if name not in read])
+        return FieldRoles(named, types, clients, [name for name in free if name not in read])
 
-    def moment(self, record: Mapping[str, Any], layout: Layout, role: str) -> tuple[str, float] | None:
+    def moment(self, record: Mapping[str, Any], layout: FieldRoles, role: str) -> tuple[str, float] | None:
         """Return the scale and the time that a record has for a role; None if it has none.
 
         ``role`` is ``start``, ``end`` or ``time``. For ``time`` only unread fields count, such as ``timestamp``.
@@ -139,7 +139,7 @@ class Fields:
                 return moment
         return None
 
-    def note(self, record: Mapping[str, Any], layout: Layout, asked: Mapping[str, Any] | None) -> None:
+    def note(self, record: Mapping[str, Any], layout: FieldRoles, asked: Mapping[str, Any] | None) -> None:
         """Collect the values of a client entry's unread fields, and note which differ from its invocation.
 
         ``asked`` is the record of that invocation; None if the entry is not the completion of one.
@@ -159,7 +159,9 @@ class Fields:
                 self._values.setdefault(name, set()).add(str(value) if type(value) is list else value)
                 self._counts[name] += 1
 
-    def compare(self, record: Mapping[str, Any], layout: Layout, entry_type: str, word: str | None, own: Any) -> None:
+    def compare(
+        self, record: Mapping[str, Any], layout: FieldRoles, entry_type: str, word: str | None, own: Any
+    ) -> None:
         """Note the unread fields of a record that may hold the real result, value or outcome of its operation.
 
         Args:

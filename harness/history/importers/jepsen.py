@@ -10,9 +10,9 @@ import msgspec
 import numpy as np
 
 from quorumquake.harness.history.format import UNREADABLE, Malformed
-from quorumquake.harness.history.importers.edn import Closed, EdnError, Unfinished, only_value, read_value, skip
+from quorumquake.harness.history.importers.edn import ClosingBracket, EdnError, Unfinished, only_value, read_value, skip
 from quorumquake.harness.history.importers.edn_spelling import respell
-from quorumquake.harness.history.importers.records import ENTRY, HALVES, Records
+from quorumquake.harness.history.importers.records import ENTRY, HALVES, RecordBlock
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source
 
@@ -29,7 +29,7 @@ class Edn:
     record = staticmethod(only_value)
     lead = staticmethod(skip)
 
-    def records(self, source: Source, start: int = 0) -> Iterator[Records]:
+    def records(self, source: Source, start: int = 0) -> Iterator[RecordBlock]:
         """Yield the EDN records from the byte ``start`` on, in blocks. An incomplete last one becomes a warning."""
         first, closing = first_span(source)
         at = start or first
@@ -40,7 +40,7 @@ class Edn:
             if values:
                 if (rb"\ud" in text or rb"\uD" in text) and _HALF.search(text):
                     source.assume(HALVES)
-                yield Records(values, at, np.diff(ends, prepend=0))
+                yield RecordBlock(values, at, np.diff(ends, prepend=0))
                 at = at + ends[-1]
                 size = _BLOCK
             elif bracket:
@@ -89,7 +89,7 @@ def _parse(text: bytes, at: int) -> tuple[list[Any], list[int], bytes]:
                 if values:
                     break
                 raise Malformed(at + error.at, str(error)) from None
-            if isinstance(value, Closed):
+            if isinstance(value, ClosingBracket):
                 return values, ends or [end], value.bracket
         values.append(value)
         ends.append(end)

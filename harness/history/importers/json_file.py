@@ -12,7 +12,7 @@ import numpy as np
 
 from quorumquake.harness.history.format import UNREADABLE, Malformed, decode_lines, in_words
 from quorumquake.harness.history.importers.edn import without_halves
-from quorumquake.harness.history.importers.records import ENTRY, HALVES, Entry, Records
+from quorumquake.harness.history.importers.records import ENTRY, HALVES, PlainEntry, RecordBlock
 from quorumquake.harness.history.nesting import TOO_DEEP, find_values, is_too_deep
 from quorumquake.harness.history.recorder import LINE_LIMIT
 from quorumquake.harness.history.source import Source, too_long
@@ -21,7 +21,7 @@ _BLOCK: Final = 1 << 20  # bytes to read at once
 _BETWEEN: Final = b" \t\r\n,"  # may stand between two operations
 _NO_OBJECT: Final = "not JSON: an operation is an object in braces"
 _ANY: Final = msgspec.json.Decoder()
-_ENTRIES: Final = msgspec.json.Decoder(list[Entry])
+_ENTRIES: Final = msgspec.json.Decoder(list[PlainEntry])
 
 
 def _lead(text: bytes) -> int:
@@ -34,7 +34,7 @@ class JsonFile:
     title = "JSON"
     lead = staticmethod(_lead)
 
-    def records(self, source: Source, start: int = 0) -> Iterator[Records]:
+    def records(self, source: Source, start: int = 0) -> Iterator[RecordBlock]:
         """Yield the JSON records from the byte ``start`` on, in blocks. An incomplete last one becomes a warning."""
         head = source.read(0, _BLOCK) if start == 0 else b""
         in_array = head.lstrip().startswith(b"[")
@@ -44,7 +44,7 @@ class JsonFile:
             text = source.read(at, at + size)
             values, ends = decode_lines(text[: text.rfind(b"\n") + 1], ENTRY, _ANY) or _parse_objects(source, text, at)
             if values:
-                yield Records(values, at, np.diff(ends, prepend=0))
+                yield RecordBlock(values, at, np.diff(ends, prepend=0))
                 at = at + int(ends[-1])
                 size = _BLOCK
             elif len(text) < size:

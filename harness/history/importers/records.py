@@ -44,7 +44,7 @@ class Unusual(Exception):
     """Raised if a file is not in Jepsen's words and fields, so that it needs a translation."""
 
 
-class Entry(Op, kw_only=True, forbid_unknown_fields=True):
+class PlainEntry(Op, kw_only=True, forbid_unknown_fields=True):
     """A record that has only the fields of ``Op``, with their types. It is quicker to decode than a map."""
 
     index: int = UNSET
@@ -54,11 +54,11 @@ class Entry(Op, kw_only=True, forbid_unknown_fields=True):
     f: str | None = None  # pyright: ignore[reportIncompatibleVariableOverride]
 
 
-ENTRY: Final = msgspec.json.Decoder(Entry)
+ENTRY: Final = msgspec.json.Decoder(PlainEntry)
 ENCODER: Final = msgspec.json.Encoder()
 
 
-class Records(NamedTuple):
+class RecordBlock(NamedTuple):
     """Consecutive records, each an ``Op`` or any value, with their spans as in ``Block``."""
 
     values: Sequence[Any]
@@ -77,7 +77,7 @@ class Syntax(Protocol):
 
     title: str
 
-    def records(self, source: Source, start: int = 0) -> Iterator[Records]:
+    def records(self, source: Source, start: int = 0) -> Iterator[RecordBlock]:
         """Yield the records from the byte ``start`` on. Raise ``Malformed`` after the last one before a problem."""
         ...
 
@@ -144,7 +144,7 @@ class Plain:
         has_gaps = is_untimed = False
         for records in self.syntax.records(source, start):
             ops = records.values
-            if not set(map(type, ops)) <= {Entry, Op}:
+            if not set(map(type, ops)) <= {PlainEntry, Op}:
                 ops = list(map(self.entry, ops))
             block = self._block(ops, records, asked)
             clients = block.type[block.process != NEMESIS_CODE]
@@ -171,7 +171,7 @@ class Plain:
             yield block
         self.add_assumptions(source, has_gaps=has_gaps, is_untimed=is_untimed)
 
-    def _block(self, ops: Sequence[Op], records: Records, asked: dict[Any, Any]) -> Block:
+    def _block(self, ops: Sequence[Op], records: RecordBlock, asked: dict[Any, Any]) -> Block:
         try:
             block = make_block(ops, records.start, records.lengths)
         except (OverflowError, TypeError):
@@ -233,7 +233,7 @@ class Plain:
             raise Unusual
         others = {name: value for name, value in record.items() if name not in FIELDS}
         try:
-            op = msgspec.convert({name: record[name] for name in record.keys() & FIELDS - {"error"}}, Entry)
+            op = msgspec.convert({name: record[name] for name in record.keys() & FIELDS - {"error"}}, PlainEntry)
         except msgspec.ValidationError:
             raise Unusual from None
         op.error = error_of(record.get("error"))

@@ -15,7 +15,7 @@ import msgspec
 from quorumquake.harness.core.op import FAIL, INFO, INVOKE, NEMESIS, OK, READ, OpType
 from quorumquake.harness.history.format import FIELDS
 from quorumquake.harness.history.importers import words
-from quorumquake.harness.history.importers.fields import Fields, Layout, moment_of
+from quorumquake.harness.history.importers.fields import FieldRoles, Fields, moment_of
 from quorumquake.harness.history.importers.names import AGAINST_INVALID, SKIP, Given
 from quorumquake.harness.history.importers.records import UNSET, as_map, error_of, is_ours, is_transaction
 from quorumquake.harness.history.importers.translation import Doubt, Doubts
@@ -61,7 +61,7 @@ def may_have_key(draft: Draft) -> bool:
     return is_keyless and is_pair(draft.value) and (draft.word != "cas" or is_pair(draft.value[1]))
 
 
-class Survey:
+class FirstPass:
     """Turns the records of a file into drafts, and collects the facts that only the whole file shows.
 
     Attributes:
@@ -136,7 +136,7 @@ class Survey:
             self._of_client(draft, record, layout)
         return draft
 
-    def _process(self, record: Mapping[str, Any], layout: Layout, f: str, entry_type: OpType) -> int | str | None:
+    def _process(self, record: Mapping[str, Any], layout: FieldRoles, f: str, entry_type: OpType) -> int | str | None:
         found = [_whole(record[name]) for name in layout.clients if record[name] is not None]
         process = "/".join(map(str, found)) if found[1:] else next(iter(found), None)  # the threads of a client
         if process is None:
@@ -160,7 +160,7 @@ class Survey:
         self.has_time = True
         return time
 
-    def _of_client(self, draft: Draft, record: Mapping[str, Any], layout: Layout) -> None:
+    def _of_client(self, draft: Draft, record: Mapping[str, Any], layout: FieldRoles) -> None:
         word = draft.word
         fields = self.fields
         asked, asked_record = (None, None) if draft.type == INVOKE else self._open.pop(draft.process, (None, None))
@@ -183,7 +183,7 @@ class Survey:
             fields.note(record, layout, asked_record)
             fields.compare(record, layout, draft.type, word, own)
 
-    def _of_completion(self, asked: Draft | None, done: Draft, record: Mapping[str, Any], layout: Layout) -> None:
+    def _of_completion(self, asked: Draft | None, done: Draft, record: Mapping[str, Any], layout: FieldRoles) -> None:
         output, outcome = map(layout.cells(record).get, ("output", "outcome"))
         if done.word in _CHANGES:
             self._of_change(asked, done, outcome if str(outcome).lower() in words.NO else output)
@@ -285,7 +285,7 @@ class Survey:
             done.value = [pair[0], None] if is_pair(pair) and not done.key else None
 
 
-def _type(record: Mapping[str, Any], layout: Layout) -> OpType:
+def _type(record: Mapping[str, Any], layout: FieldRoles) -> OpType:
     """Return the type of an entry. The field that ``--columns`` calls the outcome may take back an ``ok``."""
     values = [record[name] for name in layout.types if record[name] is not None]
     if not values:

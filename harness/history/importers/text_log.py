@@ -21,7 +21,7 @@ from quorumquake.harness.core.op import FAIL, INFO, Op, OpType
 from quorumquake.harness.history.format import Malformed
 from quorumquake.harness.history.importers.edn import END, only_value, read_value
 from quorumquake.harness.history.importers.edn_spelling import read_columns
-from quorumquake.harness.history.importers.records import NO_TIMES, UNSET, Records, as_map, error_of
+from quorumquake.harness.history.importers.records import NO_TIMES, UNSET, RecordBlock, as_map, error_of
 from quorumquake.harness.history.source import Source
 
 _LEVEL: Final = rb"(?:[^\t\n]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\s"
@@ -55,7 +55,7 @@ class TextLog:
         first = sample.lstrip().partition(b"\n")[0]
         return _ENTRY.match(first) is not None or _MESSAGE.match(first) is not None
 
-    def records(self, source: Source, start: int = 0) -> Iterator[Records]:
+    def records(self, source: Source, start: int = 0) -> Iterator[RecordBlock]:
         """Yield the records of the log from the byte ``start`` on. An incomplete last line becomes a warning."""
         source.assume(NO_TIMES)
         self._may_continue = False
@@ -66,7 +66,7 @@ class TextLog:
             kept = [at for at in range(count) if at not in lines.skipped] if lines.skipped else range(count)
             if kept:
                 ends = start + lines.borders[1:][kept if lines.skipped else slice(count)]
-                yield Records(_with_stamps(lines, kept), end, np.diff(ends, prepend=end))
+                yield RecordBlock(_with_stamps(lines, kept), end, np.diff(ends, prepend=end))
                 end = int(ends[-1])
             if problem is not None and lines.line(count).endswith(b"\n"):
                 raise Malformed(start + int(lines.borders[count]), problem)

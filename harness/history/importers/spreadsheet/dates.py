@@ -13,7 +13,7 @@ import numpy as np
 from quorumquake.harness.core.arrays import Longs
 from quorumquake.harness.history.importers.spreadsheet import alike
 from quorumquake.harness.history.importers.spreadsheet.columns import Cell, CellError, Column
-from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, Moments, with_resolution
+from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, ColumnTimes, with_resolution
 
 _HOUR: Final = 3600 * SECOND
 _DAY: Final = 24 * _HOUR
@@ -117,7 +117,7 @@ def instant_of(text: str) -> tuple[str, int] | None:
     return None if days < 0 else ("zoned" if time.zone else "local", (days * _DAY + time.clock - offset) // 1000)
 
 
-def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[Moments]:
+def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[ColumnTimes]:
     """Parse columns of dates or times of day that come from one clock.
 
     Unless ``trusted``, raise a CellError if the clock may have turned back, as at midnight.
@@ -129,12 +129,12 @@ def read_dates(columns: Sequence[Shaped], *, trusted: bool) -> list[Moments]:
     for column, parsed, places, minute, clock in minutes:
         days = [(_day(t.date, order) * _DAY if t.date else 0) - (_offset(t.zone) or 0) for _, t in parsed]
         step = min((time.step for _, time in parsed), default=SECOND)
-        midnights = Moments.of([(np.arange(len(days)), alike.objects(days), 1)] if days else [], len(days), step)
+        midnights = ColumnTimes.of([(np.arange(len(days)), alike.objects(days), 1)] if days else [], len(days), step)
         at = np.zeros(len(column.cells), midnights.at.dtype)
         known = np.zeros(len(column.cells), bool)
         at[places] = midnights.at[minute] + clock
         known[places] = True
-        found.append(with_resolution(Moments(midnights.origin, at, known, step)))
+        found.append(with_resolution(ColumnTimes(midnights.origin, at, known, step)))
     if times and not trusted:
         _check_turns(minutes)
     return found

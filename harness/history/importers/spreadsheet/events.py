@@ -22,7 +22,7 @@ _NO_JSON: Final = (TypeError, ValueError, OverflowError, RecursionError)
 _NANOSECOND: Final = 1000  # picoseconds
 
 
-class Entries(NamedTuple):
+class TableOps(NamedTuple):
     """The operations of a table, as arrays with one element for each operation."""
 
     row: Longs  # the number of its row
@@ -33,9 +33,9 @@ class Entries(NamedTuple):
     error: Objects  # None if there is none
 
     @staticmethod
-    def empty(rows: Longs) -> Entries:
+    def empty(rows: Longs) -> TableOps:
         """Return the operations of these rows, with None for everything else."""
-        return Entries(rows, *(np.empty(len(rows), object) for _ in Entries._fields[1:]))
+        return TableOps(rows, *(np.empty(len(rows), object) for _ in TableOps._fields[1:]))
 
 
 class _Ext(msgspec.Struct, gc=False):
@@ -53,7 +53,7 @@ def packed(values: list[Any]) -> list[Any]:
         return values  # ``write_events`` reports it
 
 
-def write_events(file: BinaryIO, entries: Entries, spans: Spans, events: Longs) -> Lines:
+def write_events(file: BinaryIO, entries: TableOps, spans: Spans, events: Longs) -> Lines:
     """Write each invocation and completion as a JSON line, and return the columns of these lines.
 
     Args:

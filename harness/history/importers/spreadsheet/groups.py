@@ -14,7 +14,7 @@ from quorumquake.harness.core.op import FAIL, INFO, OK, OpType
 from quorumquake.harness.history.importers.names import AGAINST_VALID
 from quorumquake.harness.history.importers.spreadsheet.alike import AT_ONCE, Objects, first_alike, firsts, objects
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet
-from quorumquake.harness.history.importers.spreadsheet.events import Entries, packed
+from quorumquake.harness.history.importers.spreadsheet.events import TableOps, packed
 from quorumquake.harness.history.importers.spreadsheet.moments import Times
 from quorumquake.harness.history.importers.spreadsheet.order import Spans
 from quorumquake.harness.history.importers.spreadsheet.values import TRANSACTION, are_transactions
@@ -26,7 +26,7 @@ _STEPS: Final = tuple((f, outcome) for f in ("write", "read", *sorted(BOUNDS)) f
 _BITS: Final = {step: 1 << at for at, step in enumerate(_STEPS)}
 
 
-def join_transactions(sheet: Sheet, entries: Entries, spans: Spans, step: int) -> tuple[Entries, Spans]:
+def join_transactions(sheet: Sheet, entries: TableOps, spans: Spans, step: int) -> tuple[TableOps, Spans]:
     """Merge the rows with the same process and transaction into one operation; return operations and spans.
 
     ``step`` is the resolution of the start times.
@@ -50,7 +50,7 @@ def join_transactions(sheet: Sheet, entries: Entries, spans: Spans, step: int) -
     first = rows[starts]
     last = rows[_first_maxima(spans.after[rows], starts)]
     outcomes = _outcomes(entries, rows, starts, (has_name[first] & has_commits).tolist())
-    found = Entries.empty(entries.row[first])
+    found = TableOps.empty(entries.row[first])
     found.f[:] = "txn"
     found.type[:] = outcomes
     _join_values(sheet, entries, rows, starts, found)
@@ -64,7 +64,7 @@ def join_transactions(sheet: Sheet, entries: Entries, spans: Spans, step: int) -
         joined.end[later] = np.maximum(joined.end, _following(joined, latest))[later]
         joined.after[later] = np.maximum(joined.after, joined.end + step)[later]
     by_row = np.argsort(first)
-    return Entries._make(each[by_row] for each in found), Spans._make(each[by_row] for each in joined)
+    return TableOps._make(each[by_row] for each in found), Spans._make(each[by_row] for each in joined)
 
 
 def _first_maxima(times: Times, starts: Longs) -> Longs:
@@ -86,7 +86,7 @@ def _following(spans: Spans, latest: int) -> Times:
     return times
 
 
-def _outcomes(entries: Entries, rows: Longs, starts: Longs, needs_commit: Sequence[bool]) -> Objects:
+def _outcomes(entries: TableOps, rows: Longs, starts: Longs, needs_commit: Sequence[bool]) -> Objects:
     first = first_alike(zip(entries.f, entries.type, strict=True))
     bits = np.zeros(len(first), np.int64)
     for at in firsts(first):
@@ -106,7 +106,7 @@ def _outcome(bits: int, needs_commit: bool) -> OpType:
     return OK if outcomes == {OK} and not needs_commit else INFO
 
 
-def _join_values(sheet: Sheet, entries: Entries, rows: Longs, starts: Longs, found: Entries) -> None:
+def _join_values(sheet: Sheet, entries: TableOps, rows: Longs, starts: Longs, found: TableOps) -> None:
     """Fill ``found`` with the micro-operations of each transaction.
 
     ``rows`` has the positions in ``entries``, grouped by transaction; each group begins at one of ``starts``.
@@ -134,7 +134,7 @@ def _join_values(sheet: Sheet, entries: Entries, rows: Longs, starts: Longs, fou
         found.answered[part] = np.where(found.type[part] == OK, objects(packed(done)), found.asked[part])
 
 
-def _micro_operations(sheet: Sheet, entries: Entries, rows: Longs) -> Iterator[list[Any]]:
+def _micro_operations(sheet: Sheet, entries: TableOps, rows: Longs) -> Iterator[list[Any]]:
     """Yield the micro-operations of each row."""
     keys = sheet["key"].cells
     namespaces = sheet["namespace"].cells
@@ -142,7 +142,7 @@ def _micro_operations(sheet: Sheet, entries: Entries, rows: Longs) -> Iterator[l
         yield value if f == "txn" else [[f[0], *value] if keys[at] or namespaces[at] else [f[0], "", value]]
 
 
-def doubt_sums(sheet: Sheet, entries: Entries, spans: Spans) -> None:
+def doubt_sums(sheet: Sheet, entries: TableOps, spans: Spans) -> None:
     """Add a doubt if increments returned sums that do not grow. No checker looks at these."""
     if "sums" in sheet.given or "output" not in sheet:
         return

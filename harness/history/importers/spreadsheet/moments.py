@@ -20,7 +20,7 @@ def type_for(*times: int) -> type:
     return np.int64 if max(map(abs, times)) < _MOST else object
 
 
-class Moments(NamedTuple):
+class ColumnTimes(NamedTuple):
     """The times in a column."""
 
     origin: int  # picoseconds since some moment
@@ -29,7 +29,7 @@ class Moments(NamedTuple):
     step: int  # the resolution: the true time lies between ``at`` and ``at + step``
 
     @staticmethod
-    def of(parts: Sequence[tuple[Longs, NDArray[Any], int]], count: int, step: int) -> Moments:
+    def of(parts: Sequence[tuple[Longs, NDArray[Any], int]], count: int, step: int) -> ColumnTimes:
         """Assemble the times of a column from parts.
 
         Args:
@@ -45,7 +45,7 @@ class Moments(NamedTuple):
         for (places, numbers, size), low in zip(parts, lows, strict=True):
             at[places] = (numbers - numbers.min()).astype(kind) * size + (low - origin)
             known[places] = True
-        return Moments(origin, at, known, step)
+        return ColumnTimes(origin, at, known, step)
 
     def as_list(self) -> list[int | None]:
         """Return the absolute times in picoseconds; None for an empty cell."""
@@ -59,16 +59,16 @@ class Moments(NamedTuple):
         """Return the times relative to ``origin``, as an array with elements of the type ``kind``."""
         return self.at.astype(kind) + (self.origin - origin)
 
-    def plus(self, durations: Moments, sign: int) -> Moments:
+    def plus(self, durations: ColumnTimes, sign: int) -> ColumnTimes:
         """Return the times that are these durations later, or earlier if ``sign`` is -1."""
         kind = type_for(int(abs(self.at).max()), int(durations.at.max()))
         at = self.at.astype(kind) + sign * durations.at.astype(kind)
         known = self.known & durations.known
         step = self.step + durations.step
-        return Moments(self.origin + sign * durations.origin, at, known, step)
+        return ColumnTimes(self.origin + sign * durations.origin, at, known, step)
 
 
-def with_resolution(times: Moments) -> Moments:
+def with_resolution(times: ColumnTimes) -> ColumnTimes:
     """Return the times with a resolution of one second if so many are whole seconds that it is no coincidence."""
     known = times.at[times.known]
     is_whole = times.step < SECOND and len(known) >= 8 and (known % SECOND == -times.origin % SECOND).all()

@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from quorumquake.harness.core.arrays import Longs, Mask
-from quorumquake.harness.history.importers.spreadsheet.moments import Moments, Times, type_for
+from quorumquake.harness.history.importers.spreadsheet.moments import ColumnTimes, Times, type_for
 
 
 class Spans(NamedTuple):
@@ -30,7 +30,7 @@ class Spans(NamedTuple):
     unknown: Mask  # its outcome is unknown, so its end means nothing
 
     @staticmethod
-    def of(process: Longs, starts: Moments, ends: Moments) -> Spans:
+    def of(process: Longs, starts: ColumnTimes, ends: ColumnTimes) -> Spans:
         """Create spans. An operation without an end is open."""
         is_open = ~ends.known
         ends = starts._replace(step=ends.step) if is_open.all() else ends
@@ -63,7 +63,7 @@ def _sort(*keys: NDArray[Any]) -> Longs:
     return order
 
 
-class Order:
+class EventOrder:
     """Sorts the starts and ends of operations into one sequence.
 
     Args:
@@ -153,7 +153,7 @@ def renumber(given: Longs, events: Longs) -> tuple[Longs, list[int]]:
 
     Args:
         given: the process of each operation in the table.
-        events: the starts and ends in order, as in ``Order``.
+        events: the starts and ends in order, as in ``EventOrder``.
     """
     owners = given[np.maximum(events, ~events)]
     order = np.argsort(owners, kind="stable")

@@ -17,10 +17,10 @@ from quorumquake.harness.core.op import INFO
 from quorumquake.harness.history.importers.names import AGAINST_VALID, SKIP, Given
 from quorumquake.harness.history.importers.spreadsheet.alike import pick
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet, TableError, as_option, assign
-from quorumquake.harness.history.importers.spreadsheet.events import Entries, write_events
+from quorumquake.harness.history.importers.spreadsheet.events import TableOps, write_events
 from quorumquake.harness.history.importers.spreadsheet.groups import doubt_sums, join_transactions
 from quorumquake.harness.history.importers.spreadsheet.moments import SECOND
-from quorumquake.harness.history.importers.spreadsheet.order import Order, Spans, renumber
+from quorumquake.harness.history.importers.spreadsheet.order import EventOrder, Spans, renumber
 from quorumquake.harness.history.importers.spreadsheet.rows import Body
 from quorumquake.harness.history.importers.spreadsheet.times import read_clock
 from quorumquake.harness.history.importers.spreadsheet.values import Values
@@ -148,16 +148,16 @@ def _processes(sheet: Sheet) -> list[int]:
     return list(map(numbers.__getitem__, column.cells))
 
 
-def _order(sheet: Sheet, entries: Entries, spans: Spans, step: int) -> tuple[Longs, Longs]:
+def _order(sheet: Sheet, entries: TableOps, spans: Spans, step: int) -> tuple[Longs, Longs]:
     """Sort the starts and ends of all operations; return these events, and the process of each operation.
 
-    Add doubts where the times leave the order open. ``Order`` says how events are encoded.
+    Add doubts where the times leave the order open. ``EventOrder`` says how events are encoded.
     """
     answer = sheet.given.get("order", "")
     if answer == "rows":
         places = np.arange(len(spans.start))
         return np.column_stack([places, ~places]).ravel(), spans.process
-    order = Order(spans, step, int(answer) if answer.isdecimal() else None)
+    order = EventOrder(spans, step, int(answer) if answer.isdecimal() else None)
     if not answer:
         question = "its times do not order the operations: record finer ones, or say --columns order=times, "
         question += "or order=rows if each row began after the row above had ended"

@@ -18,7 +18,7 @@ from quorumquake.harness.history.importers.spreadsheet.alike import groups, obje
 from quorumquake.harness.history.importers.spreadsheet.columns import Cell, CellError, Column, Sheet
 from quorumquake.harness.history.importers.spreadsheet.dates import Shaped, read_dates
 from quorumquake.harness.history.importers.spreadsheet.literals import decimal_sign, read_number
-from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, Moments, with_resolution
+from quorumquake.harness.history.importers.spreadsheet.moments import SECOND, ColumnTimes, with_resolution
 from quorumquake.harness.history.importers.translation import Doubt
 from quorumquake.harness.history.importers.words import NULLS
 
@@ -31,7 +31,7 @@ _LEAST_ROOM: Final = 0.5  # 1 if a process calls without a pause; less is allowe
 _CLOSE: Final = 20  # with more room, the pauses say nothing about the unit
 
 
-def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[Moments, Moments]:
+def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[ColumnTimes, ColumnTimes]:
     """Return when the operations began and ended."""
     used = {role: _shaped(sheet, role) for role in [role for role in ("start", "end", "duration") if role in sheet][:2]}
     sign = decimal_sign((cell for each in used.values() for cell in each.samples), ordered=True)
@@ -93,7 +93,7 @@ def _shaped(sheet: Sheet, role: str) -> Shaped:
     return shaped if cells is column.cells else Shaped(column._replace(cells=cells))
 
 
-def _gap_ratio(times: Moments, took: Moments, processes: Sequence[int], *, span: bool = False) -> float:
+def _gap_ratio(times: ColumnTimes, took: ColumnTimes, processes: Sequence[int], *, span: bool = False) -> float:
     """Return the median ratio of the time between two calls of a process to the duration of the shorter call.
 
     The result is 0 if no process has two calls. An implausible ratio suggests a wrong unit.
@@ -158,7 +158,7 @@ def _epoch_unit(text: str, sign: str) -> str:
     return next((unit for unit, size in _SIZES.items() if number * size in _SINCE_1970), "")
 
 
-def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> Moments:
+def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> ColumnTimes:
     """Convert a column of numbers in ``unit`` to picoseconds.
 
     ``sign`` is the decimal sign. ``what`` is ``time`` or ``duration``.
@@ -180,7 +180,7 @@ def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> Moments
         times, own = zip(*(_number(shaped.column, at, sign, unit, what) for at in others), strict=True)
         parts.append((np.array(others), objects(times), 1))
         steps += own
-    return Moments.of(parts, len(cells), max(min(steps, default=1), 1))
+    return ColumnTimes.of(parts, len(cells), max(min(steps, default=1), 1))
 
 
 def _number(column: Column, place: int, sign: str, unit: str, what: str) -> tuple[int, int]:

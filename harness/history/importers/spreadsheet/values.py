@@ -14,7 +14,7 @@ from quorumquake.harness.core.op import FAIL, OK, OpType
 from quorumquake.harness.history.importers import words
 from quorumquake.harness.history.importers.spreadsheet.alike import first_alike, firsts, groups, objects, pick
 from quorumquake.harness.history.importers.spreadsheet.columns import CellError, Sheet, has_results
-from quorumquake.harness.history.importers.spreadsheet.events import Entries, packed
+from quorumquake.harness.history.importers.spreadsheet.events import TableOps, packed
 from quorumquake.harness.history.importers.spreadsheet.literals import OPENING, Spellings, decimal_sign, samples
 from quorumquake.harness.history.importers.spreadsheet.outcomes import Outcomes
 from quorumquake.harness.history.importers.words import NULLS
@@ -56,7 +56,7 @@ class Values:
             self._check_empty_results(reads[returned.index("")], returned)
         self._spellings = Spellings(self._sign)
 
-    def entries(self) -> Entries:
+    def entries(self) -> TableOps:
         """Return all operations."""
         sheet = self._sheet
         names = self._names
@@ -128,9 +128,9 @@ class Values:
             reason = "this read has no result, and others have null: write null if it found nothing"
             raise CellError(self._results, first, reason)
 
-    def _read_all(self, alike: Iterable[Longs]) -> Entries:
+    def _read_all(self, alike: Iterable[Longs]) -> TableOps:
         """Return the operations of these groups of rows. Raise the CellError of the first row that has one."""
-        found = Entries.empty(np.array(self._sheet.rows, np.int64))
+        found = TableOps.empty(np.array(self._sheet.rows, np.int64))
         first: CellError | None = None
         for places in alike:
             while len(earlier := places[places < first.at] if first else places):
@@ -143,7 +143,7 @@ class Values:
             raise first
         return found
 
-    def _read_group(self, places: Longs, found: Entries) -> None:
+    def _read_group(self, places: Longs, found: TableOps) -> None:
         """Parse rows that have the same operation and outcome, and store their operations in ``found``."""
         rows: list[int] = places.tolist()
         name = self._names[rows[0]]
