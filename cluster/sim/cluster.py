@@ -85,7 +85,7 @@ class SimCluster:
         self._network = network = Network(self._loop, streams, latency, zones)
         self._pd = [PdMember(name, network, PD_NAMES) for name in PD_NAMES]
         names = [f"kv{i + 1}" for i in range(nodes)]
-        self._tikv = [TikvServer(name, network, PD_NAMES, deep=deep) for name in names]
+        self._tikv = [TikvServer(name, network, PD_NAMES, quick_elections=deep) for name in names]
         self.nodes = (*(Node(name, "pd") for name in PD_NAMES), *(Node(name, "tikv") for name in names))
         if zones:
             self.nodes = zones.place(self.nodes)
@@ -192,7 +192,8 @@ class Pruner:
 
     Each round removes only what was already old in the round before. Between two rounds, more time must pass than an
     operation and its commit can take. The records of a transaction stay while it has a lock anywhere, because they
-    decide whether that lock is committed. ``Network.pruned_ts`` guards the rest: clients refuse to read below it, and
+    decide whether that lock is committed. ``Network.pruned_ts`` guards the rest: clients refuse to read below
+    it, and
     servers refuse to lock for a transaction below it.
 
     Attributes:

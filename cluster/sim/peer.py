@@ -36,7 +36,7 @@ RAFT_CONFIG: Final = RaftConfig(
     heartbeat_ns=2 * SECOND, election_ns=10 * SECOND, lease_ns=9 * SECOND, compact_after=200
 )
 # In a deep run, as cluster/tikv/config/tikv-deep.toml has it for real servers.
-DEEP_RAFT_CONFIG: Final = RaftConfig(
+QUICK_RAFT_CONFIG: Final = RaftConfig(
     heartbeat_ns=400 * MILLISECOND, election_ns=2 * SECOND, lease_ns=1800 * MILLISECOND, compact_after=30
 )
 # These commands read the keys that they lock, or only check that a key is absent.

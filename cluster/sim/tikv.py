@@ -12,7 +12,7 @@ from quorumquake.cluster.sim.merge import Merges
 from quorumquake.cluster.sim.mvcc import Mvcc
 from quorumquake.cluster.sim.network import Network, RpcError
 from quorumquake.cluster.sim.node import Reply
-from quorumquake.cluster.sim.peer import DEEP_RAFT_CONFIG, RAFT_CONFIG, Peer
+from quorumquake.cluster.sim.peer import QUICK_RAFT_CONFIG, RAFT_CONFIG, Peer
 from quorumquake.cluster.sim.raft import RaftNode
 from quorumquake.cluster.sim.raft_messages import Message
 from quorumquake.cluster.sim.region_machine import SplitEntry
@@ -57,9 +57,11 @@ class PdConnection:
 class TikvServer(RaftNode):
     """One server. Call ``bootstrap`` before the first ``start``."""
 
-    def __init__(self, name: str, network: Network, pd_members: Sequence[str], *, deep: bool = False) -> None:
+    def __init__(
+        self, name: str, network: Network, pd_members: Sequence[str], *, quick_elections: bool = False
+    ) -> None:
         super().__init__(name, network)
-        self.raft_config = DEEP_RAFT_CONFIG if deep else RAFT_CONFIG
+        self.raft_config = QUICK_RAFT_CONFIG if quick_elections else RAFT_CONFIG
         self.merges = Merges(self)
         self._pd = PdConnection(self, pd_members)
         self._peers: dict[int, Peer] = {}

@@ -15,7 +15,7 @@ from quorumquake.cluster.hosts.tunnels import RoutedTransport
 from quorumquake.harness.core.errors import UsageError
 
 if TYPE_CHECKING:
-    from quorumquake.harness.config.options import RunSpec
+    from quorumquake.harness.config.options import RunOptions
 
 MOUNTED: Final = Path("/var/lib/quorumquake-tls")  # the client's secret, in the Job of a run on Kubernetes
 
@@ -39,7 +39,7 @@ class Access:
     raw: bool = False
 
     @staticmethod
-    def of(spec: RunSpec) -> Access:
+    def of(spec: RunOptions) -> Access:
         """Return the certificates and the keyspace with which the run of ``spec`` connects."""
         zone = (spec.client_zone or spec.zones.partition(",")[0]) if spec.client == "client-go" else ""
         if spec.cluster_choice.in_kubernetes and MOUNTED.is_dir():
