@@ -139,7 +139,7 @@ class _ElementTimes:
         """Return the read, the row and the element wherever a read returned an element that no add had attempted."""
         found = self._found
         wrong = self.attempted[found.element] > self._reads.completed[found.read]
-        return np.stack((found.read, found.row, found.element), axis=1)[wrong]
+        return np.stack((found.read[wrong], found.row[wrong], found.element[wrong]), axis=1)
 
     def check_final_reads(self, final: FinalReadMasks, evidence: FoundAnomalies, explain: _SetExplanations) -> str:
         """Report acknowledged elements that a final read lacks as lost.

@@ -193,8 +193,7 @@ class Pruner:
     Each round removes only what was already old in the round before. Between two rounds, more time must pass than an
     operation and its commit can take. The records of a transaction stay while it has a lock anywhere, because they
     decide whether that lock is committed. ``Network.pruned_ts`` guards the rest: clients refuse to read below
-    it, and
-    servers refuse to lock for a transaction below it.
+    it, and servers refuse to lock for a transaction below it.
 
     Attributes:
         connections: the latest client of each name.
