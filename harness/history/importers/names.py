@@ -166,7 +166,7 @@ class Given:
         self._operations: dict[str, str] = {}
         for meaning, name in self.columns.items():
             if meaning in SETTINGS:
-                if name not in SETTINGS[meaning] and not name.isdecimal():  # a number is a process, see ``Order``
+                if name not in SETTINGS[meaning] and not name.isdecimal():  # a process, see ``EventOrder``
                     raise UsageError(f"--columns {meaning}={name}: {meaning} takes {' or '.join(SETTINGS[meaning])}")
             elif meaning in (*OPERATIONS, SKIP) and not meanings(meaning):
                 self._operations |= dict.fromkeys(map(plain, name.split("+")), meaning)

@@ -34,7 +34,7 @@ from quorumquake.workloads.parts.http_mapping import read_mapping
 from tests.support.properties import examples
 
 PAGE = Path(__file__).parents[3] / "docs/reference/limits.md"
-LIMITS = [each for each in vars(limits).values() if isinstance(each, limits.Limit)]
+LIMITS = [each for each in vars(limits).values() if isinstance(each, limits.InputLimit)]
 
 
 @pytest.fixture(autouse=True)
