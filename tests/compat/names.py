@@ -21,7 +21,8 @@ def _commands(group, prefix=""):
 
 
 def _attributes(value):
-    return sorted(name for name in {*dir(value), *getattr(value, "__annotations__", ())} if name[0] != "_")
+    fields = {*getattr(value, "__annotations__", ()), *getattr(value, "__dataclass_fields__", ())}
+    return sorted(name for name in {*dir(value), *fields} if name[0] != "_")
 
 
 def _arguments(value):

@@ -43,6 +43,7 @@ def test_every_public_name_of_a_release_has_its_attributes(release):
     for name, attributes in before["public"].items():
         found = getattr(quorumquake, name)
         have = {*dir(found), *getattr(found, "__annotations__", ()), *ELSEWHERE.get(name, ())}
+        have.update(getattr(found, "__dataclass_fields__", ()))  # also inherited fields without a default
         assert set(attributes) <= have, name
 
 

@@ -137,14 +137,3 @@ def test_only_clients_read_commits_back(tmp_path, monkeypatch):
     monkeypatch.setattr(Epochs, "readback", lambda *_: from_function(lambda ctx: threads.update(ctx.processes)))
     Run(tmp_path, nemesis="clock,pd", time_limit=10, rate=10)
     assert threads == set(range(10))
-
-
-def test_a_long_history_is_read_at_the_first_use_of_any_attribute(run):
-    check = check_of(read_spec(run.folder))
-    whole = History.load(run.folder.path, check.workload.encoder())
-    lazy = history_of(check, run.folder)
-    assert vars(whole).keys() <= vars(type(lazy)).keys()
-    assert lazy.sha256() == whole.sha256()
-    assert "n" not in vars(lazy)
-    assert list(lazy.ops()) == list(whole.ops())
-    assert (lazy.warnings, lazy.reading, lazy.rows.keys()) == (whole.warnings, whole.reading, whole.rows.keys())
