@@ -24,8 +24,8 @@ import uvloop
 from side_by_side import PROCESSES, SLICE_S, WARM_UP_S
 
 from quorumquake.cluster.sql.cluster import identify
-from quorumquake.cluster.sql.connection import Connection, SqlError
-from quorumquake.cluster.sql.dialects import Begin, Dialect
+from quorumquake.cluster.sql.connection import SqlConnection, SqlError
+from quorumquake.cluster.sql.dialects import Begin, SqlDialect
 from quorumquake.cluster.sql.store import connect, dialect_of
 from quorumquake.harness.config.database_url import take_password
 from quorumquake.harness.core.rng import Streams
@@ -39,7 +39,7 @@ ACCOUNTS = [PREFIX + b"%08d" % number for number in range(16)]  # half of them e
 LISTS, DRAW = Append(workload_options("append", {}), "bare"), Streams(1)("bare")
 
 
-def statements(operation: str, sql: Dialect) -> Iterator[tuple[Any, ...]]:
+def statements(operation: str, sql: SqlDialect) -> Iterator[tuple[Any, ...]]:
     if operation == "read":
         scans = random.random() < 0.25
         yield (sql.scan, PREFIX, PREFIX + b"\xff", 17) if scans else (sql.batch_get(16), *ACCOUNTS)
@@ -61,7 +61,7 @@ def statements(operation: str, sql: Dialect) -> Iterator[tuple[Any, ...]]:
             yield sql.get, key
 
 
-async def transact(connection: Connection, operation: str, sql: Dialect) -> bool:
+async def transact(connection: SqlConnection, operation: str, sql: SqlDialect) -> bool:
     try:
         await sql.begin(connection, Begin(LEVEL))
         for statement in statements(operation, sql):
@@ -73,7 +73,7 @@ async def transact(connection: Connection, operation: str, sql: Dialect) -> bool
     return True
 
 
-async def bare(url: str, operation: str, sql: Dialect) -> None:
+async def bare(url: str, operation: str, sql: SqlDialect) -> None:
     connections = [await connect(url) for _ in range(PROCESSES)]
     await asyncio.gather(*map(sql.prepare, connections))
     await transact(connections[0], "setup", sql)
@@ -81,7 +81,7 @@ async def bare(url: str, operation: str, sql: Dialect) -> None:
     start = time.monotonic() + WARM_UP_S
     outcomes: list[bool] = []
 
-    async def work(connection: Connection) -> None:
+    async def work(connection: SqlConnection) -> None:
         while (now := time.monotonic()) < start + SLICE_S:
             ok = await transact(connection, operation, sql)
             if now >= start:

@@ -71,7 +71,7 @@ def read_timestamp(notes: Mapping[str, Any]) -> int | None:
     return notes.get("start_ts")
 
 
-class Record(NamedTuple):
+class SeenAccount(NamedTuple):
     """An account as an operation of the bank read or wrote it."""
 
     account: int
@@ -82,14 +82,14 @@ class Record(NamedTuple):
 
 
 def is_record(value: Any) -> bool:
-    """Return whether a value has the form of a ``Record``."""
+    """Return whether a value has the form of a ``SeenAccount``."""
     return type(value) is list and len(value) == 5 and {*map(type, value)} == {int}
 
 
-def records_of(op: Op, access: str) -> list[Record]:
+def records_of(op: Op, access: str) -> list[SeenAccount]:
     """Return the records that any operation has under ``read`` or ``write``; those of another form are left out."""
     found = op.value.get(access) if isinstance(op.value, dict) else None
-    return [Record(*each) for each in found if is_record(each)] if isinstance(found, list) else []
+    return [SeenAccount(*each) for each in found if is_record(each)] if isinstance(found, list) else []
 
 
 def accounts_read(value: Mapping[str, Any]) -> list[tuple[int, int]]:

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.hosts.host import MachineLimits
 from quorumquake.cluster.linux.network import NodeNetworks
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.versions import check_tags
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.config.options import DockerOptions
@@ -29,7 +29,7 @@ class AssumedDockerCluster(DockerCluster):
         for tag in later_releases:
             check_tags(options.version, tag)
         no_engine: Any = None
-        super().__init__(no_engine, Layout.of("assumed", options), "for a run", client, *later_releases)
+        super().__init__(no_engine, ClusterLayout.of("assumed", options), "for a run", client, *later_releases)
         self.networks = NodeNetworks(self.reachable)
 
     def _find_limits(self) -> MachineLimits:

@@ -53,7 +53,7 @@ from quorumquake.cluster.tikv.cluster import TikvCluster
 from quorumquake.cluster.tikv.disk_size import disk_size
 from quorumquake.cluster.tikv.failpoints import StoreFailpoints
 from quorumquake.cluster.tikv.handovers import Handovers
-from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Layout, NodeSpec, layer_named
+from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, ClusterLayout, NodeSpec, layer_named
 from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
@@ -97,7 +97,7 @@ class DockerCluster(TikvCluster):
     def __init__(
         self,
         engine: Engine,
-        layout: Layout,
+        layout: ClusterLayout,
         origin: Origin,
         client: str = library.DEFAULT,
         next_release: str = "",
@@ -200,7 +200,7 @@ class DockerCluster(TikvCluster):
         """
         for tag in later_releases:
             check_tags(options.version, tag)
-        layout = Layout.of(name or new_name(), options)
+        layout = ClusterLayout.of(name or new_name(), options)
         return DockerCluster.on(Engine(), layout, "to stay" if name else "for a run", client, *later_releases)
 
     @staticmethod
@@ -496,11 +496,11 @@ def _stop_timeout_s(options: DockerOptions) -> int:
     return QUICK_STOP_S if any("graceful-shutdown-timeout" in server for server in servers) else STOP_S
 
 
-def layout_of(found: FoundCluster) -> Layout | None:
+def layout_of(found: FoundCluster) -> ClusterLayout | None:
     """The layout of a cluster that exists; None if its network is missing or has no valid options."""
     with contextlib.suppress(msgspec.MsgspecError):
         options = msgspec.json.decode(found.options, type=DockerOptions)
-        return Layout(found.name, options, tuple(NodeSpec(*node) for node in found.nodes))
+        return ClusterLayout(found.name, options, tuple(NodeSpec(*node) for node in found.nodes))
     return None
 
 

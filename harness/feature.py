@@ -30,7 +30,7 @@ if TYPE_CHECKING:  # a client process needs none of these
     from quorumquake.harness.history.server_exits import ServerExit
     from quorumquake.nemesis.client import NemesisClient
     from quorumquake.nemesis.schedule import Schedule
-    from quorumquake.nemesis.schedule_builder import Elections
+    from quorumquake.nemesis.schedule_builder import ElectionTimes
     from quorumquake.nemesis.situation import Topology
 
 Observer = Callable[[Op], None]
@@ -50,7 +50,7 @@ class Settings:
     """Values that features set, so that the planner and the checkers need not know which features a run has."""
 
     why_no_epochs: str  # why the run has no epochs however long it is; empty if it may have some
-    elections: Elections | None = None  # how long a fault must last to depose a leader; None: it need not
+    elections: ElectionTimes | None = None  # how long a fault must last to depose a leader; None: it need not
     has_quick_elections: bool = False
     collects_garbage: bool = False
     optional_modes: tuple[str, ...] = ()  # ways to commit and to read that the run tries, but does not require

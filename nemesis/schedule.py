@@ -23,7 +23,7 @@ from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.fault import LastingFault
 from quorumquake.nemesis.registry import FAULTS, NEMESES, names_of
-from quorumquake.nemesis.schedule_builder import MARGIN_NS, Elections, ScheduleBuilder, exclusive_ns
+from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.targets import FaultParams, describe_targets
 
@@ -156,7 +156,7 @@ def draw_schedule(
     interval_ns: int,
     limit_ns: int,
     calm_start: bool = False,
-    elections: Elections | None = None,
+    elections: ElectionTimes | None = None,
     calm_end_ns: int = 0,
 ) -> Schedule:
     """Draw the faults of a main phase.

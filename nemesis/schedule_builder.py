@@ -27,7 +27,7 @@ SKEW_CHANCE = (9, 10)  # that a cut-off leader also gets a clock skew, a pair th
 MARGIN_NS = 1 * MILLISECOND  # from the last stop to the time limit
 
 
-class Elections(NamedTuple):
+class ElectionTimes(NamedTuple):
     """How long a region's leader and PD's leader must be away until another leader is elected."""
 
     region_ms: int
@@ -43,7 +43,7 @@ class ScheduleBuilder:
         topology: Topology,
         streams: Streams,
         limit_ns: int,
-        elections: Elections | None = None,
+        elections: ElectionTimes | None = None,
     ) -> None:
         self.faults: list[PlannedFault] = []
         self._kinds = sorted(kinds, key=list(dict.fromkeys([*FAULTS, *kinds])).index)

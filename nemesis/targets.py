@@ -15,7 +15,6 @@ from quorumquake.harness.core.rng import Stream
 from quorumquake.nemesis.situation import PD, TIKV, NotApplicable, Situation, Topology
 
 FaultParams = dict[str, Any]  # what a fault has drawn, or what a scenario says of it, as JSON values
-Plan = FaultParams
 Word = TypeVar("Word", bound=str)
 
 # How a plan chooses its targets. ``isolated`` is a store that a partition cuts off, or else a region's leader. A plan

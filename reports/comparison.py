@@ -95,7 +95,7 @@ class Difference(msgspec.Struct):
         return "" if self.state == TOO_FEW else percent(rounded(self.b) / rounded(self.a))
 
 
-class Upgrade(msgspec.Struct):
+class UpgradeRuns(msgspec.Struct):
     """Runs that upgraded a cluster from A to B while clients worked: the path, the runs, what each node cost."""
 
     path: str
@@ -141,7 +141,7 @@ class Comparison(msgspec.Struct):
     anomalies: list[AnomalyCount]
     differences: list[Difference]
     known: list[KnownCount] = []
-    upgrade: Upgrade | None = None
+    upgrade: UpgradeRuns | None = None
     is_cost: bool = False
 
     @property
@@ -151,7 +151,7 @@ class Comparison(msgspec.Struct):
 
 
 def compare_sides(
-    a: Side, b: Side, notes: Sequence[str] = (), *, is_cost: bool = False, upgrade: Upgrade | None = None
+    a: Side, b: Side, notes: Sequence[str] = (), *, is_cost: bool = False, upgrade: UpgradeRuns | None = None
 ) -> Comparison:
     """Compare the measures and anomalies of two sides that did the same tests, and decide whether B is worse.
 

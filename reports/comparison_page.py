@@ -13,7 +13,7 @@ from quorumquake.harness.core.text import count, duration, listed
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.history.run_folder import REPORT
 from quorumquake.reports.change import Change, percent, rounded
-from quorumquake.reports.comparison import BETTER, THROUGHPUT, TOO_FEW, WORSE, Comparison, Difference, Side, Upgrade
+from quorumquake.reports.comparison import BETTER, THROUGHPUT, TOO_FEW, WORSE, Comparison, Difference, Side, UpgradeRuns
 from quorumquake.reports.html import render_page
 from quorumquake.reports.many_runs import runs_headline
 from quorumquake.reports.terminal import Page
@@ -124,7 +124,7 @@ def _headline(comparison: Comparison) -> str:
     return (_COST_HEADLINES if comparison.is_cost else _HEADLINES).get(comparison.code, "The runs show too little")
 
 
-def _runs(side: Side | Upgrade) -> str:
+def _runs(side: Side | UpgradeRuns) -> str:
     return runs_headline([run.verdict for run in side.runs])
 
 

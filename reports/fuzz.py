@@ -12,7 +12,7 @@ import msgspec
 from quorumquake.checkers.store.programs import CHECKER, Violation
 from quorumquake.harness.core.errors import ExitCode, worst_code
 from quorumquake.harness.core.known import KnownAnomaly
-from quorumquake.harness.core.steps import AIMED_FAULTS, FAULTS, ORDERS, SCANS, Outcome, Step, Trace
+from quorumquake.harness.core.steps import AIMED_FAULTS, FAULTS, ORDERS, SCANS, Step, StepOutcome, Trace
 from quorumquake.harness.core.text import count, length, listed, printable
 from quorumquake.harness.core.verdict import AcceptedAnomaly, Anomaly
 from quorumquake.harness.history.run_folder import REPORT
@@ -35,7 +35,7 @@ _HOW: Final = {
 }
 
 
-class Finding(msgspec.Struct):
+class FuzzFinding(msgspec.Struct):
     """A shrunk program that breaks a rule.
 
     Attributes:
@@ -112,7 +112,7 @@ def _call(number: int, step: Step) -> str:
     return " ".join(filter(None, (step.call, " ".join(step.keys), value, _HOW.get(step.mode, step.mode))))
 
 
-def _result(step: Step, outcome: Outcome) -> str:
+def _result(step: Step, outcome: StepOutcome) -> str:
     if outcome.status != "ok":
         return f"{'failed' if outcome.status == 'fail' else 'unknown'}: {printable(outcome.error, 90)}"
     values = ", ".join(f"{key} = {value}" if value else f"no {key}" for key, value in outcome.values)
@@ -142,7 +142,7 @@ class FuzzResult(msgspec.Struct):
     cluster_options: list[str]
     headline: str = ""
     exit_code: int = ExitCode.UNKNOWN
-    findings: list[Finding] = []
+    findings: list[FuzzFinding] = []
     known: list[AcceptedAnomaly] = []
     versions: list[str] = []
     left_out: dict[str, str] = {}
@@ -202,7 +202,7 @@ class FuzzResult(msgspec.Struct):
         return {name: text for name, text in facts.items() if text}
 
 
-def repeat_command(result: FuzzResult, finding: Finding) -> str:
+def repeat_command(result: FuzzResult, finding: FuzzFinding) -> str:
     """Return the command that repeats a finding."""
     words = ["quorumquake", "fuzz", str(Path(finding.folder) / "program.json")]
     return shlex.join([*words, *result.cluster_options])

@@ -29,7 +29,7 @@ _STYLES: Final = {
 }
 
 
-class Row(msgspec.Struct):
+class GuaranteeRow(msgspec.Struct):
     """A promise and what the tests have shown.
 
     Attributes:
@@ -81,12 +81,12 @@ class Row(msgspec.Struct):
 class LiveTable(LiveDisplay):
     """Shows the table on standard error. Where that is no terminal, each promise gets a line when it is decided."""
 
-    def __init__(self, rows: Iterable[Row]) -> None:
+    def __init__(self, rows: Iterable[GuaranteeRow]) -> None:
         super().__init__(stays=True)
         self._rows = list(rows)
         self._said: dict[str, str] = {}  # the verdict of each promise that has its line
 
-    def update(self, row: Row) -> None:
+    def update(self, row: GuaranteeRow) -> None:
         """Show the row, which has changed."""
         is_said = row.verdict == self._said.get(row.name, WAITING)
         self._said[row.name] = row.verdict
@@ -108,14 +108,16 @@ class LiveTable(LiveDisplay):
         return table
 
 
-def render_guarantees(rows: Sequence[Row], seed: int, options: Mapping[str, Any], facts: Mapping[str, str]) -> str:
+def render_guarantees(
+    rows: Sequence[GuaranteeRow], seed: int, options: Mapping[str, Any], facts: Mapping[str, str]
+) -> str:
     """Return the table as an HTML page. ``options`` are those that the user chose; for ``facts`` see ``run_facts``."""
     verdicts = {row.verdict for row in rows} - {NOT_APPLICABLE}
     code = ExitCode.ANOMALY if "broken" in verdicts else ExitCode.VALID if verdicts == {"holds"} else ExitCode.UNKNOWN
     return render_page("guarantees", headline(rows), code, rows=rows, seed=seed, options=options, facts=facts)
 
 
-def headline(rows: Sequence[Row]) -> str:
+def headline(rows: Sequence[GuaranteeRow]) -> str:
     """Return the first broken promise, or else how many hold."""
     if broken := [row for row in rows if row.verdict == "broken"]:
         more = f" (and {count(len(broken) - 1, 'more promise')})" if broken[1:] else ""

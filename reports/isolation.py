@@ -25,8 +25,8 @@ from quorumquake.cluster.sql.predicates import (
     HERMITAGE,
     PMP,
     PMP_WRITE,
-    Step,
-    Trial,
+    PredicateTrial,
+    TrialStep,
     permits,
     shows_anomaly,
     story_of,
@@ -65,7 +65,7 @@ class PredicateRow(msgspec.Struct):
     permitted: bool
     tries: int
     example: str = ""
-    steps: list[Step] = []
+    steps: list[TrialStep] = []
     reason: str = ""
     evidence: str = ""
 
@@ -75,12 +75,12 @@ class PredicateRow(msgspec.Struct):
         return self.result == FOUND and not self.permitted
 
 
-def predicate_rows(claim: LevelClaim, trials: Sequence[Trial]) -> list[PredicateRow]:
+def predicate_rows(claim: LevelClaim, trials: Sequence[PredicateTrial]) -> list[PredicateRow]:
     """Summarise the trials of an isolation level in one row for each anomaly on predicates."""
     return [_row(claim, name, [trial for trial in trials if trial.anomaly == name]) for name in ANOMALIES]
 
 
-def _row(claim: LevelClaim, name: str, trials: Sequence[Trial]) -> PredicateRow:
+def _row(claim: LevelClaim, name: str, trials: Sequence[PredicateTrial]) -> PredicateRow:
     tries = sum(not trial.failure for trial in trials)
     row = PredicateRow(name, ANOMALIES[name].heading, NOT_FOUND, permits(claim, name), tries)
     row.evidence = f"{claim.level}/{EVIDENCE}" if trials else ""
@@ -170,7 +170,9 @@ class Survey(msgspec.Struct):
     levels: list[LevelRow]
 
 
-def level_row(claim: LevelClaim, runs: Sequence[LevelRun], trials: Sequence[Trial], *, is_complete: bool) -> LevelRow:
+def level_row(
+    claim: LevelClaim, runs: Sequence[LevelRun], trials: Sequence[PredicateTrial], *, is_complete: bool
+) -> LevelRow:
     """Merge the runs and trials of a level. A model has held only if it held in each, and each run showed enough."""
     code = worst_code([ExitCode.VALID if is_complete else ExitCode.UNKNOWN, *(run.code for run in runs)])
     enough = is_complete and all(_has_shown_enough(run, claim) for run in runs)

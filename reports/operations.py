@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from quorumquake.checkers.seen import Record, records_of
+from quorumquake.checkers.seen import SeenAccount, records_of
 from quorumquake.checkers.txn.explain import micro_op_text
 from quorumquake.harness.config.option_types import is_trace_url
 from quorumquake.harness.core.op import Op, is_txn, label_of
@@ -164,7 +164,7 @@ def _request(began: int, sent: int, answered: int, status: int, line: str) -> st
     return f"{line} at {instant(began + sent)}: {f'answered with {status}' if status else 'gave up'} {took}"
 
 
-def _of_read(seen: Sequence[Record], written: frozenset[int]) -> list[str]:
+def _of_read(seen: Sequence[SeenAccount], written: frozenset[int]) -> list[str]:
     """Describe a read of a bank: a line for each account that is in ``written``, and the sum of all balances."""
     facts = [_seen(record) for record in seen if record.account in written]
     if len(facts) > _FACTS - 1:
@@ -172,11 +172,11 @@ def _of_read(seen: Sequence[Record], written: frozenset[int]) -> list[str]:
     return [*facts, f"sum {sum(record.balance for record in seen):,} over {len(seen)} accounts"]
 
 
-def _seen(record: Record) -> str:
+def _seen(record: SeenAccount) -> str:
     return f"account {record.account}: read version {record.version} (balance {record.balance:,})"
 
 
-def _change(account: int, read: Record | None, wrote: Record | None) -> str:
+def _change(account: int, read: SeenAccount | None, wrote: SeenAccount | None) -> str:
     if wrote is None:
         return _seen(read) if read else f"account {account}"
     if read is None:

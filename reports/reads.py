@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.run.reads import QUANTILES, WAYS, Reads, quantile
+from quorumquake.checkers.run.reads import QUANTILES, WAYS, ReadStatistics, quantile
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.harness.config.option_types import ROUND_TRIPS, ZONES
 from quorumquake.harness.core.errors import UsageError
@@ -34,7 +34,7 @@ class ReadsSection(msgspec.Struct):
     zones: tuple[tuple[str, ...], list[list[str]]]
 
 
-def reads_section(reads: Mapping[str, Reads] | None, spec: Mapping[str, Any]) -> ReadsSection | None:
+def reads_section(reads: Mapping[str, ReadStatistics] | None, spec: Mapping[str, Any]) -> ReadsSection | None:
     """Build the report's section on read latencies and zones; None if it would be empty.
 
     ``spec`` is the content of ``spec.json``.
@@ -71,7 +71,7 @@ def _zones_in(spec: Mapping[str, Any]) -> tuple[Zones | None, _Described]:
         return None, _Described()
 
 
-def _read_row(way: str, reads: Reads, near: Collection[str | None] | None) -> list[str]:
+def _read_row(way: str, reads: ReadStatistics, near: Collection[str | None] | None) -> list[str]:
     answers = sum(reads.stores.values())
     shares = [reads.served_as.get(way, 0)]
     shares += [] if near is None else [sum(reads.stores.get(store, 0) for store in near if store is not None)]
@@ -85,7 +85,7 @@ def _read_row(way: str, reads: Reads, near: Collection[str | None] | None) -> li
     ]
 
 
-def _latency(reads: Reads, share: float) -> str:
+def _latency(reads: ReadStatistics, share: float) -> str:
     return duration(round(quantile(reads.latencies, share)))
 
 

@@ -22,7 +22,7 @@ _PLAIN_EVERY_S: Final = 10.0
 _TEXT: Final = 1_000  # characters of an explanation
 
 
-class Finding(msgspec.Struct):
+class SearchFinding(msgspec.Struct):
     """An anomaly or an error, with the first run that had it.
 
     Attributes:
@@ -42,7 +42,7 @@ class Finding(msgspec.Struct):
     runs: int = 1
 
 
-class Summary(msgspec.Struct):
+class SearchSummary(msgspec.Struct):
     """What a search has found so far.
 
     Attributes:
@@ -60,7 +60,7 @@ class Summary(msgspec.Struct):
     operations: int = 0
     unknown: int = 0
     reached: dict[str, int] = {}
-    findings: list[Finding] = []
+    findings: list[SearchFinding] = []
     interrupted: bool = False
 
     def add(self, code: ExitCode, operations: int, unknown: int, reached: Mapping[str, int]) -> None:
@@ -83,7 +83,7 @@ class Summary(msgspec.Struct):
 class LiveSearch(LiveDisplay):
     """Shows the numbers on standard error: a table on a terminal, elsewhere a line every ten seconds."""
 
-    def __init__(self, summary: Summary) -> None:
+    def __init__(self, summary: SearchSummary) -> None:
         super().__init__(stays=False)
         self._summary = summary
         self._began = time.monotonic()
@@ -112,7 +112,7 @@ class LiveSearch(LiveDisplay):
         return table
 
 
-def search_text(summary: Summary) -> str:
+def search_text(summary: SearchSummary) -> str:
     """Return the findings, and how often the cluster reached each rare state."""
     page = Page()
     page.add(summary.headline(), style="bold red" if summary.findings else "green")

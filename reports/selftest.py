@@ -19,7 +19,7 @@ _HEAD = """\
 """
 
 
-class Row(msgspec.Struct):
+class PlantedBugRow(msgspec.Struct):
     """A planted bug.
 
     Attributes:
@@ -74,7 +74,7 @@ class Row(msgspec.Struct):
         return table_row(cells) + "\n"
 
 
-def selftest_text(rows: Sequence[Row]) -> str:
+def selftest_text(rows: Sequence[PlantedBugRow]) -> str:
     """Return how many bugs were found, and each that was not."""
     found = [row for row in rows if row.anomaly]
     lines = [f"{len(found)} of {count(len(rows), 'planted bug')} found"]
@@ -84,7 +84,7 @@ def selftest_text(rows: Sequence[Row]) -> str:
     return "\n".join([*lines, *(row.headline() for row in rows if not row.anomaly or not row.sound)])
 
 
-def write_table(path: Path, rows: Mapping[str, Row], order: Sequence[str]) -> None:
+def write_table(path: Path, rows: Mapping[str, PlantedBugRow], order: Sequence[str]) -> None:
     """Replace rows in the table of a Markdown file, which ends with the table. Bugs that are not in ``order`` go."""
     text = path.read_text(encoding="utf-8") if path.is_file() else ""
     before, _, table = text.partition(_HEAD)

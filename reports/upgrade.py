@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorumquake.checkers.run.upgrade_steps import UPGRADE, Load, Step, steps_around
+from quorumquake.checkers.run.upgrade_steps import UPGRADE, Load, UpgradeStep, steps_around
 from quorumquake.harness.core.text import count, duration, listed, printable
 from quorumquake.harness.core.verdict import Anomaly, Results
 
@@ -62,9 +62,9 @@ class NodeCost(msgspec.Struct):
         return printable(self.node, _NAME), f"{done} of {begun}", duration(self.took_ns), *latencies, outage
 
 
-def costs_of(steps: Sequence[Step]) -> list[NodeCost]:
+def costs_of(steps: Sequence[UpgradeStep]) -> list[NodeCost]:
     """Return what the steps of several runs cost, for each node."""
-    nodes: dict[str, list[Step]] = {}
+    nodes: dict[str, list[UpgradeStep]] = {}
     for step in steps:
         if step.begun:
             nodes.setdefault(step.node, []).append(step)
@@ -87,15 +87,15 @@ def _median_latency(loads: Sequence[Load | None]) -> int | None:
     return int(median(found)) if found else None
 
 
-def steps_in(results: Results) -> list[Step]:
+def steps_in(results: Results) -> list[UpgradeStep]:
     """Return the steps of the rolling upgrade; none if the run had no upgrade, or the results are damaged."""
     try:
-        return msgspec.convert(results.details_of(UPGRADE).get("steps", []), list[Step])
+        return msgspec.convert(results.details_of(UPGRADE).get("steps", []), list[UpgradeStep])
     except msgspec.ValidationError:
         return []
 
 
-def _words(steps: Sequence[Step]) -> str:
+def _words(steps: Sequence[UpgradeStep]) -> str:
     """Summarise an upgrade: ``4 nodes from v8.5.3 to v8.5.4 in 102 s``."""
     old, new = (printable(each, _NAME) for each in (steps[0].old, steps[0].new))
     took = duration(steps[-1].end_ns - steps[0].start_ns)
@@ -113,7 +113,7 @@ def upgrade_lines(results: Results) -> list[str]:
     return [_words(steps), *table, *_errors(steps)]
 
 
-def _columns(step: Step) -> tuple[str, ...]:
+def _columns(step: UpgradeStep) -> tuple[str, ...]:
     medians = [duration(found.p50_ns) if found else "-" for found in (step.during, step.before)]
     outage = duration(step.outage_ns) if step.outage_ns else "none"
     began = duration(step.start_ns)
@@ -121,7 +121,7 @@ def _columns(step: Step) -> tuple[str, ...]:
     return printable(step.node, _NAME), *cells, _leaders(step.leaders_left), _state(step)
 
 
-def _state(step: Step) -> str:
+def _state(step: UpgradeStep) -> str:
     """Say how a step ended."""
     if step.verified:
         return "forced" if step.forced else "verified"
@@ -132,12 +132,12 @@ def _leaders(number: int | None) -> str:
     return "-" if number is None else "?" if number < 0 else f"{number:,}"
 
 
-def _errors(steps: Sequence[Step]) -> list[str]:
+def _errors(steps: Sequence[UpgradeStep]) -> list[str]:
     """Say why steps failed or did not begin, and what they waited for in vain."""
     return [f"{printable(step.node, _NAME)}: {printable(each, _ERROR)}" for step in steps for each in _left(step)]
 
 
-def _left(step: Step) -> list[str]:
+def _left(step: UpgradeStep) -> list[str]:
     left = step.leaders_left or 0
     led = f"still led {count(left, 'region')}" if left > 0 else "may still have led regions"
     forced = f"it {led} when it was stopped, which causes an outage with any release"
@@ -154,7 +154,7 @@ def upgrade_section(results: Results) -> dict[str, Any]:
     return {"words": _words(steps), "heads": _HEADS, "rows": rows, "errors": _errors(steps)}
 
 
-def _cells(step: Step) -> tuple[str, ...]:
+def _cells(step: UpgradeStep) -> tuple[str, ...]:
     """Return the cells of a row, without its state: see ``_HEADS``."""
     if not step.begun:
         return printable(step.node, _NAME), duration(step.start_ns), *[""] * (len(_HEADS) - 2)
@@ -199,11 +199,11 @@ def placed(anomalies: list[dict[str, Any]], results: Results) -> list[dict[str, 
     return anomalies
 
 
-def _begun(results: Results) -> list[Step]:
+def _begun(results: Results) -> list[UpgradeStep]:
     return [step for step in steps_in(results) if step.begun]
 
 
-def _compared(step: Step, words: Callable[[Load], str]) -> str:
+def _compared(step: UpgradeStep, words: Callable[[Load], str]) -> str:
     """Format the load during a step by ``words``, and in brackets the load before it: ``12 ms (5 ms)``.
 
     The result is empty if too few operations succeeded.

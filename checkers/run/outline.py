@@ -18,7 +18,7 @@ import numpy as np
 
 from quorumquake.checkers.arrays import Calls, calls_of, grouped
 from quorumquake.checkers.run.coverage import Coverage, Shown
-from quorumquake.checkers.run.reads import Reads, find_reads
+from quorumquake.checkers.run.reads import ReadStatistics, find_reads
 from quorumquake.checkers.run.stats import NOTABLE_NS, OUTCOMES, QUANTILES, availability, clients_work, count_errors
 from quorumquake.harness.core.arrays import Longs, Mask
 from quorumquake.harness.core.interfaces import RowEncoder
@@ -66,7 +66,7 @@ class EpochSummary(msgspec.Struct):
     errors: dict[str, Any]
     longest_gap: tuple[int, int]
     kept: list[tuple[int, int, int, int]]
-    reads: dict[str, Reads] | None = None
+    reads: dict[str, ReadStatistics] | None = None
 
 
 def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
@@ -211,7 +211,7 @@ class Outline:
         self._errors: dict[str, Any] = {"looked_at": 0, "of": 0, "fail": Counter(), "info": Counter()}
         self._kept = [np.zeros((0, 4), np.int64)]
         self.longest_gap = (0, 0)
-        self.reads: dict[str, Reads] | None = {}
+        self.reads: dict[str, ReadStatistics] | None = {}
 
     def add(self, number: int, summary: EpochSummary) -> None:
         """Add the next epoch."""
@@ -224,7 +224,7 @@ class Outline:
         if self.reads is None or summary.reads is None:
             self.reads = None
         else:
-            self.reads |= {way: reads + self.reads.get(way, Reads()) for way, reads in summary.reads.items()}
+            self.reads |= {way: reads + self.reads.get(way, ReadStatistics()) for way, reads in summary.reads.items()}
         for name, value in summary.errors.items():
             self._errors[name] += Counter(value) if isinstance(value, dict) else value
         for f, counts in summary.counts.items():
@@ -377,7 +377,7 @@ class LongHistory(History):
             raise
 
 
-def compared_reads(history: History, zones: object, results: Results) -> dict[str, Reads] | None:
+def compared_reads(history: History, zones: object, results: Results) -> dict[str, ReadStatistics] | None:
     """Return the statistics of each way to read; None unless the run has zones, or counts its modes."""
     if not zones and not results.details_of(Coverage.name).get("modes"):
         return None

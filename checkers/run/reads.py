@@ -29,7 +29,7 @@ _PREFIXES: Final = ("read", *(f"{way}-read" for way in WAYS))
 READ_MEASURES: Final = (*(f"{prefix}-{name}" for prefix in _PREFIXES for name in QUANTILES), "staleness")
 
 
-class Reads(msgspec.Struct):
+class ReadStatistics(msgspec.Struct):
     """The latency and staleness of the reads in one read mode. Times are in ns.
 
     Attributes:
@@ -46,9 +46,9 @@ class Reads(msgspec.Struct):
     stores: dict[str, int] = {}
     served_as: dict[str, int] = {}
 
-    def __add__(self, other: Reads) -> Reads:
+    def __add__(self, other: ReadStatistics) -> ReadStatistics:
         """Merge the statistics of two sets of reads."""
-        return Reads(
+        return ReadStatistics(
             Counter(self.latencies) + Counter(other.latencies),
             Counter(self.stalenesses) + Counter(other.stalenesses),
             max(self.worst_staleness, other.worst_staleness),
@@ -67,7 +67,7 @@ class _Notes(msgspec.Struct):
     earlier: list[Any] = []
 
 
-def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[str, Reads]:
+def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[str, ReadStatistics]:
     """Return the reads of each way that has any, with ``rounded`` times. This parses every successful operation."""
     commits: list[tuple[int, int]] = []  # the timestamp, and the time of the acknowledgement
     reads: dict[str, list[tuple[_Notes, int, int]]] = defaultdict(list)
@@ -93,7 +93,7 @@ def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[st
     found = {}
     for way, own in reads.items():
         stalenesses = [staleness(notes.start_ts, began) for notes, began, _ in own]
-        found[way] = Reads(
+        found[way] = ReadStatistics(
             Counter(rounded(ended - began) for _, began, ended in own),
             Counter(map(rounded, stalenesses)),
             max(stalenesses),
@@ -103,12 +103,12 @@ def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[st
     return found
 
 
-def measure_reads(by_way: Mapping[str, Reads]) -> dict[str, float]:
+def measure_reads(by_way: Mapping[str, ReadStatistics]) -> dict[str, float]:
     """Return the latency quantiles of all reads and of each read mode, and the worst staleness, in seconds.
 
     The keys are the names in ``READ_MEASURES``. Modes without reads are left out.
     """
-    every = sum(by_way.values(), Reads())
+    every = sum(by_way.values(), ReadStatistics())
     found = {"staleness": every.worst_staleness / SECOND} if by_way else {}
     for prefix, reads in zip(_PREFIXES, (every, *map(by_way.get, WAYS)), strict=True):
         if reads and reads.latencies:

@@ -30,7 +30,7 @@ class Load(msgspec.Struct, frozen=True):
     ok_per_s: float
 
 
-class Step(msgspec.Struct, frozen=True, rename={"old": "from", "new": "to"}):
+class UpgradeStep(msgspec.Struct, frozen=True, rename={"old": "from", "new": "to"}):
     """A node that was replaced by one of another release. All times are in ns.
 
     Attributes:
@@ -72,7 +72,7 @@ class Step(msgspec.Struct, frozen=True, rename={"old": "from", "new": "to"}):
         return bool(self.leaders_left)
 
 
-def upgrade_steps(history: History, threads: int = 0) -> list[Step]:
+def upgrade_steps(history: History, threads: int = 0) -> list[UpgradeStep]:
     """Return the steps of the upgrade that a history records, in order. ``threads`` is as for ``measure_recovery``."""
     faults = faults_of(history)
     found = [fault for fault in faults if fault.kind == UPGRADE]
@@ -94,7 +94,7 @@ def upgrade_steps(history: History, threads: int = 0) -> list[Step]:
     ]
 
 
-def steps_around(steps: Sequence[Step], begin_ns: int, end_ns: int) -> tuple[int, int]:
+def steps_around(steps: Sequence[UpgradeStep], begin_ns: int, end_ns: int) -> tuple[int, int]:
     """Return the last step that was over before a time, and the first that began after it.
 
     Steps count from 1: 0 is the time before the first one, and one more than their number the time after the last one.
@@ -104,12 +104,12 @@ def steps_around(steps: Sequence[Step], begin_ns: int, end_ns: int) -> tuple[int
     return over, len(steps) + 1 - sum(step.start_ns > end_ns for step in steps)
 
 
-def _step(fault: InjectedFault, **cost: Any) -> Step:
+def _step(fault: InjectedFault, **cost: Any) -> UpgradeStep:
     plan = fault.plan
     begun = bool(fault.targets)
     recovery = fault.recovery
     cost |= {name: found for name in _LEADERS if type(found := fault.measured.get(name)) is int}
-    return Step(
+    return UpgradeStep(
         node=str(plan.get("node", "")),
         old=str(plan.get("from", "")),
         new=str(plan.get("to", "")),

@@ -23,7 +23,7 @@ ABSENT: Final = 0
 DAMAGED: Final = -1
 
 
-class Ledger:
+class ColdKeyLedger:
     """Knows which versions each cold key may have. It takes the entries of the steps in order."""
 
     def __init__(self) -> None:
@@ -80,7 +80,7 @@ def steps_of(history: History) -> list[Op]:
 
 def find_changed_keys(history: History) -> Iterator[Finding]:
     """Find each wrong version of a cold key, at the first read that returned it."""
-    ledger = Ledger()
+    ledger = ColdKeyLedger()
     for op in steps_of(history):
         yield from ledger.observe(op)
 

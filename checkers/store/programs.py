@@ -32,7 +32,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorumquake.harness.core.steps import ABSENT, INITIAL, LOCKS, READS, SCANS, WRITES, Outcome, Step, Trace
+from quorumquake.harness.core.steps import ABSENT, INITIAL, LOCKS, READS, SCANS, WRITES, Step, StepOutcome, Trace
 
 CHECKER: Final = "fuzz"
 
@@ -71,7 +71,7 @@ class _ProgramTxn:
     since: dict[str, int] = field(default_factory=dict)  # from when on nobody else may write each key
     inserts: set[str] = field(default_factory=set)
     number: int = 0  # of the step that commits it
-    commit: Outcome | None = None
+    commit: StepOutcome | None = None
 
     def drop_deleted_inserts(self) -> None:
         """Forget the writes of keys that were inserted and deleted: an optimistic commit only checks their absence."""
@@ -83,7 +83,7 @@ class _ProgramTxn:
 class _ReturnedValue(NamedTuple):
     number: int
     step: Step
-    outcome: Outcome
+    outcome: StepOutcome
     key: str
     value: str
     own: str | None  # the last write of its transaction
@@ -218,7 +218,7 @@ def _least_violations(
     return least or []
 
 
-def _choices(unknown: Sequence[_ProgramTxn], outcomes: Sequence[Outcome]) -> Iterator[dict[int, Time]]:
+def _choices(unknown: Sequence[_ProgramTxn], outcomes: Sequence[StepOutcome]) -> Iterator[dict[int, Time]]:
     """Yield the possible commit times, by transaction number, for each subset and order of the unknown commits.
 
     A commit lies after every timestamp that a step had returned before the commit was called.

@@ -33,7 +33,7 @@ _BEFORE: Final = 50  # in so many lines before those, an error of the disk may e
 _LENGTH: Final = 600  # characters of a line; a server may log a backtrace, or its whole configuration, on one line
 
 
-class Event(NamedTuple):
+class ServerEvent(NamedTuple):
     """A start of a server, or an exit. All times are in ns since 1970.
 
     Attributes:
@@ -47,7 +47,7 @@ class Event(NamedTuple):
     read_log: Callable[[int, int, int], bytes]
 
 
-Events = Callable[[int, int], list[Event]]  # returns those between two times, in order; it may block
+Events = Callable[[int, int], list[ServerEvent]]  # returns those between two times, in order; it may block
 
 
 class OrderedStops:
@@ -155,7 +155,7 @@ class ExitFinder:
                 self._take(event)
                 self._since = event.at + 1
 
-    def _take(self, event: Event) -> None:
+    def _take(self, event: ServerEvent) -> None:
         at, node, code, _ = event
         if code is None:
             self._last_start[node] = at
@@ -191,7 +191,7 @@ class ExitFinder:
             entry.cause = latest.cause
             entry.lines = latest.lines
 
-    def _log(self, event: Event) -> list[str]:
+    def _log(self, event: ServerEvent) -> list[str]:
         """What a server has logged since its exit before this one: the last lines, back to a panic."""
         log: list[str] = []
         for tail in _READ:

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from quorumquake.cluster.api.errors import Aborted, LockTimeout, StoreError, UnavailableBeforeCommit, Undetermined
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.network import Network, RpcError
+from quorumquake.cluster.sim.network import RpcError, SimNetwork
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -105,7 +105,7 @@ class Rpc:
 
     __slots__ = ("_name", "_network")
 
-    def __init__(self, name: str, network: Network) -> None:
+    def __init__(self, name: str, network: SimNetwork) -> None:
         self._name = name
         self._network = network
         node = SimNode(name, network.loop)
@@ -272,13 +272,13 @@ class ClusterConnection:
     """One client's connection: its routes, its requests to TiKV servers, and its work in the background.
 
     Attributes:
-        reached: see ``Network``.
+        reached: see ``SimNetwork``.
         near: the machines in the zone of the client; empty without zones.
         silent_replicas: servers that did not serve a follower or stale read, each with the time until which the client
             asks others.
     """
 
-    def __init__(self, name: str, network: Network, pd_members: Sequence[str]) -> None:
+    def __init__(self, name: str, network: SimNetwork, pd_members: Sequence[str]) -> None:
         self.network = network
         self.loop = network.loop
         self.reached = network.reached

@@ -32,7 +32,7 @@ from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.cluster.sim.leaders import wait_until
 from quorumquake.cluster.sim.meter import SimMeter
 from quorumquake.cluster.sim.mvcc import LOCK
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.peer import Peer
 from quorumquake.cluster.sim.region_machine import WriteEntry
@@ -82,7 +82,7 @@ class SimCluster:
         self._streams = streams
         self._bugs = bugs
         self.clock = self._loop = VirtualLoop()
-        self._network = network = Network(self._loop, streams, latency, zones)
+        self._network = network = SimNetwork(self._loop, streams, latency, zones)
         self._pd = [PdMember(name, network, PD_NAMES) for name in PD_NAMES]
         names = [f"kv{i + 1}" for i in range(nodes)]
         self._tikv = [TikvServer(name, network, PD_NAMES, quick_elections=deep) for name in names]
@@ -192,14 +192,16 @@ class Pruner:
 
     Each round removes only what was already old in the round before. Between two rounds, more time must pass than an
     operation and its commit can take. The records of a transaction stay while it has a lock anywhere, because they
-    decide whether that lock is committed. ``Network.pruned_ts`` guards the rest: clients refuse to read below
+    decide whether that lock is committed. ``SimNetwork.pruned_ts`` guards the rest: clients refuse to read below
     it, and servers refuse to lock for a transaction below it.
 
     Attributes:
         connections: the latest client of each name.
     """
 
-    def __init__(self, network: Network, faults: SimFaults, pd: Sequence[PdMember], tikv: Sequence[TikvServer]) -> None:
+    def __init__(
+        self, network: SimNetwork, faults: SimFaults, pd: Sequence[PdMember], tikv: Sequence[TikvServer]
+    ) -> None:
         self.connections: dict[str, ClusterConnection] = {}
         self._network = network
         self._faults = faults

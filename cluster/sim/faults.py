@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from quorumquake.cluster.api import Cut, Degradation, Evidence
 from quorumquake.cluster.sim.leaders import CONTROL, SimLeaders
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.harness.core.time import MILLISECOND
 
@@ -22,7 +22,7 @@ Link = tuple[str, str]
 class Probes:
     """Measures links by sending messages, and processes by asking them."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: SimNetwork) -> None:
         self._loop = network.loop
         self._network = network
         self._longest_ns = _MAX_LATENCY_NS * network.latency
@@ -71,7 +71,7 @@ class SimFaults(SimLeaders):
 
     restart_resets_clocks = False
 
-    def __init__(self, network: Network, nodes: Sequence[SimNode]) -> None:
+    def __init__(self, network: SimNetwork, nodes: Sequence[SimNode]) -> None:
         super().__init__(network, nodes)
         self._nodes = {node.name: node for node in nodes}
         self._probes = Probes(network)

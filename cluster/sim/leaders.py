@@ -14,7 +14,7 @@ from quorumquake.cluster.api import CombinedFaults, Evidence
 from quorumquake.cluster.api.errors import UnavailableBeforeCommit
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.client_rpc import Budget, PdClient, Rpc
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.cluster.sim.tikv import TikvServer
@@ -39,7 +39,7 @@ async def wait_until(loop: VirtualLoop, condition: Callable[[], bool], limit_ns:
 class SimLeaders(CombinedFaults):
     """The methods of ``cluster.api.Faults`` about leaders and regions."""
 
-    def __init__(self, network: Network, nodes: Sequence[SimNode]) -> None:
+    def __init__(self, network: SimNetwork, nodes: Sequence[SimNode]) -> None:
         super().__init__(reason="the simulated cluster does not model this fault")
         self._loop = network.loop
         self._network = network

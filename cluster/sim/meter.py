@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final
 
 from quorumquake.cluster.sim.mvcc import DEFAULT, Batch
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.states import ASYNC_FINISHED, LOCK_COMMITTED, LOCK_ROLLED_BACK
 from quorumquake.harness.core.reach import COMPACTIONS, LOCKS_RESOLVED, MERGES, ROWS, SPLITS, Reach
 
@@ -23,7 +23,7 @@ class SimMeter:
 
     every_s = 0.0
 
-    def __init__(self, network: Network, replicas: int) -> None:
+    def __init__(self, network: SimNetwork, replicas: int) -> None:
         self._network = network
         self._replicas = replicas
         self._before: Counter[str] = Counter()

@@ -60,7 +60,7 @@ class _Link:
         self.delay = 0  # added to each latency, in nanoseconds
 
 
-class Network:
+class SimNetwork:
     """All nodes and links of a cluster, with its time and its randomness.
 
     Messages are Python objects, which must not change after they were sent.

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.raft import Raft, RaftConfig, RaftNode
 from quorumquake.cluster.sim.raft_log import RaftLog
@@ -228,7 +228,7 @@ _RETRIES: Final = 10  # of a request for timestamps, one for each update of the 
 class PdMember(RaftNode):
     """One member. Call ``bootstrap`` before the first ``start``."""
 
-    def __init__(self, name: str, network: Network, members: Sequence[str]) -> None:
+    def __init__(self, name: str, network: SimNetwork, members: Sequence[str]) -> None:
         super().__init__(name, network)
         self._stream = network.streams("pd", name)
         self._machine = PdMachine()

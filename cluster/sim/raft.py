@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from msgspec import Struct
 
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import Disk, SimNode
 from quorumquake.cluster.sim.raft_follower import Election, on_append, on_heartbeat, on_snapshot
 from quorumquake.cluster.sim.raft_leader import Leadership
@@ -74,7 +74,7 @@ class StateMachine(Protocol):
 class RaftNode(SimNode):
     """A node whose process takes part in Raft groups."""
 
-    def __init__(self, name: str, network: Network) -> None:
+    def __init__(self, name: str, network: SimNetwork) -> None:
         super().__init__(name, network.loop)
         self.network = network
         self.disk = Disk(self, network.streams("disk", name))

@@ -10,7 +10,7 @@ from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.concurrency import Concurrency
 from quorumquake.cluster.sim.merge import Merges
 from quorumquake.cluster.sim.mvcc import Mvcc
-from quorumquake.cluster.sim.network import Network, RpcError
+from quorumquake.cluster.sim.network import RpcError, SimNetwork
 from quorumquake.cluster.sim.node import Reply
 from quorumquake.cluster.sim.peer import QUICK_RAFT_CONFIG, RAFT_CONFIG, Peer
 from quorumquake.cluster.sim.raft import RaftNode
@@ -58,7 +58,7 @@ class TikvServer(RaftNode):
     """One server. Call ``bootstrap`` before the first ``start``."""
 
     def __init__(
-        self, name: str, network: Network, pd_members: Sequence[str], *, quick_elections: bool = False
+        self, name: str, network: SimNetwork, pd_members: Sequence[str], *, quick_elections: bool = False
     ) -> None:
         super().__init__(name, network)
         self.raft_config = QUICK_RAFT_CONFIG if quick_elections else RAFT_CONFIG

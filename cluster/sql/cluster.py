@@ -19,7 +19,7 @@ from quorumquake.cluster.api.raw import RAW_KEYS
 from quorumquake.cluster.facilities import Facilities, Session
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.sql.claims import claims_of, name_server
-from quorumquake.cluster.sql.connection import DRIVERS, Connection, SqlError
+from quorumquake.cluster.sql.connection import DRIVERS, SqlConnection, SqlError
 from quorumquake.cluster.sql.dialects import TABLE
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.cluster.sql.store import NO_TIMESTAMPS, SqlStore, connect, dialect_of, tcp_addresses
@@ -75,7 +75,7 @@ def identify(url: str) -> tuple[str, str]:
 
 
 @contextlib.asynccontextmanager
-async def _connected(url: str) -> AsyncIterator[Connection]:
+async def _connected(url: str) -> AsyncIterator[SqlConnection]:
     connection = await connect(url)
     try:
         yield connection
@@ -155,7 +155,7 @@ class SqlCluster(ExternalCluster):
             await asyncio.sleep(0.1)
         raise EnvironmentFailure(f"a write has not reached {reader} within {LAG_S:g} s: {why}")
 
-    async def _require_table(self, connection: Connection) -> None:
+    async def _require_table(self, connection: SqlConnection) -> None:
         dialect = dialect_of(self.session.server)
         if not await connection.fetch(dialect.describe):
             try:

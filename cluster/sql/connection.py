@@ -25,7 +25,7 @@ class SqlError(Exception):
         self.code = code
 
 
-class Connection(ABC):
+class SqlConnection(ABC):
     """A connection in autocommit mode. Statements have ``%s`` for their arguments, and raise ``SqlError``.
 
     Attributes:

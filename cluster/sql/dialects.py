@@ -13,7 +13,7 @@ import msgspec
 from quorumquake.cluster.api import LOGICAL_BITS, CommitMode, Locks, ReadFrom
 from quorumquake.cluster.api.errors import Aborted, Deadlock, LockTimeout, WriteConflict
 from quorumquake.cluster.sql.claims import REPEATABLE_READ, SERIALIZABLE
-from quorumquake.cluster.sql.connection import Connection
+from quorumquake.cluster.sql.connection import SqlConnection
 
 TABLE: Final = "quorumquake_kv"
 LOCK_WAIT_S: Final = 2
@@ -38,7 +38,7 @@ def _in_sql(level: str) -> str:
     return level.replace("-", " ").upper()
 
 
-class Dialect(ABC):
+class SqlDialect(ABC):
     """The SQL of a database.
 
     A key is absent if it has no row, or if its value is NULL. Rows are never deleted: PostgreSQL sees no conflict
@@ -79,23 +79,23 @@ class Dialect(ABC):
         return f"SELECT k, v FROM {TABLE} WHERE k IN ({', '.join(['%s'] * keys)}) AND v IS NOT NULL"
 
     @abstractmethod
-    async def prepare(self, connection: Connection) -> None:
+    async def prepare(self, connection: SqlConnection) -> None:
         """Get ready to use a new connection."""
 
     @abstractmethod
-    async def begin(self, connection: Connection, how: Begin) -> int | None:
+    async def begin(self, connection: SqlConnection, how: Begin) -> int | None:
         """Begin a transaction; return the timestamp of all its reads if there is one."""
 
-    async def describe_commit(self, connection: Connection) -> tuple[int | None, CommitMode | None]:  # noqa: ARG002
+    async def describe_commit(self, connection: SqlConnection) -> tuple[int | None, CommitMode | None]:  # noqa: ARG002
         """Return the timestamp and the mode of the last commit, as far as the database reveals them."""
         return None, None
 
-    async def now_ms(self, connection: Connection) -> int:
+    async def now_ms(self, connection: SqlConnection) -> int:
         """Return the time of the server in milliseconds since 1970."""
         return int((await connection.fetch(self._now_ms))[0][0])
 
 
-class Postgresql(Dialect):
+class Postgresql(SqlDialect):
     """The SQL dialect of PostgreSQL."""
 
     _upsert = f"INSERT INTO {TABLE} AS t (k, v) VALUES (%s, %s) ON CONFLICT (k) DO UPDATE SET v ="
@@ -115,7 +115,7 @@ class Postgresql(Dialect):
 
     _settings = ""
 
-    async def prepare(self, connection: Connection) -> None:
+    async def prepare(self, connection: SqlConnection) -> None:
         """Find out how to let deadlocks end soon. By default each takes a second, in which nearly all clients wait."""
         began = time.monotonic()
         is_superuser = await connection.execute("SELECT 1 WHERE current_setting('is_superuser') = 'on'") == "SELECT 1"
@@ -127,12 +127,12 @@ class Postgresql(Dialect):
             settings["lock_timeout"] = f"{min(wait_ms, LOCK_WAIT_S * 1000)}ms"  # a pooler may have let us wait
         self._settings = "".join(f"; SET LOCAL {name} = '{value}'" for name, value in settings.items())
 
-    async def begin(self, connection: Connection, how: Begin) -> int | None:
+    async def begin(self, connection: SqlConnection, how: Begin) -> int | None:
         """Begin a transaction, with settings for it alone: behind a pooler, the session is not ours."""
         await connection.execute(f"BEGIN ISOLATION LEVEL {_in_sql(how.level)}{self._settings}")
 
 
-class Mysql(Dialect):
+class Mysql(SqlDialect):
     """MySQL and MariaDB, with InnoDB."""
 
     _upsert = f"INSERT INTO {TABLE} (k, v) VALUES (%s, %s) ON DUPLICATE KEY UPDATE v ="
@@ -151,7 +151,7 @@ class Mysql(Dialect):
     aborts: ClassVar = {1020: WriteConflict, 1205: LockTimeout, 1213: Deadlock}
     _now_ms = "SELECT UNIX_TIMESTAMP(NOW(3)) * 1000"
 
-    async def prepare(self, connection: Connection) -> None:
+    async def prepare(self, connection: SqlConnection) -> None:
         """Override the settings of the server that change what the statements mean.
 
         MySQL cannot set them for one transaction. So its poolers restore them for each client, or keep its session.
@@ -161,12 +161,12 @@ class Mysql(Dialect):
             "sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'"
         )
 
-    async def begin(self, connection: Connection, how: Begin) -> int | None:
+    async def begin(self, connection: SqlConnection, how: Begin) -> int | None:
         """Begin a transaction."""
         await self._set_next_level(connection, how.level)
         await connection.execute("START TRANSACTION")
 
-    async def _set_next_level(self, connection: Connection, level: str) -> None:
+    async def _set_next_level(self, connection: SqlConnection, level: str) -> None:
         await connection.execute(f"SET TRANSACTION ISOLATION LEVEL {_in_sql(level)}")
 
 
@@ -185,12 +185,12 @@ class Tidb(Mysql):
     safe_level = REPEATABLE_READ
     has_timestamps = True
 
-    async def prepare(self, connection: Connection) -> None:
+    async def prepare(self, connection: SqlConnection) -> None:
         """Set up a new connection as for MySQL, and turn off TiDB's retries, which repeat writes without the reads."""
         await super().prepare(connection)
         await connection.execute("SET tidb_retry_limit = 0")
 
-    async def begin(self, connection: Connection, how: Begin) -> int | None:
+    async def begin(self, connection: SqlConnection, how: Begin) -> int | None:
         """Begin a transaction. A pessimistic one reads at several timestamps, so none is returned."""
         await connection.execute(
             f"SET tidb_enable_async_commit = {how.commit == 'async':d}, "
@@ -206,19 +206,19 @@ class Tidb(Mysql):
             return None
         return await _begin_optimistic(connection)
 
-    async def describe_commit(self, connection: Connection) -> tuple[int | None, CommitMode | None]:
+    async def describe_commit(self, connection: SqlConnection) -> tuple[int | None, CommitMode | None]:
         """Return the timestamp of the last commit, and the mode that TiDB really used."""
         rows = await connection.fetch("SELECT @@tidb_last_txn_info")
         last = msgspec.json.decode(rows[0][0] or "{}", type=_LastTxn)
         return last.commit_ts or None, _COMMIT_MODES.get(last.txn_commit_mode)
 
-    async def now_ms(self, connection: Connection) -> int:
+    async def now_ms(self, connection: SqlConnection) -> int:
         """Return the time of PD."""
         ts = await _begin_optimistic(connection)
         await connection.execute("ROLLBACK")
         return ts >> LOGICAL_BITS
 
 
-async def _begin_optimistic(connection: Connection) -> int:
+async def _begin_optimistic(connection: SqlConnection) -> int:
     await connection.execute("BEGIN OPTIMISTIC")
     return int((await connection.fetch("SELECT @@tidb_current_ts"))[0][0])

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from quorumquake.cluster.proxy import Address
-from quorumquake.cluster.sql.connection import Connection, Rows, SqlError, load_driver, words_of
+from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.harness.config.database_url import MYSQL, DatabaseUrl, password_of
 from quorumquake.harness.core.errors import UsageError
@@ -24,7 +24,7 @@ _OFFERS_TLS: Final = 1 << 11  # among the capabilities of a MySQL server
 _without_tls: set[str] = set()  # URLs; asyncmy tries TLS even there, and MySQL blocks a host after many such errors
 
 
-async def connect(url: str, proxy: Address | None) -> Connection:
+async def connect(url: str, proxy: Address | None) -> SqlConnection:
     """Connect, or raise an SqlError."""
     parts = DatabaseUrl.parse(url)
     driver = load_driver(MYSQL)
@@ -115,7 +115,7 @@ async def _by_asyncmy(call: Awaitable[T]) -> T:
         raise SqlError(words_of(cause) if isinstance(cause, OSError) else text, code if is_answer else None) from None
 
 
-class _Mysql(Connection):
+class _Mysql(SqlConnection):
     async def fetch(self, statement: str, *arguments: Any) -> Rows:
         cursor = self._raw.cursor()
         await _by_asyncmy(cursor.execute(statement, arguments or None))

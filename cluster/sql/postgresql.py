@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlencode
 
 from quorumquake.cluster.proxy import Address
-from quorumquake.cluster.sql.connection import Connection, Rows, SqlError, load_driver, words_of
+from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError, load_driver, words_of
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl, password_of
 
@@ -25,7 +25,7 @@ _first: dict[str, int] = {}  # by URL: the host that this process has found to b
 _turns = itertools.count(secrets.randbelow(1000))  # spreads readers over the replicas
 
 
-async def connect(url: str, proxies: Sequence[Address], *, to_read: bool) -> Connection:
+async def connect(url: str, proxies: Sequence[Address], *, to_read: bool) -> SqlConnection:
     """Connect to a host that has the ``target_session_attrs``. Unless ``to_read``, it must be a primary.
 
     Raises:
@@ -41,11 +41,11 @@ async def connect(url: str, proxies: Sequence[Address], *, to_read: bool) -> Con
     return await _first_of(url, proxies, asked or "any", next(_turns))
 
 
-async def _first_of(url: str, proxies: Sequence[Address], target: str, first: int) -> Connection:
+async def _first_of(url: str, proxies: Sequence[Address], target: str, first: int) -> SqlConnection:
     """Try the hosts in turn, without waiting long for one: a frozen server accepts connections and never answers."""
     count = len(DatabaseUrl.parse(url).hosts)
     waiting = [(first + step) % count for step in range(count)]
-    attempts: dict[asyncio.Task[Connection], int] = {}
+    attempts: dict[asyncio.Task[SqlConnection], int] = {}
     errors: list[BaseException] = []
     try:
         while waiting or attempts:
@@ -68,12 +68,12 @@ async def _first_of(url: str, proxies: Sequence[Address], target: str, first: in
     raise errors[0]
 
 
-def _discard(attempt: asyncio.Task[Connection]) -> None:
+def _discard(attempt: asyncio.Task[SqlConnection]) -> None:
     if not attempt.cancelled() and attempt.exception() is None:
         attempt.result().abort()
 
 
-async def _open(url: str, number: int, proxy: Address | None, target: str) -> Connection:
+async def _open(url: str, number: int, proxy: Address | None, target: str) -> SqlConnection:
     parts = DatabaseUrl.parse(url)
     parameters = parameters_of(url)
     host, port = parts.hosts[number]
@@ -129,7 +129,7 @@ def _numbered(statement: str) -> str:
     return statement % tuple(f"${number + 1}" for number in range(statement.count("%s")))
 
 
-class _Postgresql(Connection):
+class _Postgresql(SqlConnection):
     """A connection to PostgreSQL by asyncpg.
 
     It leaves no state in the session unless it is ``direct``: behind a pooler, other applications get the session next.

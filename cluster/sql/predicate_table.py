@@ -14,7 +14,7 @@ from quorumquake.cluster.sql import dialects
 from quorumquake.cluster.sql.claims import READ_COMMITTED
 from quorumquake.cluster.sql.cluster import ANSWER_S
 from quorumquake.cluster.sql.connection import Rows
-from quorumquake.cluster.sql.predicates import ANOMALIES, Action, Step, Trial
+from quorumquake.cluster.sql.predicates import ANOMALIES, Action, PredicateTrial, TrialStep
 from quorumquake.cluster.sql.store import Session, SqlStore, dialect_of
 from quorumquake.cluster.sql.transactions import SqlTxn
 from quorumquake.harness.system.aio import run_in_real_time
@@ -53,9 +53,11 @@ class _PredicateStore(SqlStore):
         return txn
 
 
-def try_predicates(session: Session, connections: int) -> list[Trial]:
+def try_predicates(session: Session, connections: int) -> list[PredicateTrial]:
     """Try each anomaly in four ways at the level of the session. A failure is recorded in the trials, not raised."""
-    trials = [Trial(name, each, inserts) for each in PREDICATES for inserts in (True, False) for name in ANOMALIES]
+    trials = [
+        PredicateTrial(name, each, inserts) for each in PREDICATES for inserts in (True, False) for name in ANOMALIES
+    ]
     run_in_real_time(_Table(session, connections).run(trials))
     return trials
 
@@ -71,7 +73,7 @@ class _Table:
         self._room = asyncio.Semaphore(max(1, connections // 2))
         self._beginning = asyncio.Lock()
 
-    async def run(self, trials: Sequence[Trial]) -> None:
+    async def run(self, trials: Sequence[PredicateTrial]) -> None:
         numbers = [secrets.randbelow(10**17) * 10 for _ in trials]
         _fail(trials, f"no answer within {ANSWER_S:g} s")  # until a trial ends
         try:
@@ -129,7 +131,7 @@ class _Table:
         await txn.commit()
         return rows
 
-    async def _try(self, trial: Trial, number: int) -> None:
+    async def _try(self, trial: PredicateTrial, number: int) -> None:
         txns: dict[int, _PredicateTxn] = {}
         async with self._room:
             try:
@@ -150,10 +152,10 @@ class _Table:
                 for txn in txns.values():
                     await txn.rollback()
 
-    async def _step(self, trial: Trial, number: int, txn: _PredicateTxn, who: int, action: Action) -> None:
+    async def _step(self, trial: PredicateTrial, number: int, txn: _PredicateTxn, who: int, action: Action) -> None:
         """Run a statement and record its result. An error is raised unless it is a way to prevent the anomaly."""
         statement = _add(trial, number, who) if action == "add" else self._statement(action, trial.predicate, number)
-        step = Step(who, action, statement, error="no answer")
+        step = TrialStep(who, action, statement, error="no answer")
         trial.steps.append(step)
         try:
             if action == "commit":
@@ -176,19 +178,19 @@ class _Table:
         return {"search": search, "mark": mark, "commit": "COMMIT"}[action]
 
 
-def _add(trial: Trial, number: int, who: int) -> str:
+def _add(trial: PredicateTrial, number: int, who: int) -> str:
     if trial.inserts:
         return f"INSERT INTO {TABLE} VALUES ({number + 2 + who}, {number}, 30, 0)"
     return f"UPDATE {TABLE} SET v = 30 WHERE id = {number + who}"
 
 
-def _contradiction(trial: Trial) -> str:
+def _contradiction(trial: PredicateTrial) -> str:
     """Return why a trial proves nothing if T3 missed committed rows, as on a server that lags; else an empty text."""
     added = len({step.transaction for step in trial.steps if step.action == "add"} & trial.committed())
     found = len(trial.reads(3)[0])
     return "" if found == added else f"the last search found {found} of {added} committed rows"
 
 
-def _fail(trials: Sequence[Trial], reason: str) -> None:
+def _fail(trials: Sequence[PredicateTrial], reason: str) -> None:
     for trial in trials:
         trial.failure = reason

@@ -24,7 +24,7 @@ G2 = "G2"
 Action = Literal["search", "add", "mark", "commit"]
 
 
-class Step(msgspec.Struct, omit_defaults=True):
+class TrialStep(msgspec.Struct, omit_defaults=True):
     """A statement of T1, T2 or T3. A search has ``rows``, each an id and its mark. An ``error`` ends a transaction."""
 
     transaction: int
@@ -34,7 +34,7 @@ class Step(msgspec.Struct, omit_defaults=True):
     error: str = ""
 
 
-class Trial(msgspec.Struct):
+class PredicateTrial(msgspec.Struct):
     """One execution of a schedule.
 
     Attributes:
@@ -48,7 +48,7 @@ class Trial(msgspec.Struct):
     anomaly: str
     predicate: str
     inserts: bool
-    steps: list[Step] = []
+    steps: list[TrialStep] = []
     failure: str = ""
 
     def committed(self) -> set[int]:
@@ -72,7 +72,7 @@ class PredicateAnomaly(NamedTuple):
 
     heading: str
     schedule: Sequence[tuple[int, Action]]
-    is_seen: Callable[[Trial], bool]
+    is_seen: Callable[[PredicateTrial], bool]
     story: str
 
 
@@ -116,12 +116,12 @@ def permits(claim: LevelClaim, anomaly: str) -> bool:
     return anomaly not in PREVENTED.get((claim.product, claim.level), ())
 
 
-def shows_anomaly(trial: Trial) -> bool:
+def shows_anomaly(trial: PredicateTrial) -> bool:
     """Return whether a trial proves its anomaly. A database promises nothing about a transaction that it aborts."""
     return not trial.failure and trial.committed() == {1, 2, 3} and ANOMALIES[trial.anomaly].is_seen(trial)
 
 
-def story_of(trial: Trial) -> str:
+def story_of(trial: PredicateTrial) -> str:
     """Say what happened in a trial that shows its anomaly."""
     added = "inserted such a row" if trial.inserts else "changed a row to match"
     return ANOMALIES[trial.anomaly].story.format(predicate=trial.predicate, added=added)

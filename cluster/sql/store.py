@@ -14,8 +14,8 @@ from quorumquake.cluster.api.errors import RefusedByServer, UnavailableBeforeCom
 from quorumquake.cluster.facilities import Session
 from quorumquake.cluster.proxy import Address
 from quorumquake.cluster.sql import claims, mysql, postgresql
-from quorumquake.cluster.sql.connection import Connection, SqlError
-from quorumquake.cluster.sql.dialects import Begin, Dialect, Mysql, Postgresql, Tidb
+from quorumquake.cluster.sql.connection import SqlConnection, SqlError
+from quorumquake.cluster.sql.dialects import Begin, Mysql, Postgresql, SqlDialect, Tidb
 from quorumquake.cluster.sql.parameters import parameters_of
 from quorumquake.cluster.sql.transactions import OneStatement, ReservedConnection, SeveralStatements, SqlTxn, sources_of
 from quorumquake.harness.config.database_url import POSTGRESQL, DatabaseUrl
@@ -26,10 +26,10 @@ T = TypeVar("T")
 NO_TIMESTAMPS: Final = "it needs the timestamps of TiKV, which SQL does not offer"
 RECONNECT_S: Final = 0.1  # after a failed attempt, so that clients do not flood a server that restarts
 CLOSE_S: Final = 1.0
-_DIALECTS: Final[Mapping[str, type[Dialect]]] = {claims.POSTGRESQL: Postgresql, claims.TIDB: Tidb}
+_DIALECTS: Final[Mapping[str, type[SqlDialect]]] = {claims.POSTGRESQL: Postgresql, claims.TIDB: Tidb}
 
 
-def dialect_of(server: str) -> type[Dialect]:
+def dialect_of(server: str) -> type[SqlDialect]:
     """Return the dialect of a server such as ``MariaDB 10.11.6``."""
     return _DIALECTS.get(claims.product_of(server), Mysql)
 
@@ -44,8 +44,8 @@ class SqlStore:
         self._session = session
         self._dialect = dialect_of(session.server)()
         self._before_commit = before_commit
-        self._idle: dict[bool, list[Connection]] = {False: [], True: []}  # True: those to a replica
-        self._busy: set[Connection] = set()
+        self._idle: dict[bool, list[SqlConnection]] = {False: [], True: []}  # True: those to a replica
+        self._busy: set[SqlConnection] = set()
 
     async def begin(self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader") -> SqlTxn:
         """Start a transaction."""
@@ -129,7 +129,7 @@ class SqlStore:
         self._busy.add(connection)
         return ReservedConnection(connection, partial(self._release, connection, on_replica), self._before_commit)
 
-    async def _connect(self, on_replica: bool) -> Connection:
+    async def _connect(self, on_replica: bool) -> SqlConnection:
         url = self._session.reader if on_replica else self._session.url
         connection = await connect(url, self._session.proxies.get(url, ()), to_read=on_replica)
         try:
@@ -139,7 +139,7 @@ class SqlStore:
             raise
         return connection
 
-    def _release(self, connection: Connection, on_replica: bool, reuse: bool) -> None:
+    def _release(self, connection: SqlConnection, on_replica: bool, reuse: bool) -> None:
         self._busy.discard(connection)
         if reuse:
             self._idle[on_replica].append(connection)
@@ -182,7 +182,7 @@ def tcp_addresses(url: str) -> list[Address]:
     return [(host, port or int(usual)) for host, port in parts.hosts]
 
 
-async def connect(url: str, proxies: Sequence[Address] = (), *, to_read: bool = False) -> Connection:
+async def connect(url: str, proxies: Sequence[Address] = (), *, to_read: bool = False) -> SqlConnection:
     """Connect to a database. Passwords and certificates are those of its own address, also through a proxy.
 
     Args:

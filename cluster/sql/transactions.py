@@ -12,8 +12,8 @@ from typing import Any, NamedTuple, TypeVar
 
 from quorumquake.cluster.api import CommitMode, ReadSource
 from quorumquake.cluster.api.errors import Aborted, KeyExists, UnavailableBeforeCommit, Undetermined
-from quorumquake.cluster.sql.connection import Connection, Rows, SqlError
-from quorumquake.cluster.sql.dialects import Begin, Dialect
+from quorumquake.cluster.sql.connection import Rows, SqlConnection, SqlError
+from quorumquake.cluster.sql.dialects import Begin, SqlDialect
 
 T = TypeVar("T")
 
@@ -27,7 +27,7 @@ class ReservedConnection(NamedTuple):
         before_commit: is called right before the COMMIT of a transaction that has written.
     """
 
-    connection: Connection
+    connection: SqlConnection
     release: Callable[[bool], None]
     before_commit: Callable[[], None]
 
@@ -42,7 +42,7 @@ class SqlTxn:
 
     for_update_ts = None
 
-    def __init__(self, lease: ReservedConnection, dialect: Dialect) -> None:
+    def __init__(self, lease: ReservedConnection, dialect: SqlDialect) -> None:
         self._lease = lease
         self._dialect = dialect
         self._is_open = True
@@ -176,7 +176,7 @@ class SeveralStatements(Exception):
 class OneStatement(SqlTxn):
     """A transaction at read committed that reads one snapshot, or else raises ``SeveralStatements``."""
 
-    def __init__(self, lease: ReservedConnection, dialect: Dialect) -> None:
+    def __init__(self, lease: ReservedConnection, dialect: SqlDialect) -> None:
         super().__init__(lease, dialect)
         self._has_read = False
         self._ahead: dict[bytes, bytes | None] = {}

@@ -53,7 +53,7 @@ class NodeSpec(msgspec.Struct, frozen=True):
         return f"{self.address}:{self.port}"
 
 
-class Layout(msgspec.Struct, frozen=True):
+class ClusterLayout(msgspec.Struct, frozen=True):
     """The layout of a cluster.
 
     Attributes:
@@ -67,7 +67,7 @@ class Layout(msgspec.Struct, frozen=True):
     nodes: tuple[NodeSpec, ...]
 
     @staticmethod
-    def of(name: str, options: DockerOptions) -> Layout:
+    def of(name: str, options: DockerOptions) -> ClusterLayout:
         """The layout of a new cluster.
 
         Raises:
@@ -79,7 +79,7 @@ class Layout(msgspec.Struct, frozen=True):
             )
         pds = [NodeSpec(f"pd{i + 1}", "pd", _address(options.subnet, i)) for i in range(options.pd)]
         stores = [NodeSpec(f"kv{i + 1}", "tikv", _address(options.subnet, options.pd + i)) for i in range(options.kv)]
-        return Layout(name, options, (*pds, *stores))
+        return ClusterLayout(name, options, (*pds, *stores))
 
     @property
     def pds(self) -> list[NodeSpec]:

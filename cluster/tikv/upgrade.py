@@ -18,7 +18,7 @@ import msgspec
 from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv.cluster import TikvCluster
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.pd_api import PdError, until
 from quorumquake.cluster.tikv.versions import ProgramVersion, RunOnce, read_versions, refuse_downgrade
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -56,7 +56,7 @@ class NodeUpgrades:
         self._api = cluster.api
         self._replace = replace
 
-    async def prepare(self, layout: Layout, run: RunOnce) -> dict[str, Any]:
+    async def prepare(self, layout: ClusterLayout, run: RunOnce) -> dict[str, Any]:
         """Ask both releases for their versions; return what the report says of the upgrade.
 
         Raises:

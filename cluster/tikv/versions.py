@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from quorumquake.cluster.tikv.layout import PROGRAMS, Layout
+from quorumquake.cluster.tikv.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.releases import NUMBERS
 from quorumquake.harness.core.errors import UsageError
 
@@ -74,7 +74,9 @@ def check_tags(old: str, new: str) -> None:
         raise UsageError(f"--upgrade-to {new} is a downgrade from {old}, which TiKV does not support")
 
 
-def refuse_downgrade(layout: Layout, tag: str, versions: dict[str, tuple[ProgramVersion, ProgramVersion]]) -> str:
+def refuse_downgrade(
+    layout: ClusterLayout, tag: str, versions: dict[str, tuple[ProgramVersion, ProgramVersion]]
+) -> str:
     """Return a warning if the versions do not say whether ``tag`` is newer than the cluster's images; else nothing.
 
     Args:
@@ -102,7 +104,7 @@ def refuse_downgrade(layout: Layout, tag: str, versions: dict[str, tuple[Program
     return f"the versions do not say whether {pairs}; TiKV does not support downgrades"
 
 
-async def read_versions(run: RunOnce, layout: Layout, tag: str) -> dict[str, ProgramVersion]:
+async def read_versions(run: RunOnce, layout: ClusterLayout, tag: str) -> dict[str, ProgramVersion]:
     """Run ``-V`` in the images of PD and TiKV with this tag; return the version by role.
 
     Raises:

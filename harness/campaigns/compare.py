@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from quorumquake.checkers.run.upgrade_steps import Step
+from quorumquake.checkers.run.upgrade_steps import UpgradeStep
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.parts import history_of
 from quorumquake.harness.check.stored_run import read_results, read_spec
@@ -20,7 +20,7 @@ from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.run_folder import SPEC, RunFolder, write_whole
 from quorumquake.harness.run.stored import check_of, judge_run
 from quorumquake.nemesis.registry import expand
-from quorumquake.reports.comparison import AFTER, ComparedRun, Side, Upgrade, compare_sides
+from quorumquake.reports.comparison import AFTER, ComparedRun, Side, UpgradeRuns, compare_sides
 from quorumquake.reports.comparison_page import comparison_text, render_comparison
 from quorumquake.reports.console import as_json, show
 from quorumquake.reports.many_runs import verdict_of
@@ -91,7 +91,7 @@ def _read_side(
     return Side(path, merged_facts(map(run_facts, folders)), runs)
 
 
-def _read_upgrade(path: str, specs: Sequence[Sequence[RunSpec]], known: Known) -> Upgrade:
+def _read_upgrade(path: str, specs: Sequence[Sequence[RunSpec]], known: Known) -> UpgradeRuns:
     """Read the runs of an upgrade between the releases that both sides ran.
 
     Raises:
@@ -100,7 +100,7 @@ def _read_upgrade(path: str, specs: Sequence[Sequence[RunSpec]], known: Known) -
     folders = _find_runs(path)
     releases = [{spec.docker.version for spec in side if spec.docker} for side in specs]
     runs: list[ComparedRun] = []
-    steps: list[Step] = []
+    steps: list[UpgradeStep] = []
     for folder in folders:
         spec = read_spec(folder)
         if len(spec.releases) < 2:
@@ -111,7 +111,7 @@ def _read_upgrade(path: str, specs: Sequence[Sequence[RunSpec]], known: Known) -
         results = _read_results(folder, known)
         runs.append(_read_run(folder, spec, results, _test_of(spec, names_upgrade=False)))
         steps += steps_in(results)
-    return Upgrade(path, runs, costs_of(steps))
+    return UpgradeRuns(path, runs, costs_of(steps))
 
 
 def _find_runs(target: str) -> list[RunFolder]:

@@ -28,7 +28,7 @@ from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.many_runs import RunOutcome
-from quorumquake.reports.search import Finding, LiveSearch, Summary, search_text
+from quorumquake.reports.search import LiveSearch, SearchFinding, SearchSummary, search_text
 from quorumquake.reports.wording import first_finding
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search
@@ -69,7 +69,7 @@ def explore(workload: str, typed: Mapping[str, Any]) -> ExitCode:
     return worst_code([code, describe(failure)[1]]) if failure else code
 
 
-def _code(summary: Summary) -> ExitCode:
+def _code(summary: SearchSummary) -> ExitCode:
     """Return the exit code of a search without findings: valid if most of its runs are valid, otherwise unknown."""
     return ExitCode.VALID if 2 * summary.verdicts.get("valid", 0) > summary.runs else ExitCode.UNKNOWN
 
@@ -92,7 +92,7 @@ class Exploration:
         self._reporter = reporter
         limited = options.time_limit_s or options.until_found
         self._runs = options.runs or (None if limited else _RUNS)
-        self.summary = Summary(search.base.workload, search.base.seed)
+        self.summary = SearchSummary(search.base.workload, search.base.seed)
         self._found: dict[str, SearchTrial] = {}  # the run with each finding that has the fewest operations
 
     def carry_out(self, executor: Executor, live: LiveSearch) -> BaseException | None:
@@ -179,7 +179,7 @@ class Exploration:
             known = next((each for each in summary.findings if each.name == trial.found), None)
             if known is None:
                 command = trial.spec.command_line()
-                finding = Finding(trial.found, summary.runs, trial.code, trial.summary, command)
+                finding = SearchFinding(trial.found, summary.runs, trial.code, trial.summary, command)
                 summary.findings.append(finding)
                 finding.report = self._report(trial.spec).report
             else:

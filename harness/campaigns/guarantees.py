@@ -27,7 +27,14 @@ from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.fault import Wording
 from quorumquake.nemesis.registry import ALL, wording_of
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.guarantees import NOT_APPLICABLE, NOT_TESTED, LiveTable, Row, headline, render_guarantees
+from quorumquake.reports.guarantees import (
+    NOT_APPLICABLE,
+    NOT_TESTED,
+    GuaranteeRow,
+    LiveTable,
+    headline,
+    render_guarantees,
+)
 from quorumquake.reports.known import known_labels
 from quorumquake.reports.many_runs import RunOutcome, known_in, missed_by_all
 from quorumquake.reports.run_facts import merged_facts, run_facts
@@ -55,7 +62,7 @@ def guarantees(typed: Mapping[str, Any]) -> ExitCode:
     seed = typed.get("seed", secrets.randbits(32))
     folder = RunFolder.create(Path(typed.get("out", RUN["out"].default)), "guarantees", f"seed{seed}").path
     common = {name: value for name, value in typed.items() if name not in OWN} | {"seed": seed, "out": str(folder)}
-    rows = {each.name: Row(each.name, each.promise, each.attempt, each.broken) for each in chosen.values()}
+    rows = {each.name: GuaranteeRow(each.name, each.promise, each.attempt, each.broken) for each in chosen.values()}
     specs: dict[str, list[RunSpec]] = {}
     for each in chosen.values():
         specs[each.name] = list(_specs(each, common, typed.get("max-recovery")))
@@ -108,7 +115,7 @@ def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
         say(note)
 
 
-def _summary(rows: Sequence[Row], runs: Sequence[RunOutcome], page: Path) -> str:
+def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Path) -> str:
     """Return the closing text: the headline, what no run reached, a hint on ``--only``, and the path of the report."""
     lines = ["", headline(rows), *filter(None, [missed_by_all(runs)])]
     others = [row.name for row in rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
@@ -157,7 +164,7 @@ def _why_unsupported(specs: Sequence[RunSpec]) -> str:
     return next((f"{upper_first(reason)}." for reason in reasons if reason), "")
 
 
-def _update(row: Row, guarantee: Guarantee, outcomes: Sequence[RunOutcome], runs: int, folder: Path) -> None:
+def _update(row: GuaranteeRow, guarantee: Guarantee, outcomes: Sequence[RunOutcome], runs: int, folder: Path) -> None:
     """Update a promise's row of the table, with its verdict and faults, from the outcomes of its runs so far.
 
     ``runs`` is the number of planned runs: the promise holds only when all have ended. The row has the paths of the

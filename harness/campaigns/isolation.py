@@ -17,7 +17,7 @@ from quorumquake.cluster.sql.claims import claims_of, with_lag
 from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.cluster.sql.predicate_table import try_predicates
-from quorumquake.cluster.sql.predicates import Trial
+from quorumquake.cluster.sql.predicates import PredicateTrial
 from quorumquake.harness.config.given_options import fields_of
 from quorumquake.harness.config.options import ISOLATION, RUN, IsolationOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, require_names, worst_code
@@ -63,7 +63,7 @@ def survey_levels(url: str, typed: Mapping[str, Any]) -> ExitCode:
     common |= {"cluster": url, "seed": seed, "time-limit": options.time_limit_s, "locks": "optimistic", "rate": RATE}
     say(f"testing {count(len(runs), 'isolation level')} of {server}, seed {seed}")
     codes: list[ExitCode] = []
-    trials: dict[str, list[Trial]] = {level: [] for level in runs}
+    trials: dict[str, list[PredicateTrial]] = {level: [] for level in runs}
     try:
         for level, done in runs.items():
             _run_workloads(level, done, common, folder.path)

@@ -20,7 +20,7 @@ from quorumquake.harness.core.text import count
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import Scenario, write_scenario
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.selftest import Row, selftest_text, write_table
+from quorumquake.reports.selftest import PlantedBugRow, selftest_text, write_table
 
 MOST_RUNS: Final = 100
 
@@ -39,7 +39,7 @@ def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, tab
     """
     require_names("bug", names, BUGS)
     chosen = [name for name in BUGS if name in names or not names]
-    rows: dict[str, Row] = {}
+    rows: dict[str, PlantedBugRow] = {}
     codes = []
     try:
         with (
@@ -64,7 +64,7 @@ def selftest(names: Sequence[str], form: str | None, scenarios: Path | None, tab
     return worst_code([*codes, *map(_code, ordered)])
 
 
-def _code(row: Row) -> ExitCode:
+def _code(row: PlantedBugRow) -> ExitCode:
     if not row.sound:
         return ExitCode.ANOMALY
     return ExitCode.VALID if row.anomaly else ExitCode.UNKNOWN
@@ -78,7 +78,7 @@ def _command(bug: Bug, seed: int) -> str:
     return f"quorumquake run {bug.workload}{''.join([*given, *sizes])}"
 
 
-def find(name: str) -> tuple[Row, Scenario | None]:
+def find(name: str) -> tuple[PlantedBugRow, Scenario | None]:
     """Search for a planted bug; return its row of the table, and the shrunk scenario or None if no run found it."""
     row, spec = search(name)
     if spec is None:
@@ -89,14 +89,14 @@ def find(name: str) -> tuple[Row, Scenario | None]:
     return row, scenario
 
 
-def search(name: str) -> tuple[Row, RunSpec | None]:
+def search(name: str) -> tuple[PlantedBugRow, RunSpec | None]:
     """Run a planted bug's workload with the seeds 1, 2, 3 ... until its anomaly shows, ``MOST_RUNS`` times at most.
 
     Return the bug's row of the table, and the run that found the anomaly or None.
     """
     bug = BUGS[name]
     began = time.process_time()
-    row = Row(name, bug.summary, bug.seen_in, "")
+    row = PlantedBugRow(name, bug.summary, bug.seen_in, "")
     for seed in range(1, MOST_RUNS + 1):
         spec = make_spec(bug.workload, bug=name, seed=seed, **bug.options)
         row.command = _command(bug, seed)

@@ -113,7 +113,7 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return Program(tuple(kept), tuple(sorted({step.txn for step in kept}.intersection(self.pessimistic))))
 
 
-class Outcome(msgspec.Struct, frozen=True, omit_defaults=True):
+class StepOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a step has returned.
 
     Attributes:
@@ -147,9 +147,9 @@ class Trace(msgspec.Struct, frozen=True):
     """A program that has run, with an outcome for each step and one for ``CLOSING``."""
 
     program: Program
-    outcomes: tuple[Outcome, ...]
+    outcomes: tuple[StepOutcome, ...]
 
-    def rows(self) -> list[tuple[int, Step, Outcome]]:
+    def rows(self) -> list[tuple[int, Step, StepOutcome]]:
         """Return each step with its number and its outcome."""
         steps = (*self.program.steps, CLOSING)
         return [(number, *pair) for number, pair in enumerate(zip(steps, self.outcomes, strict=True), start=1)]

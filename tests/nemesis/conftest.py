@@ -9,7 +9,7 @@ import pytest
 
 from quorumquake.cluster.api import Evidence, Node
 from quorumquake.cluster.sim.faults import SimFaults
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import NodeClocks, SimNode
 from quorumquake.harness.core.op import INFO, NEMESIS, Op
 from quorumquake.harness.core.rng import Streams
@@ -111,7 +111,7 @@ class IdleCluster:
 
     def __init__(self, faults: type[SimFaults] = SimFaults) -> None:
         self.loop = VirtualLoop()
-        self.network = Network(self.loop, Streams(0))
+        self.network = SimNetwork(self.loop, Streams(0))
         self.servers = {name: SimNode(name, self.loop) for name in (*PDS, *STORES)}
         for node in self.servers.values():
             self.network.add(node)

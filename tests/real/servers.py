@@ -19,7 +19,7 @@ from quorumquake.cluster.hosts.docker.objects import new_name
 from quorumquake.cluster.linux.loop_disk import why_no_disks
 from quorumquake.cluster.linux.netns import is_privileged
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO, prepare_library
-from quorumquake.cluster.tikv.layout import PROGRAMS, Layout
+from quorumquake.cluster.tikv.layout import PROGRAMS, ClusterLayout
 from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older, release_name
 from quorumquake.cluster.tikv.versions import check_tags, read_versions
 from quorumquake.harness.run.plan import make_spec
@@ -55,7 +55,7 @@ class Servers:
         """Pull the images and build the client, so that no trial fails for that, or counts the time."""
         if self.upgrade_to:
             check_tags(self.version, self.upgrade_to)
-        layout = Layout.of(new_name(), replace(USUAL, pd_image=self.pd_image, kv_image=self.kv_image))
+        layout = ClusterLayout.of(new_name(), replace(USUAL, pd_image=self.pd_image, kv_image=self.kv_image))
         with contextlib.closing(Engine()) as engine:
             for tag in filter(None, (self.version, self.upgrade_to)):
                 asyncio.run(ensure_images(engine, [layout.image(role, tag) for role in PROGRAMS], _VARIABLES))

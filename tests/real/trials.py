@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import Results
@@ -83,7 +83,7 @@ class Contract:
             code, output = servers.call(name, "cluster", "up", "--name", cluster, *servers.options)
             if code:
                 return failed(name, code, output)
-            url = "pd://" + ",".join(Layout.of(cluster, USUAL).pd_addresses)
+            url = "pd://" + ",".join(ClusterLayout.of(cluster, USUAL).pd_addresses)
             tests = ("-q", "-m", "", "-k", "real-", "-n", "3", "tests/contract", "--contract-cluster", url)
             code, output = servers.call(name, *tests, module="pytest", cwd=ROOT)
             counts = re.findall(r"\d+ (?:failed|passed|errors?)", output.splitlines()[-1] if code else output)

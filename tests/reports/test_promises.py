@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from quorumquake.reports.guarantees import LiveTable, Row, headline, render_guarantees
+from quorumquake.reports.guarantees import GuaranteeRow, LiveTable, headline, render_guarantees
 
 FEW = "48 successful operations in the main phase, at least 81 required. 48 of 212 operations succeeded."
 CLIENT = "The client tikv-client can only read from leaders; add --client client-go."
@@ -14,9 +14,11 @@ CLIENT = "The client tikv-client can only read from leaders; add --client client
 def rows():
     promise = "A payment order is executed once, however often and by whomever it is sent."
     return [
-        Row("one-execution", promise, "", "", "holds", "Every check passed.", {"kill": 3}, ["a"], "", "3 crashes"),
-        Row("audit-log", promise, "", "", "unknown", FEW, {"kill": 12}, ["b"], "", "12 crashes"),
-        Row("consistency-levels", promise, "", "", "not applicable", CLIENT),
+        GuaranteeRow(
+            "one-execution", promise, "", "", "holds", "Every check passed.", {"kill": 3}, ["a"], "", "3 crashes"
+        ),
+        GuaranteeRow("audit-log", promise, "", "", "unknown", FEW, {"kill": 12}, ["b"], "", "12 crashes"),
+        GuaranteeRow("consistency-levels", promise, "", "", "not applicable", CLIENT),
     ]
 
 
@@ -54,7 +56,9 @@ def test_the_page_shows_the_reasons_in_the_table(rows):
 )
 def test_the_headline_names_a_broken_promise_and_claims_no_more_than_was_tested(verdicts, expected):
     rows = [
-        Row("", f"Promise {at}.", "", "", each.replace("calm", "holds"), faults={"kill": 1} if each == "holds" else {})
+        GuaranteeRow(
+            "", f"Promise {at}.", "", "", each.replace("calm", "holds"), faults={"kill": 1} if each == "holds" else {}
+        )
         for at, each in enumerate(verdicts)
     ]
     assert headline(rows) == expected

@@ -17,7 +17,7 @@ from quorumquake.harness.core.verdict import AcceptedAnomaly
 from quorumquake.reports import plots
 from quorumquake.reports.console import code_cell, say, show, table_row, text_cell
 from quorumquake.reports.many_runs import LiveRuns, RunOutcome, annotate_github, junit, runs_text
-from quorumquake.reports.selftest import Row, write_table
+from quorumquake.reports.selftest import PlantedBugRow, write_table
 from tests.support.properties import examples
 
 MARKUP = r"![a](https://a.example/i) **b** _c_ `d` <b>e</b> \| &amp; ~~f~~ [/bold] :smile: $x$ | end"
@@ -73,7 +73,7 @@ def test_annotations_are_the_only_commands(capsys):
 
 
 def test_the_table_of_bugs(tmp_path):
-    write_table(tmp_path / "bugs.md", {"a": Row("a", MARKUP, MARKUP, "run `x` | y")}, ["a"])
+    write_table(tmp_path / "bugs.md", {"a": PlantedBugRow("a", MARKUP, MARKUP, "run `x` | y")}, ["a"])
     cells = cells_of((tmp_path / "bugs.md").read_text(encoding="utf-8"), ("text", "code_inline"))
     assert cells[8:12] == ["a", MARKUP, MARKUP, "run `x` | y"]
 

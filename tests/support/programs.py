@@ -8,9 +8,9 @@ from quorumquake.harness.core.steps import (
     REQUESTS,
     SCANS,
     WRITES,
-    Outcome,
     Program,
     Step,
+    StepOutcome,
     Trace,
 )
 
@@ -52,5 +52,5 @@ def carry_out(program, wrong_value=lambda *_: False):
                 versions.append((now, versions[-1][1] | writes))
                 said = {"ts": now}
                 writes["ts"] = now
-        outcomes.append(Outcome(status, 2 * now, 2 * now + 1, start_ts=start if step.txn else 0, **said))
+        outcomes.append(StepOutcome(status, 2 * now, 2 * now + 1, start_ts=start if step.txn else 0, **said))
     return Trace(program, tuple(outcomes))

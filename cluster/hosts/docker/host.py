@@ -31,7 +31,7 @@ from quorumquake.cluster.hosts.docker.engine import (
 )
 from quorumquake.cluster.hosts.docker.helper import HelpedNamespace
 from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, run_once, tar_archive
-from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.exits import ServerEvent
 from quorumquake.cluster.hosts.host import STOP_S, Order, ServerState, Status
 from quorumquake.cluster.hosts.tunnels import PROXY_VARIABLES
 from quorumquake.cluster.linux.machine import CommandResult
@@ -286,7 +286,7 @@ class DockerHost:
                 file.write(chunk)
 
 
-def find_events(engine: Engine, cluster: str, since: int, until: int) -> list[Event]:
+def find_events(engine: Engine, cluster: str, since: int, until: int) -> list[ServerEvent]:
     """Return the starts and exits of a cluster's servers between two times, from the events of the engine.
 
     The engine keeps its last 256 events. Asking once a second therefore misses nothing, not even a server that was
@@ -304,7 +304,7 @@ def find_events(engine: Engine, cluster: str, since: int, until: int) -> list[Ev
         container = event["Actor"]["ID"]
         attributes = event["Actor"]["Attributes"]
         code = None if event["Action"] == "start" else int(attributes["exitCode"])
-        found.append(Event(event["timeNano"], attributes[NODE], code, partial(_read_log, engine, container)))
+        found.append(ServerEvent(event["timeNano"], attributes[NODE], code, partial(_read_log, engine, container)))
     return found
 
 

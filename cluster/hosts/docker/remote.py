@@ -26,7 +26,7 @@ from quorumquake.cluster.hosts.docker.engine import CLUSTER, Engine, remove_cont
 from quorumquake.cluster.hosts.docker.host import DockerHost, find_events
 from quorumquake.cluster.hosts.docker.locality import NEEDS_THIS_MACHINE
 from quorumquake.cluster.hosts.docker.ownership import in_use, lock_name, lock_state
-from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.exits import ServerEvent
 from quorumquake.cluster.hosts.host import ServerState
 from quorumquake.cluster.linux.machine import CommandResult
 from quorumquake.cluster.linux.network import NodeNetworks
@@ -167,14 +167,14 @@ class RemoteAccess:
         if tunnel is not None:
             tunnel.close()
 
-    def find_events(self, since: int, until: int) -> list[Event]:
+    def find_events(self, since: int, until: int) -> list[ServerEvent]:
         """Return the starts and exits of the servers, with the engine's times converted to our clock.
 
         Thus an exit falls into the time for which it was ordered.
         """
         ahead = self.ahead_ns
 
-        def read_log(event: Event, since: int, until: int, lines: int) -> bytes:
+        def read_log(event: ServerEvent, since: int, until: int, lines: int) -> bytes:
             return event.read_log(since + ahead, until + ahead, lines)
 
         events = find_events(self._engine, self._cluster, since + ahead, until + ahead)

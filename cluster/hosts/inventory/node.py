@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
-from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.exits import ServerEvent
 from quorumquake.cluster.hosts.host import Order, ServerState
 from quorumquake.cluster.hosts.inventory.file import NodeEntry
 from quorumquake.cluster.hosts.inventory.lease import Lease, LeasedJob, RunsJobs
@@ -60,7 +60,7 @@ class InventoryHost(RunsJobs):
         self.address = entry.address
         self.port = entry.ports[0]
         self.entry = entry
-        self.events: deque[Event] = deque()
+        self.events: deque[ServerEvent] = deque()
         server = entry.container or entry.unit.removesuffix(".service")
         self.job_prefix = f"quorumquake.{re.sub(r'[^A-Za-z0-9_-]', '_', server)}."
         self._lease: Lease | None = None
@@ -79,7 +79,7 @@ class InventoryHost(RunsJobs):
         if last.runs and (is_new or not process.runs):
             await self._note_exit(at, process if not is_new else None)
         if is_new and (process.runs or process.began):
-            self.events.append(Event(at + 1, self.name, None, lambda *_: b""))
+            self.events.append(ServerEvent(at + 1, self.name, None, lambda *_: b""))
             if not process.runs:
                 await self._note_exit(at + 2, process)
         self._last = process
@@ -101,7 +101,7 @@ class InventoryHost(RunsJobs):
         log = await self._keep_log()
         code = ended.state.exit_code if ended else await self._earlier_exit_code(log)
         text = _TIME.sub(b"", log)
-        self.events.append(Event(at, self.name, code, lambda *_: text))
+        self.events.append(ServerEvent(at, self.name, code, lambda *_: text))
 
     async def _keep_log(self) -> bytes:
         log = await self._new_log(skip=False)

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from quorumquake.cluster.api import Evidence
-from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.exits import ServerEvent
 from quorumquake.cluster.hosts.host import ServerProfile
 from quorumquake.cluster.hosts.inventory.file import HostsFile
 from quorumquake.cluster.hosts.inventory.lease import APPLY_S, Lease
@@ -47,7 +47,7 @@ class InventoryServers(Servers):
         self._folder = folder
         self._leases: dict[str, Lease] = {}  # of own faults
 
-    def _new_events(self, _since: int, _until: int) -> list[Event]:
+    def _new_events(self, _since: int, _until: int) -> list[ServerEvent]:
         found = [host.events.popleft() for host in self._hosts.values() for _ in range(len(host.events))]
         return sorted(found, key=lambda event: event.at)
 

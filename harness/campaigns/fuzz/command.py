@@ -38,7 +38,7 @@ from quorumquake.harness.history.run_folder import RunFolder, write_whole
 from quorumquake.harness.run.clusters import make_cluster
 from quorumquake.harness.system.signals import StopRequest
 from quorumquake.reports.console import as_json, say, show
-from quorumquake.reports.fuzz import Finding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.fuzz import FuzzFinding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.many_runs import annotate_github, junit
 
@@ -201,7 +201,7 @@ class _FuzzSession:
             finally:
                 await stores.close()
 
-    def _keep(self, finding: Finding) -> None:
+    def _keep(self, finding: FuzzFinding) -> None:
         """Write the files of a finding at once: the search may go on for hours."""
         say(f"found: {finding.signature}")
         folder = self._folder.path / f"finding-{len(self._search.findings)}"

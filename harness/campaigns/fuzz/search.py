@@ -14,7 +14,7 @@ from quorumquake.harness.campaigns.fuzz.draw import draw_programs
 from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.core.steps import ORDERS, Program, Trace
 from quorumquake.harness.core.text import count
-from quorumquake.reports.fuzz import Finding
+from quorumquake.reports.fuzz import FuzzFinding
 
 REPETITIONS: Final = 10  # runs of a finding's program, which show how reliably it fails
 _BATCH: Final = 100  # programs that are drawn at a time
@@ -40,13 +40,13 @@ class FuzzSearch:
     run: Callable[[Sequence[Program]], list[Trace | None]]
     must_stop: Callable[[], bool]
     say: Callable[[str], None]
-    keep: Callable[[Finding], None]
-    findings: list[Finding] = field(default_factory=list)
+    keep: Callable[[FuzzFinding], None]
+    findings: list[FuzzFinding] = field(default_factory=list)
     drawn: int = 0
     judged: int = 0
     steps: Counter[str] = field(default_factory=Counter)
     seconds: list[float] = field(default_factory=list)
-    _forms: dict[tuple[str, bool, frozenset[str]], Finding] = field(default_factory=dict)
+    _forms: dict[tuple[str, bool, frozenset[str]], FuzzFinding] = field(default_factory=dict)
     began: float = field(default_factory=time.monotonic)
 
     def explore(self, seed: int, limit_s: float, left_out: Collection[str]) -> None:
@@ -69,7 +69,7 @@ class FuzzSearch:
         for trace, violation in failures:
             if violation and not any(_alike(violation, each.violation) for each in self.findings):
                 shown = sum(_alike(other, violation) for _, other in failures)
-                self._count_for(None, Finding(trace, violation, shown, len(failures)))
+                self._count_for(None, FuzzFinding(trace, violation, shown, len(failures)))
 
     def _count(self, traces: Sequence[Trace | None]) -> list[Trace]:
         """Add the traces to the statistics; return only the traces of the programs that ran to their end."""
@@ -93,7 +93,7 @@ class FuzzSearch:
         kinds = next((key[2] for key in self._forms if key[:2] == form and key[2] <= trace.program.kinds), None)
         if kinds is None and self.must_stop():  # no time to tell them apart, and the search will not pass anyway
             same = next((each for each in self.findings if _alike(each.violation, violation)), None)
-            self._count_for(same, Finding(trace, violation, 0, 0))
+            self._count_for(same, FuzzFinding(trace, violation, 0, 0))
             return
         if kinds is None:
             self._shrink(trace, violation)
@@ -128,13 +128,13 @@ class FuzzSearch:
         forms = shrink(trace.program, fails)
         is_cut = time.monotonic() - self.began > found_s + SHRINK_S
         again, times = self._failures(forms[-1], violation, REPETITIONS)
-        finding = Finding(*examples[forms[-1]], len(again), times, found_s=found_s, partly_shrunk=is_cut)
+        finding = FuzzFinding(*examples[forms[-1]], len(again), times, found_s=found_s, partly_shrunk=is_cut)
         same = next((each for each in self.findings if each.signature == finding.signature), None)
         self._count_for(same, finding)
         for form in reversed(forms):
             self._forms.setdefault((violation.rule, violation.by_library, form.kinds), same or finding)
 
-    def _count_for(self, earlier: Finding | None, new: Finding) -> None:
+    def _count_for(self, earlier: FuzzFinding | None, new: FuzzFinding) -> None:
         if earlier:
             earlier.programs += 1
         else:

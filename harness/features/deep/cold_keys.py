@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, cast
 
 from quorumquake.checkers.invariants import Invariant
 from quorumquake.checkers.store import cold_keys
-from quorumquake.checkers.store.cold_keys import ABSENT, DAMAGED, Ledger
+from quorumquake.checkers.store.cold_keys import ABSENT, DAMAGED, ColdKeyLedger
 from quorumquake.cluster.api import LOGICAL_BITS, Store
 from quorumquake.cluster.api.errors import Aborted, KeyExists, LostValue, StoreError, TooOld
 from quorumquake.cluster.api.store import Compacts, ReadsReplicas
@@ -198,7 +198,7 @@ class ColdKeys(Feature):
     def join(self) -> bool:
         if not traits_of(self.run.workload).has_transactions:
             return False
-        self._ledger = Ledger()
+        self._ledger = ColdKeyLedger()
         self._ids = itertools.count(1)
         return True
 

@@ -25,7 +25,7 @@ from quorumquake.harness.features.deep.padding import refuse_without_store
 from quorumquake.harness.features.deep.safe_point import BoundedStore, Bounds, SafePoint, WithCollection, collect
 from quorumquake.harness.history.columns import OK_CODE
 from quorumquake.harness.history.history import History
-from quorumquake.nemesis.schedule_builder import Elections
+from quorumquake.nemesis.schedule_builder import ElectionTimes
 from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import traits_of, workload_class
@@ -38,8 +38,8 @@ _MODES: Final = ("locks", "commit", "read-from")
 _LIMIT_LATENCY: Final = ("recovery",)  # these workloads hold the speed of the cluster against a limit
 # How long a leader must be away to lose its office for certain. An election ends after 4 s with the deep settings, and
 # after 20 s without them; PD's leader has a lease of 5 s.
-_QUICK: Final = Elections(region_ms=8_000, pd_ms=10_000)
-_USUAL: Final = Elections(region_ms=25_000, pd_ms=10_000)
+_QUICK: Final = ElectionTimes(region_ms=8_000, pd_ms=10_000)
+_USUAL: Final = ElectionTimes(region_ms=25_000, pd_ms=10_000)
 
 
 class Deep(Feature):

@@ -8,7 +8,7 @@ import pytest
 
 from quorumquake.checkers.known import accept
 from quorumquake.checkers.run.server_exits import ServerExits
-from quorumquake.cluster.hosts.exits import Event, ExitFinder, OrderedStops, explain_exit
+from quorumquake.cluster.hosts.exits import ExitFinder, OrderedStops, ServerEvent, explain_exit
 from quorumquake.cluster.tikv.readiness import TikvProfile
 from quorumquake.harness.check.known_file import general_text, read_known
 from quorumquake.harness.core.errors import UsageError
@@ -181,7 +181,9 @@ def watched(*logs):
     events = []
     for number, line in enumerate(logs):
         log = f'{TIME} [INFO] ["ready to serve client requests"]\n{line}'.encode()
-        events += [Event(2 * number + at, "pd1", code, lambda *_, log=log: log) for at, code in ((1, None), (2, 1))]
+        events += [
+            ServerEvent(2 * number + at, "pd1", code, lambda *_, log=log: log) for at, code in ((1, None), (2, 1))
+        ]
     watch = ExitFinder(lambda *_: events, OrderedStops(), TikvProfile(None))
     asyncio.run(watch.look())
     return watch

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorumquake.checkers.store.programs import judge
-from quorumquake.harness.core.steps import CLOSING, READS, Outcome, Program, Trace
+from quorumquake.harness.core.steps import CLOSING, READS, Program, StepOutcome, Trace
 from tests.support.programs import step_of
 
 
@@ -27,7 +27,7 @@ def trace_of(text, pessimistic=()):
         at_start = step.call in READS or (is_locking and step.txn not in pessimistic)
         ts = 0 if step.mode == "highest" else start if start and at_start else 10 * number
         outcomes.append(
-            Outcome(
+            StepOutcome(
                 next((word for word in words if word in ("fail", "info")), "ok"),
                 began=10 * number,
                 ended=next((10 * int(word[1:]) + 5 for word in words if word[0] == "~"), 10 * number + 1),
@@ -43,7 +43,7 @@ def trace_of(text, pessimistic=()):
     if steps[-1] == CLOSING:
         steps.pop()
     else:
-        outcomes.append(Outcome("fail", 999, 999))
+        outcomes.append(StepOutcome("fail", 999, 999))
     return Trace(Program(tuple(steps), pessimistic), tuple(outcomes))
 
 

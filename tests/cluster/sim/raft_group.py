@@ -1,7 +1,7 @@
 """A Raft group under load and random faults. It records violations of Raft's safety properties, and stale reads."""
 
 from quorumquake.cluster.api import Cut
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.raft import Raft, RaftConfig, RaftNode
 from quorumquake.cluster.sim.raft_log import RaftLog
 from quorumquake.harness.core.rng import Streams
@@ -74,7 +74,7 @@ class RaftGroup:
     def __init__(self, seed=1, names=NAMES, config=CONFIG):
         self.loop = VirtualLoop()
         streams = Streams(seed)
-        self.network = Network(self.loop, streams)
+        self.network = SimNetwork(self.loop, streams)
         self.chaos = streams("chaos")
         self.violations = []
         self.applied = {}  # index -> (term, data), as the first member applied it

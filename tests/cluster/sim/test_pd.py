@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorumquake.cluster.sim import wire
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.cluster.sim.pd import PdMember
 from quorumquake.harness.core.rng import Streams
@@ -20,7 +20,7 @@ class Pd:
     def __init__(self, seed: int) -> None:
         streams = Streams(seed)
         self.loop = VirtualLoop()
-        self.network = Network(self.loop, streams)
+        self.network = SimNetwork(self.loop, streams)
         self.members = {name: PdMember(name, self.network, MEMBERS) for name in MEMBERS}
         self.asker = SimNode("kv1", self.loop)
         self.network.add(self.asker)

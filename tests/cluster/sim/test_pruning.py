@@ -18,7 +18,7 @@ from quorumquake.cluster.api.errors import Aborted, TooOld
 from quorumquake.cluster.sim.cluster import Pruner
 from quorumquake.cluster.sim.commit import Committer
 from quorumquake.cluster.sim.mvcc import DEFAULT, WRITE, Mvcc, WriteRecord
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.harness.core.interfaces import Watcher
 from quorumquake.harness.core.op import INVOKE, OK, Op
 from quorumquake.harness.core.time import MILLISECOND, SECOND
@@ -109,7 +109,7 @@ async def test_a_lock_that_was_left_long_ago_is_still_committed(cluster, monkeyp
 
 
 async def test_closed_clients_go_with_their_links_and_a_late_answer_does_no_harm(cluster):
-    network: Network = cluster.faults._network
+    network: SimNetwork = cluster.faults._network
     stores = [cluster.store(f"client-{number}") for number in range(20)]
     await cluster.faults.degrade(["kv1"], Degradation(delay_ns=MILLISECOND))
     await write(stores[1], {b"a": b"1"})
@@ -148,7 +148,7 @@ async def test_a_new_client_sets_only_its_own_links(cluster, monkeypatch):
     for number in range(50):
         cluster.store(f"client-{number}")
     links = []
-    monkeypatch.setattr(Network, "degrade", lambda _, *link: links.append(link))
+    monkeypatch.setattr(SimNetwork, "degrade", lambda _, *link: links.append(link))
     cluster.store("new")
     assert len(links) == 2 * len(cluster.nodes)
     assert {("new", "kv1", 0, MILLISECOND), ("kv1", "new", 0, MILLISECOND)} == {link for link in links if link[3]}

@@ -8,7 +8,7 @@ from quorumquake.cluster.api import Cut
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.raft import MINORITY_LEADER, UNSYNCED_LOG, WALL_CLOCK_LEASE
-from quorumquake.cluster.sim.network import Network
+from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.cluster.sim.peer import Latches
 from quorumquake.cluster.sim.raft_messages import InstallSnapshot
@@ -46,7 +46,7 @@ class FakePd(SimNode):
 class World:
     def __init__(self, seed=1):
         self.loop = VirtualLoop()
-        self.network = Network(self.loop, Streams(seed))
+        self.network = SimNetwork(self.loop, Streams(seed))
         self.stores = {name: TikvServer(name, self.network, ("pd1", "pd2")) for name in NAMES}
         self.pd = [FakePd(name, self.loop, "pd2") for name in ("pd1", "pd2")]
         self.client = SimNode("client", self.loop)

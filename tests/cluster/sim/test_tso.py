@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from quorumquake.cluster.sim import wire
 from quorumquake.cluster.sim.bugs.bug import planted
 from quorumquake.cluster.sim.bugs.pd import TSO_FALLBACK
-from quorumquake.cluster.sim.network import Network, RpcError
+from quorumquake.cluster.sim.network import RpcError, SimNetwork
 from quorumquake.cluster.sim.node import SimNode
 from quorumquake.cluster.sim.pd import MAX_LOGICAL, SAVE_INTERVAL_MS, PdMember, TimestampOracle, first_physical
 from quorumquake.harness.core.rng import Stream, Streams
@@ -106,7 +106,7 @@ class Pd:
     def __init__(self, seed: int) -> None:
         streams = Streams(seed)
         self.loop = VirtualLoop()
-        self.network = Network(self.loop, streams)
+        self.network = SimNetwork(self.loop, streams)
         self.highest = self.answers = 0
         self.seen: set[int] = set()
         self.fallbacks: list[tuple[int, int]] = []

@@ -13,7 +13,7 @@ from quorumquake.cluster.api import Evidence
 from quorumquake.cluster.hosts.docker.host import DockerHost
 from quorumquake.cluster.hosts.servers import Server
 from quorumquake.cluster.tikv import upgrade as module
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.pd_api import MemberInfo, PdRegion, StoreInfo
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import ProgramVersion
@@ -36,7 +36,7 @@ class FakeCluster:
     """
 
     def __init__(self) -> None:
-        self.layout = Layout.of("fake", OPTIONS)
+        self.layout = ClusterLayout.of("fake", OPTIONS)
         self.calls: list[str] = []
         self.stuck = self.refused = ""
         self.is_stuck = asyncio.Event()
@@ -229,7 +229,7 @@ def test_a_store_that_joins_is_not_older_than_all_others(monkeypatch, tags, expe
     monkeypatch.setattr(DockerHost, "create", nothing)
     monkeypatch.setattr(Server, "order", nothing)
     monkeypatch.setattr(tikv_in_docker, "wait_for_store", nothing)
-    cluster = tikv_in_docker.DockerCluster(None, Layout.of("fake", replace(OPTIONS, kv=2)), "existing")
+    cluster = tikv_in_docker.DockerCluster(None, ClusterLayout.of("fake", replace(OPTIONS, kv=2)), "existing")
     for name, tag in zip(("kv1", "kv2"), tags, strict=True):
         cluster.hosts[name].image = f"kv:{tag}"
     asyncio.run(cluster.faults.add_store("kv3"))

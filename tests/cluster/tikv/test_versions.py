@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.versions import ProgramVersion, check_tags, compare, refuse_downgrade
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import UsageError
 
-LAYOUT = Layout.of("here", DockerOptions(pd=3, kv=3, pd_image="pd", kv_image="kv", version="old", subnet="10.0.0.0/24"))
+LAYOUT = ClusterLayout.of(
+    "here", DockerOptions(pd=3, kv=3, pd_image="pd", kv_image="kv", version="old", subnet="10.0.0.0/24")
+)
 PD = "Release Version: v8.5.3\nEdition: Community\nGit Commit Hash: 7f5d\nGit Branch: HEAD\n"
 TIKV = "TiKV \nRelease Version:   8.5.3\nEdition:           Community\nGit Commit Hash:   ab12\n"
 

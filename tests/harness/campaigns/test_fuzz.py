@@ -15,7 +15,7 @@ from quorumquake.harness.campaigns.fuzz.shrink import shrink
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.core.errors import ExitCode, UsageError
 from quorumquake.harness.core.steps import FAULTS, KINDS, READS
-from quorumquake.reports.fuzz import Finding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
+from quorumquake.reports.fuzz import FuzzFinding, FuzzResult, fuzz_text, outcomes_of, render_fuzz
 from quorumquake.reports.known import draft_entry
 from quorumquake.reports.many_runs import junit
 from tests.support.forked import quorumquake
@@ -149,7 +149,7 @@ def test_shrinking_that_runs_out_of_time_says_so_in_the_signature():
 
 def finding(text, *, by_library=False):
     trace = carry_out(program_of(text), lambda step, _: step.call in READS)
-    return Finding(trace, Violation("uncommitted-read", (1,), "Step 1 <b>is wrong</b>.", by_library), 9, 10)
+    return FuzzFinding(trace, Violation("uncommitted-read", (1,), "Step 1 <b>is wrong</b>.", by_library), 9, 10)
 
 
 def concluded(findings, entries=(), policy="unknown", **fields):

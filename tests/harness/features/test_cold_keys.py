@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from quorumquake.checkers.store.cold_keys import ABSENT, CHANGED, DAMAGED, NAME, Ledger, steps_of
+from quorumquake.checkers.store.cold_keys import ABSENT, CHANGED, DAMAGED, NAME, ColdKeyLedger, steps_of
 from quorumquake.cluster.api import LOGICAL_BITS
 from quorumquake.cluster.api.errors import LostValue, Unavailable
 from quorumquake.cluster.api.layer import Layer
@@ -102,7 +102,7 @@ def verdicts(finished):
 
 def found(*steps):
     """Check steps on key 0: ``put`` or ``delete``, with ``?`` after an error, or the version that a read returns."""
-    ledger, findings = Ledger(), []
+    ledger, findings = ColdKeyLedger(), []
     for number, step in enumerate(steps, 1):
         is_read = isinstance(step, int)
         value = {"id": number, "do": "scan"} if is_read else {"id": number, "do": step.rstrip("?"), "keys": [0]}

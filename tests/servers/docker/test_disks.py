@@ -12,7 +12,7 @@ import pytest
 
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import ROOT
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.config.given_options import docker_options
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
@@ -115,7 +115,7 @@ def test_faults_outlast_a_restart_and_another_process_heals_them(shell):
 )
 @pytest.mark.usefixtures("docker_engine")
 def test_what_the_faults_lack_is_said_in_one_sentence(monkeypatch, disks, shares_machine, user, sentence):
-    layout = Layout.of("unused", docker_options({"disks": disks}))
+    layout = ClusterLayout.of("unused", docker_options({"disks": disks}))
     cluster = DockerCluster(Engine(), layout, "existing", shares_machine=shares_machine)
     monkeypatch.setattr(cluster.networks, "capabilities", dict)
     monkeypatch.setattr("os.geteuid", lambda: user)

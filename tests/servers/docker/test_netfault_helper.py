@@ -30,7 +30,7 @@ from quorumquake.cluster.hosts.docker.images import PAUSE_IMAGE, PAUSE_PROGRAM, 
 from quorumquake.cluster.hosts.docker.objects import create_network, find_cluster, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import own_identity
 from quorumquake.cluster.linux.netns import is_privileged
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.cli import cluster_commands
 from quorumquake.harness.config.options import DockerOptions
@@ -78,7 +78,7 @@ def idle_servers():
 def nodes(engine):
     """Two nodes of a cluster whose creator has ended."""
     options = DockerOptions(pd=1, kv=1, subnet="198.18.62.0/24", pd_image=IMAGE, kv_image=IMAGE, version="1")
-    made = DockerCluster(engine, Layout.of(NAME, options), "existing").hosts.values()
+    made = DockerCluster(engine, ClusterLayout.of(NAME, options), "existing").hosts.values()
 
     async def make():
         for host in made:

@@ -19,7 +19,7 @@ from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.objects import create_network, find_clusters, remove_cluster
 from quorumquake.cluster.hosts.docker.ownership import LOCK_HOLDER
 from quorumquake.cluster.hosts.docker.remote import Tunnel
-from quorumquake.cluster.hosts.exits import Event
+from quorumquake.cluster.hosts.exits import ServerEvent
 from quorumquake.cluster.proxy import Proxy
 from quorumquake.cluster.tikv_in_docker import DockerCluster, is_orphaned
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode
@@ -225,7 +225,7 @@ def test_an_exit_has_our_time_if_the_clock_of_the_engine_differs(ahead_ns, monke
         return since <= ahead_ns + 15 <= until
 
     def find_events(_engine, _cluster, since, until):
-        event = Event(ahead_ns + 15, "kv1", 137, lambda since, until, _: b"panic" * within(since, until))
+        event = ServerEvent(ahead_ns + 15, "kv1", 137, lambda since, until, _: b"panic" * within(since, until))
         return [event] * within(since, until)
 
     monkeypatch.setattr(remote, "find_events", find_events)

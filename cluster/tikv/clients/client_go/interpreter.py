@@ -18,14 +18,14 @@ from quorumquake.cluster.hosts.tunnels import go_environment
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import client_version
 from quorumquake.harness.core.known import without_numbers
-from quorumquake.harness.core.steps import Outcome, Program, Trace
+from quorumquake.harness.core.steps import Program, StepOutcome, Trace
 from quorumquake.harness.system.aio import all_of
 from quorumquake.harness.system.go_program import CLIENT
 
 PROGRAM_S: Final = 60.0  # client-go retries for 20 to 40 s
 _FAILURES_IN_A_ROW: Final = 2  # of each lane; then the cluster counts as gone
 _IMPORTS: Final = re.compile(r"^import \(\n(.*?)^\)\n", re.MULTILINE | re.DOTALL)
-_decode: Final = msgspec.json.Decoder(tuple[Outcome, ...] | str).decode
+_decode: Final = msgspec.json.Decoder(tuple[StepOutcome, ...] | str).decode
 
 
 class Interpreters:
@@ -75,7 +75,7 @@ class Interpreters:
         await all_of(map(work, self._prefixes))
         return traces
 
-    async def _ask(self, lane: str, program: Program) -> tuple[Outcome, ...] | str:
+    async def _ask(self, lane: str, program: Program) -> tuple[StepOutcome, ...] | str:
         if lane not in self._processes:
             with self._log.open("ab") as log:  # in a session of its own, so that it ends its program after Ctrl-C
                 self._processes[lane] = await asyncio.create_subprocess_exec(

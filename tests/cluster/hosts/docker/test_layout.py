@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 
 from quorumquake.cluster.hosts.docker.engine import Engine
 from quorumquake.cluster.hosts.docker.images import pause_archive
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv.pd_api import encode_key
 from quorumquake.harness.config.given_options import docker_options, read_options
 from quorumquake.harness.config.options import SERVERS
@@ -32,7 +32,7 @@ def options(**given):
 
 @given(st.integers(1, 9), st.integers(1, 50), st.sampled_from(["198.18.0.0/24", "198.18.7.128/25", "10.0.0.0/16"]))
 def test_every_node_has_its_own_address_in_the_subnet(pds, stores, subnet):
-    layout = Layout.of("here", options(pd=pds, kv=stores, subnet=subnet))
+    layout = ClusterLayout.of("here", options(pd=pds, kv=stores, subnet=subnet))
     network = ipaddress.IPv4Network(subnet)
     addresses = [ipaddress.IPv4Address(node.address) for node in layout.nodes]
     assert len(set(addresses)) == len(addresses) == pds + stores
@@ -45,7 +45,7 @@ def test_every_node_has_its_own_address_in_the_subnet(pds, stores, subnet):
 
 
 def test_the_command_lines_are_those_of_pd_and_tikv():
-    layout = Layout.of("here", options(pd=2, kv=1))
+    layout = ClusterLayout.of("here", options(pd=2, kv=1))
     pd, store = layout.command(layout.nodes[1]), layout.command(layout.nodes[2])
     assert pd[0] == "/pd-server"
     assert "--initial-cluster=pd1=http://198.18.0.2:2380,pd2=http://198.18.0.3:2380" in pd
@@ -58,7 +58,7 @@ def test_the_command_lines_are_those_of_pd_and_tikv():
 @pytest.mark.parametrize("name", ["", "Big", "a_b", "-a", "a" * 32])
 def test_an_invalid_name_is_refused(name):
     with pytest.raises(UsageError, match="lower-case letters"):
-        Layout.of(name, options())
+        ClusterLayout.of(name, options())
 
 
 @pytest.mark.parametrize(

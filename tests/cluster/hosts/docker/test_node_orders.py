@@ -11,7 +11,7 @@ import docker.errors
 import pytest
 
 from quorumquake.cluster import tikv_in_docker as module
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.config.options import DockerOptions
 
@@ -59,7 +59,7 @@ def engine(api):
 @pytest.fixture
 def layout():
     options = DockerOptions(pd=1, kv=1, pd_image="pd", kv_image="kv", version="1", subnet="198.18.0.0/24")
-    return Layout.of("orders", options)
+    return ClusterLayout.of("orders", options)
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 from quorumquake.cluster.hosts import exits, servers
 from quorumquake.cluster.hosts.docker.engine import NODE
 from quorumquake.cluster.hosts.servers import Server
-from quorumquake.cluster.tikv.layout import Layout
+from quorumquake.cluster.tikv.layout import ClusterLayout
 from quorumquake.cluster.tikv_in_docker import DockerCluster
 from quorumquake.harness.config.options import DockerOptions
 from quorumquake.harness.core.errors import EnvironmentFailure
@@ -97,7 +97,7 @@ def made(monkeypatch, engine, pd=None):
 
     monkeypatch.setattr(Server, "answers", answers)
     options = DockerOptions(pd=1, kv=1, pd_image="pd", kv_image="kv", version="1", subnet="198.18.0.0/24")
-    cluster = DockerCluster(engine, Layout.of("test", options), "existing")
+    cluster = DockerCluster(engine, ClusterLayout.of("test", options), "existing")
     cluster.api.leader = (pd or Pd()).leader
     return cluster
 
