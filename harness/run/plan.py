@@ -233,9 +233,8 @@ def spec_of(
     )
     faults = choose_faults(options, added.nemeses)
     load = ChosenLoad(options.rate, options.concurrency)
-    if asked.has_auto_rate:  # a gate's load does not depend on what features add
-        basis = asked.options if nemesis_is_default else options
-        load = choose_load(basis, keeps_concurrency="concurrency" in asked.given)
+    if asked.has_auto_rate:
+        load = choose_load(options, keeps_concurrency="concurrency" in asked.given)
     return RunSpec(
         **vars(options) | faults.spec_fields() | load._asdict(),
         extends=asked.may_extend,

@@ -7,6 +7,7 @@ import pytest
 
 from quorumquake.harness.campaigns.gate import _runs, read_gate
 from quorumquake.harness.run import auto_rate
+from quorumquake.harness.run.clusters import without_engine
 from quorumquake.harness.run.plan import make_spec
 from quorumquake.harness.run.scenario import read_scenario
 from tests.compat.conftest import call
@@ -55,6 +56,14 @@ def test_gates_and_programs_keep_their_load(tmp_path):
     specs = [spec for _, spec in _runs(read_gate(tmp_path / "gate.toml"), 1, {})]
     specs.append(make_spec("bank", cluster="docker", deep=True, nemesis="kill"))
     assert {(spec.rate, spec.concurrency) for spec in specs} == {(75, 10)}
+
+
+def test_a_gate_that_asks_for_it_gets_the_ceiling_of_the_wider_deep_bank(tmp_path):
+    options = 'cluster = "docker"\nclient = "client-go"\ndeep = true\nrate = "auto"\ntime-limit = "3m"\n'
+    (tmp_path / "gate.toml").write_text(f'workloads = ["bank"]\n[options]\n{options}')
+    with without_engine(lambda _: None):
+        _, spec = next(_runs(read_gate(tmp_path / "gate.toml"), 1, {}))
+    assert (spec.rate, spec.concurrency) == load_of("bank", *DEEP)
 
 
 def test_a_scenario_keeps_the_chosen_load_on_another_machine(tmp_path, monkeypatch):
