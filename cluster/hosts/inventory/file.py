@@ -109,7 +109,7 @@ def _read_as_toml(path: Path) -> dict[str, Any]:
             raise
     raise UsageError(
         f"{path} looks like YAML, but a hosts file is TOML: `quorumquake hosts pd://HOST:PORT` drafts one from the "
-        "running cluster; see docs/how-to/own-cluster.md"
+        "running cluster; see 'Break your own cluster' in the manual"
     )
 
 

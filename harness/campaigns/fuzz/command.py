@@ -93,7 +93,7 @@ def _read_program(file: Path) -> Program:
         raise UsageError(f"{file} has {count(len(program.steps), 'step')}; a program has 1 to {_MOST_STEPS}")
     for number, step in enumerate(program.steps, start=1):
         if Program(program.steps[:number], program.pessimistic).without(()).steps != program.steps[:number]:
-            raise UsageError(f"{file}: step {number}, {step.call}, is not possible there; see docs/how-to/fuzz.md")
+            raise UsageError(f"{file}: step {number}, {step.call}, is not possible there; see fuzz in the manual")
     return program
 
 
