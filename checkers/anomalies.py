@@ -75,7 +75,7 @@ _WITH_OWN_WORDS: Final = {
 
 
 def _cycles() -> dict[str, Description]:
-    """Make the entries of all cycles, without an order and with each one: ``G0``, ``G0-process``, ``G0-realtime``."""
+    """Return the description of each cycle anomaly by its name, such as ``G0``, ``G0-process`` or ``G0-realtime``."""
     found = {}
     for column, order in enumerate(ORDERS):
         for cycle, (row, heading, sentence) in _CYCLES.items():

@@ -211,7 +211,10 @@ def is_untimed(history: HistoryLike) -> bool:
 
 
 def rows_of(history: HistoryLike, completed: Integers) -> tuple[Longs, Longs]:
-    """Return the rows of some completions: for each row its place in ``completed``, and its number in the history."""
+    """Find the entries of ``history.rows`` that belong to the completions at the positions ``completed``.
+
+    Return two parallel arrays: the index of the owner in ``completed``, and the index in ``history.rows``.
+    """
     start = history.row_start[completed]
     count = history.row_start[completed + 1] - start
     return np.repeat(np.arange(len(completed)), count), ranges(start, count)

@@ -44,7 +44,10 @@ def blame_client(context: CheckContext) -> tuple[Validity, str]:
 def judge_half_commits(
     evidence: FoundAnomalies, context: CheckContext, *, acknowledged: int, read: int, whole: int
 ) -> Verdict:
-    """Return the verdict on the half commits in ``evidence``, given how many commits were read back and found whole."""
+    """Return the verdict on the partially applied commits in ``evidence``; it is valid if there are none.
+
+    Its details count the commits that were ``acknowledged``, ``read`` back, and found ``whole``.
+    """
     half = evidence.counts[HALF_COMMIT]
     details = {"acknowledged": acknowledged, "read_back": read, "whole": whole, "half": half}
     if not half:

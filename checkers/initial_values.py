@@ -113,7 +113,7 @@ def code_of(value: Any, observed: Integers, read: Callable[[int], Any]) -> int:
 
 
 def derive_beginning(history: HistoryLike, observed: Observed) -> Beginning:
-    """Derive the initial value from the reads."""
+    """Infer the initial value of the keys from the reads; return it with its assumptions and an alternative, if any."""
     evidence = _Evidence(history, observed)
     shown = evidence.starts(evidence.shows)
     garbage = evidence.starts(evidence.garbage)
@@ -196,7 +196,7 @@ class _Evidence:
         return [Start() if values[at] == NIL else Start(self._observed.text(at), at) for at in places]
 
     def objection(self, read: int) -> bool:
-        """Whether something speaks against the value of this read as the initial one.
+        """Return whether there is evidence that the value of read number ``read`` is not the initial value.
 
         An operation had tried to write it to any key before it was first read; or it is the value of one later write,
         and not the usual 0; or an error says that a key was absent before its first write.

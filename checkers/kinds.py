@@ -63,7 +63,10 @@ class Kind(msgspec.Struct, frozen=True):
 
 
 def _accepted_by(encoder: Callable[[], RowEncoder], *distinctive: str) -> Callable[[Op], bool | None]:
-    """Recognise the operations that the encoder accepts; only those with a ``distinctive`` f prove the kind."""
+    """Return a test of whether an operation belongs to the encoder's kind of history.
+
+    The test gives False if the encoder rejects it, True if its ``f`` is ``distinctive``, and else None.
+    """
 
     def recognises(op: Op) -> bool | None:
         try:
@@ -76,7 +79,10 @@ def _accepted_by(encoder: Callable[[], RowEncoder], *distinctive: str) -> Callab
 
 
 def _transaction(write: str, *, of_lists: bool) -> Callable[[Op], bool | None]:
-    """Recognise transactions by their micro-operations; one that read only nil proves nothing."""
+    """Return a test of whether an operation is a transaction of reads and micro-operations named ``write``.
+
+    With ``of_lists``, reads must return lists. The test gives None, for undecided, if the operation only read nil.
+    """
 
     def recognises(op: Op) -> bool | None:
         if not isinstance(op.value, list):

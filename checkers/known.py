@@ -45,7 +45,10 @@ def accept(results: Results, entries: Sequence[KnownAnomaly]) -> Results:
 def _without_known(
     verdict: Verdict, asked: Sequence[str], entries: Sequence[KnownAnomaly], found: Sequence[list[Anomaly]]
 ) -> Verdict:
-    """Return the verdict without the anomalies that the entries cover. Add what each entry describes to ``found``."""
+    """Return the verdict without the anomalies that the ``--known`` entries accept.
+
+    ``found`` has one list per entry, which gets the anomalies that match it. ``asked`` names the requested models.
+    """
     if verdict.valid is True:
         return verdict
     left: list[Anomaly] = []

@@ -41,13 +41,16 @@ class SeenTxn(msgspec.Struct, gc=False):
 
     @property
     def reads(self) -> Iterator[tuple[Key, str | None]]:
-        """The pairs in ``seen``."""
+        """Each key that the transaction read, with the writer of the version that it saw, or None."""
         each = iter(self.seen)
         return zip(each, each, strict=True)
 
     @staticmethod
     def of(position: int, notes: Mapping[str, Any], shared: Callable[[Any], Any] = lambda each: each) -> SeenTxn:
-        """Read the notes of a transaction. ``shared`` returns one object for all equal keys and writers."""
+        """Build a transaction from the ``notes`` that its client recorded in the history entry at ``position``.
+
+        ``shared`` returns one object for all equal keys and writers.
+        """
         return SeenTxn(
             position,
             shared(notes.get("writer")),

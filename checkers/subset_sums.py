@@ -63,7 +63,10 @@ class Sums:
         self._steps = 0
 
     def contains(self, change: Mapping[int, int], budget: StepBudget, most_steps: int) -> bool | None:
-        """Return whether this change, by account, can result; None if the search gave up."""
+        """Return whether a subset of the moves adds up to ``change``, by account; None if the search gave up.
+
+        The search takes at most ``most_steps`` steps, and deducts them from ``budget``.
+        """
         rest = [0] * len(self._rank)
         for account, amount in change.items():
             if account in self._rank:

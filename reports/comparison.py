@@ -156,6 +156,9 @@ def compare_sides(
     """Compare the measures and anomalies of two sides that did the same tests, and decide whether B is worse.
 
     Equal releases seem to differ with probability ``ERROR``.
+
+    ``upgrade`` adds the findings of runs with a rolling upgrade. ``notes`` and ``is_cost`` are passed on to the result,
+    and do not affect the verdict.
     """
     common = _common_measures(a, b)
     names = sorted({name for side in (a, b) for run in side.runs for name in run.anomalies})
@@ -231,7 +234,10 @@ def _known(*sides: Sequence[ComparedRun]) -> list[KnownCount]:
 
 
 def _anomaly(name: str, a: tuple[int, int], b: tuple[int, int], error: float) -> AnomalyCount:
-    """Rate an anomaly that ``a[0]`` of ``a[1]`` seeds led to. If A never had it, one seed of B is enough."""
+    """Rate side B as worse, better or the same for an anomaly, at the significance level ``error``.
+
+    ``a`` and ``b`` are (seeds with the anomaly, all seeds). If A never had it, one seed of B is enough.
+    """
     is_worse = not a[0] or is_more_frequent(*a, *b, error)
     state = WORSE if is_worse else BETTER if is_more_frequent(*b, *a, error) else SAME
     return AnomalyCount(name, a[0], b[0], state)

@@ -106,7 +106,7 @@ def render_comparison(comparison: Comparison, page: Path) -> str:
 
 
 def _facts(comparison: Comparison) -> list[tuple[str, ...]]:
-    """Return the rows of the table that identifies both sides."""
+    """Return table rows of (name, value for A, value for B): the runs, the recorded facts and the folder."""
     sides = comparison.sides.values()
     names = dict.fromkeys(name for side in sides for name in side.facts)
     return [

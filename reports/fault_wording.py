@@ -100,7 +100,10 @@ def recovery_words(recovery: ThreadRecovery) -> str:
 
 
 def _by_phase(facts: Mapping[Any, Any], depth: int = _DEPTH) -> dict[str, dict[str, Any]]:
-    """Split ``facts`` by phase; the key "" holds what names no phase. Each part keeps the nesting of the whole."""
+    """Group a fault's measurements by the phase in their keys, such as ``before``; "" holds those without one.
+
+    Nested dicts keep their nesting, and are split down to ``depth`` levels.
+    """
     parts: dict[str, dict[str, Any]] = {phase: {} for phase in ("", *_PHASES)}
     for key, value in facts.items():
         phase, rest = _phase_of(key)
@@ -126,7 +129,7 @@ def _phase_of(key: str) -> tuple[str, str]:
 
 
 def _joined(first: Mapping[str, Any], second: Mapping[str, Any], depth: int = _DEPTH) -> dict[str, Any]:
-    """Merge two objects, also nested ones. If both have another value for a key, the second becomes ``then KEY``."""
+    """Return two dicts merged, down to ``depth`` levels. A conflicting second value gets the key ``then KEY``."""
     result = dict(first)
     for key, value in second.items():
         there = result.get(key)
@@ -140,7 +143,10 @@ def _joined(first: Mapping[str, Any], second: Mapping[str, Any], depth: int = _D
 
 
 def _mapping(facts: Mapping[Any, Any], depth: int = _DEPTH) -> str:
-    """Describe a nested dict in words, keys with equal contents together: ``pd1 and kv1 (state dead)``."""
+    """Describe a nested dict in words, keys with equal contents together: ``pd1 and kv1 (state dead)``.
+
+    Below ``depth`` levels, dicts are printed as they are.
+    """
     if not depth:
         return printable(facts)
     groups: dict[str, list[str]] = {}

@@ -158,7 +158,10 @@ class FuzzResult(msgspec.Struct):
     warnings: list[str] = []
 
     def conclude(self, entries: Sequence[KnownAnomaly], *, client_ended: bool) -> None:
-        """Apply ``--known`` and ``--client-anomalies``, and decide the exit code and the headline."""
+        """Apply the ``--known`` entries and ``--client-anomalies``, and set ``exit_code`` and ``headline``.
+
+        ``client_ended`` says that the client crashed, so the result cannot be valid.
+        """
         for entry in entries:
             described = [each for each in self.findings if entry.describes(each.anomaly, each.signature)]
             covered = [] if entry.expired else described
@@ -186,7 +189,7 @@ class FuzzResult(msgspec.Struct):
         self.exit_code, self.headline = next((int(code), words) for holds, code, words in ends if holds)
 
     def facts(self) -> dict[str, str]:
-        """Return what was tested, and what was not."""
+        """Return summary texts by label: the cluster, the programs judged, what was skipped, crashes and warnings."""
         reasons: dict[str, list[str]] = {}
         for kind, reason in self.left_out.items():
             reasons.setdefault(reason, []).append(kind)
@@ -236,7 +239,7 @@ def render_fuzz(result: FuzzResult) -> str:
 
 
 def outcomes_of(result: FuzzResult) -> dict[str, RunOutcome]:
-    """Return an outcome for each finding that counts, and one for the search, as CI systems list them."""
+    """Return test outcomes for CI: one per finding that is not accepted, by signature, and one for the whole run."""
     outcomes = {
         each.signature: RunOutcome(ExitCode(each.exit_code), result.folder, each.heading, each.violation.explanation)
         for each in result.findings

@@ -142,7 +142,10 @@ def _about(spec: dict[str, Any], facts: dict[str, str]) -> str:
 
 
 def _findings(results: Results) -> dict[str, str]:
-    """Return a sentence for each class of incidents. Results without incidents have the class of their anomaly."""
+    """Map the heading of each kind of incident to the sentence of its first incident.
+
+    Invalid results without incidents give the heading and description of their first anomaly.
+    """
     anomalies = results.anomalies()
     found: dict[str, str] = {}
     for incident in results.incidents:

@@ -173,7 +173,10 @@ class Survey(msgspec.Struct):
 def level_row(
     claim: LevelClaim, runs: Sequence[LevelRun], trials: Sequence[PredicateTrial], *, is_complete: bool
 ) -> LevelRow:
-    """Merge the runs and trials of a level. A model has held only if it held in each, and each run showed enough."""
+    """Summarise the runs and trials of an isolation level as a table row with its verdict and anomalies.
+
+    A model has held only if it held in each run, each run was conclusive, and the level's test ``is_complete``.
+    """
     code = worst_code([ExitCode.VALID if is_complete else ExitCode.UNKNOWN, *(run.code for run in runs)])
     enough = is_complete and all(_has_shown_enough(run, claim) for run in runs)
     models = closed(
@@ -208,13 +211,17 @@ def level_row(
 
 
 def _has_shown_enough(run: LevelRun, claim: LevelClaim) -> bool:
-    """Return whether a run is valid or has an anomaly. It is unknown if the anomaly breaks only an assumed claim."""
+    """Return whether a run is conclusive: it is valid, has an anomaly, or breaks a claim that is only assumed."""
     is_doubted = claim.assumed and run.code == ExitCode.UNKNOWN and run.results.models.get(claim.model) is False
     return is_doubted or run.code in (ExitCode.VALID, ExitCode.ANOMALY)
 
 
 def _examples(runs: Sequence[LevelRun], claim: str, boundary: Sequence[str]) -> list[Example]:
-    """Choose the shortest example of each anomaly. A variant counts only if it marks the boundary of what held."""
+    """Return the shortest example of each anomaly, first those that the claimed model ``claim`` forbids.
+
+    A variant (``-process``, ``-realtime``, ``no-version-order``) counts only if it rules out ``claim`` or one of the
+    models in ``boundary``.
+    """
     found = [(anomaly, run.folder) for run in runs for anomaly in run.results.anomalies()]
     found.sort(key=lambda each: (claim not in each[0].rules_out, len(each[0].ops), len(in_short(each[0]))))
     examples: dict[str, Example] = {}

@@ -72,7 +72,10 @@ def known_labels(known: Sequence[AcceptedAnomaly]) -> str:
 
 
 def draft_entry(name: str, text: str, *, finds_all: bool = True) -> str:
-    """Return an entry for ``--known``, in which the user must fill in the link and the date."""
+    """Return a TOML entry for ``--known`` that accepts the anomaly ``name`` with this ``text``.
+
+    The user must fill in the link and the date. Without ``finds_all``, a comment warns that it may hide others.
+    """
     lines = [
         "[[known]]",
         f"anomaly = {toml_string(name)}",

@@ -94,7 +94,7 @@ def anomalies_of(results: Results) -> list[ShownAnomaly]:
 
 
 def slowest_faults(faults: Sequence[InjectedFault], most: int) -> list[InjectedFault]:
-    """Return the faults from which the clients recovered last, in the order of time."""
+    """Return up to ``most`` faults with the slowest recovery of the clients, in the order of time."""
 
     def slowness(fault: InjectedFault) -> tuple[int, int]:
         return (fault.recovery.failed, fault.recovery.last_ns or 0) if fault.recovery else (0, 0)
@@ -103,7 +103,7 @@ def slowest_faults(faults: Sequence[InjectedFault], most: int) -> list[InjectedF
 
 
 def sampled_errors(results: Results) -> list[tuple[str, str, str, str]]:
-    """Return the most frequent errors in the sample that the checker ``stats`` has read."""
+    """Return (error, "any", outcome, count) for the most frequent errors that the checker ``stats`` sampled."""
     errors = results.details_of(Stats.name).get("errors", {})
     found = [(times, word, outcome) for outcome in ("fail", "info") for word, times in errors.get(outcome, {}).items()]
     share = "" if errors.get("looked_at") == errors.get("of") else f" in a sample of {errors['looked_at']:,}"

@@ -105,7 +105,7 @@ class LiveRuns(LiveDisplay):
         self._ended: dict[str, list[str]] = {verdict: [] for verdict in _STYLES}
 
     def end(self, name: str, outcome: RunOutcome) -> None:
-        """Count a run that has ended."""
+        """Record a finished run under its verdict, and update the display."""
         self._ended[outcome.verdict].append(name)
         self._show("" if outcome.code == ExitCode.INTERRUPTED else f"{outcome.verdict:<8} {printable(name)}")
 

@@ -58,7 +58,10 @@ def _beyond(models: Mapping[str, Validity], promises: Sequence[str]) -> list[str
 
 
 def transaction_rows(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> list[tuple[str, list[Cell]]]:
-    """Return the levels of transactions, the strongest first, with a cell for each of ``ORDERS``."""
+    """Return (isolation level, verdict cells) from strong to weak; empty if ``models`` has no transactional model.
+
+    The cells are for no order, process order and real time. ``promises`` names the models that must hold.
+    """
     if not any(model in models for row in TABLE.values() for model in row):
         return []
     return [
@@ -68,7 +71,10 @@ def transaction_rows(models: Mapping[str, Validity], promises: Sequence[str] = (
 
 
 def register_cells(models: Mapping[str, Validity], promises: Sequence[str] = ()) -> list[Cell]:
-    """Return the decided models of registers, the strongest first."""
+    """Return a verdict cell for each register model in ``models``, the strongest first.
+
+    ``promises`` names the models that must hold.
+    """
     return [_cell(models, model, promises) for model in OF_REGISTERS if model in models][::-1]
 
 

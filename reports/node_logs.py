@@ -113,7 +113,7 @@ def _around(file: BinaryIO, begin: int, moment: int, end: int, limit: int) -> tu
 
 
 def _first_at(file: BinaryIO, time: int) -> int:
-    """Return where the first line begins that was logged at ``time`` or later, or else the end of the file."""
+    """Return the byte offset of the first line logged at ``time`` (ns since 1970) or later, else the file's size."""
     low, high = 0, file.seek(0, 2)  # lines that begin before ``low`` are earlier, those from ``high`` on are not
     size = high
     while low < high:
@@ -128,7 +128,10 @@ def _first_at(file: BinaryIO, time: int) -> int:
 
 
 def _next(file: BinaryIO, place: int) -> tuple[int, int, int] | None:
-    """Return the begin, the time and the end of the first line with a time that begins at ``place`` or later."""
+    """Find the first timestamped log line from the byte offset ``place`` on; None at the end of the file.
+
+    Return its start offset, its time in ns since 1970, and its end offset.
+    """
     file.seek(max(place - 1, 0))
     if place:
         file.readline(_JUNK)  # the rest of the line before
@@ -143,7 +146,10 @@ def _next(file: BinaryIO, place: int) -> tuple[int, int, int] | None:
 
 
 def _lines(file: BinaryIO, start: int, stop: int, until: int) -> list[tuple[int, str]]:
-    """Return the time and the text of the lines between ``start`` and ``stop``, up to the time ``until``."""
+    """Return (time, text) of the log lines between the byte offsets ``start`` and ``stop``, up to the time ``until``.
+
+    Times are in ns since 1970. A line without a timestamp gets that of the line before.
+    """
     file.seek(start)
     found: list[tuple[int, str]] = []
     logged: int | None = None

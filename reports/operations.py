@@ -159,7 +159,10 @@ def _facts(invocation: Op, op: Op, written: frozenset[int]) -> list[str]:
 
 
 def _request(began: int, sent: int, answered: int, status: int, line: str) -> str:
-    """Say when a client sent a request to a service, and how it was answered."""
+    """Say when a client sent the HTTP request ``line``, and its ``status``; 0 means that the client gave up.
+
+    ``sent`` and ``answered`` are in ns after ``began``, the start of the operation.
+    """
     took = f"after {(answered - sent) / SECOND:.3g} s"
     return f"{line} at {instant(began + sent)}: {f'answered with {status}' if status else 'gave up'} {took}"
 

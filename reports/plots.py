@@ -126,7 +126,10 @@ def _fit_into_page(tag: str, name: str) -> str:
 
 
 def performance_figure(done: Frame, faults: Sequence[InjectedFault], end: int, begin: int = 0) -> Markup:
-    """Draw the faults by kind, latency and throughput of the operations in ``done`` (see ``statistics.completed``)."""
+    """Return an SVG figure of the faults, and of the latency and throughput of the operations in ``done``.
+
+    ``done`` comes from ``statistics.completed``. The time axis runs from ``begin`` to ``end``, in ns.
+    """
     kinds: dict[str, list[InjectedFault]] = {}
     for fault in faults:
         kinds.setdefault(fault.kind, []).append(fault)
@@ -243,7 +246,10 @@ def _draw_throughput(axes: Any, done: Frame, end: int, begin: int) -> None:
 def balance_figure(
     balances: Balances, expected: int | None, faults: Sequence[InjectedFault], end: int, begin: int = 0
 ) -> Markup:
-    """Draw the total that each read saw, and the balance of each account."""
+    """Return an SVG figure of the total that each read saw, and of the balance of each account.
+
+    ``expected`` is the correct total, if known. The time axis runs from ``begin`` to ``end``, in ns.
+    """
 
     def draw(total: Any, accounts: Any) -> None:
         _draw_total(total, balances.totals, expected)
@@ -289,7 +295,10 @@ def _draw_accounts(axes: Any, accounts: Frame) -> None:
 
 
 def leader_figure(terms: Mapping[str, Sequence[Term]], faults: Sequence[InjectedFault], end: int) -> tuple[Markup, int]:
-    """Draw the leaders of PD and of the regions that changed most; return the number of regions that are left out."""
+    """Return an SVG figure of the leaders up to the time ``end`` (ns), and the number of regions left out.
+
+    It shows PD and the regions whose leader changed most often.
+    """
     names = sorted(terms, key=lambda group: (group != "pd", -len(terms[group]), _region(group), group))[:_GROUPS]
     names.sort(key=lambda group: (group != "pd", _region(group), group))
 
@@ -312,7 +321,10 @@ def _region(group: str) -> int:
 
 
 def _draw_terms(axes: Any, row: int, terms: Sequence[Term], end: int) -> None:
-    """Draw a bar for each term, with the name of the leader where it fits, and a line where there was none."""
+    """Draw a named bar for each leader's term at the height ``row``, and a line where there was no leader.
+
+    ``end`` is the end of the time axis in ns.
+    """
     for number, term in enumerate(terms):
         times = term.begin, min(end if term.end is None else term.end, end)
         _draw_named(axes, row, times, term.node, end, dark=bool(number % 2))
@@ -322,7 +334,10 @@ def _draw_terms(axes: Any, row: int, terms: Sequence[Term], end: int) -> None:
 
 
 def _draw_named(axes: Any, row: int, times: tuple[int, int], node: str, end: int, *, dark: bool = False) -> None:
-    """Draw a bar with the name of a node, if it fits in."""
+    """Draw a bar over ``times`` (begin and end in ns) at the height ``row``, labelled ``node`` if there is room.
+
+    ``end`` is the end of the time axis. ``dark`` selects the darker shade.
+    """
     span = max(end, MILLISECOND) / SECOND
     begin, finish = times[0] / SECOND, times[1] / SECOND
     width = max(finish - begin, 0.0)
@@ -350,7 +365,7 @@ def add_legend(axes: Any) -> None:
 def _share_time(
     axes: Sequence[Any], faults: Sequence[InjectedFault], end: int, first: int = 0, *, shade: Iterable[Any]
 ) -> None:
-    """Give all axes the same time, with numbers below the last one, and shade the faults in some of them."""
+    """Give all axes the time range ``first`` to ``end`` (ns), label the last, and shade the faults in ``shade``."""
     for each in axes:
         each.set_xlim(first / SECOND, max(end, first + MILLISECOND) / SECOND)
         each.tick_params(axis="x", bottom=each is axes[-1], labelbottom=each is axes[-1], length=3)

@@ -110,7 +110,7 @@ class LiveLine(Watcher):
             self._every = _PLAIN_EVERY if self._lines < _PLAIN_LINES else _PLAIN_LATER
 
     def step(self, what: str) -> None:
-        """Show a step until the next one begins, or an operation."""
+        """Show the activity ``what`` on the progress line, until the next activity or an operation begins."""
         self._step = what
         self._step_since = self._now()
         self.refresh()
@@ -184,7 +184,7 @@ class LiveDisplay(ABC):
         self._live.stop()
 
     def _show(self, line: str) -> None:
-        """Show the changed table, or else print the line unless it is empty."""
+        """On a terminal, redraw the table. Otherwise print ``line``, unless it is empty."""
         if self._console.is_terminal:
             self._live.update(self._table(), refresh=True)
         elif line:

@@ -67,7 +67,10 @@ def _number(reach: Reach, row: str, unmeasured: str) -> str:
 
 
 def _notes(reach: Reach, unmeasured: str) -> list[str]:
-    """Say why rows have no number, and why the numbers may be too low or too high."""
+    """Return notes on why counts of server events are missing, or may be too low or too high.
+
+    ``unmeasured`` is the label that begins the note on missing counts.
+    """
     notes = [f"{unmeasured}: {printable(reach.why, _PHRASE)}"] if reach.not_measured() else []
     if reach.gaps:
         notes.append(f"there may have been more: {printable(listed(reach.gaps), _PHRASE)} could not always be read")

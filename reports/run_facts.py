@@ -101,9 +101,10 @@ def _table(value: Any) -> Mapping[str, Any]:
 
 
 def applied_settings(spec: Mapping[str, Any]) -> dict[str, dict[str, str]]:
-    """Return the settings that applied to a run, in groups.
+    """Return the settings that applied to a run as text, by group title and then by name.
 
-    ``spec`` is the content of ``spec.json`` of any release. It also has idle ones, such as ``nodes`` in Docker.
+    ``spec`` is the content of ``spec.json`` of any release. Options without effect, such as ``nodes`` in Docker, are
+    left out.
     """
     values = {**spec, **_table(spec.get("docker"))}
     idle = _idle_options(spec)

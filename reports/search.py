@@ -64,7 +64,10 @@ class SearchSummary(msgspec.Struct):
     interrupted: bool = False
 
     def add(self, code: ExitCode, operations: int, unknown: int, reached: Mapping[str, int]) -> None:
-        """Count a run."""
+        """Add a run to the totals: its verdict, its operations, and those of ``unknown`` outcome.
+
+        Each rare state in ``reached`` counts once; the values are ignored.
+        """
         self.runs += 1
         verdict = verdict_of(code)
         self.verdicts[verdict] = self.verdicts.get(verdict, 0) + 1

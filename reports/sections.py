@@ -40,7 +40,7 @@ def outage_rows(outages: Sequence[Outage]) -> list[tuple[str, str, str]]:
 
 
 def kind_rows(kinds: Mapping[str, Mapping[str, Any]]) -> list[list[str]]:
-    """Return for each kind of operation its outcomes and the latencies of the successful ones."""
+    """Return a table row per kind of operation: name, total, ok, fail, info, and the ok p50, p95, p99 and maximum."""
     rows: list[list[str]] = []
     for name, found in kinds.items():
         counts = [found[outcome] for outcome in ("ok", "fail", "info")]
@@ -51,7 +51,10 @@ def kind_rows(kinds: Mapping[str, Mapping[str, Any]]) -> list[list[str]]:
 
 
 def error_rows(history: History, done: Frame) -> list[tuple[str, str, str, str]]:
-    """Return the most frequent errors with their operation, outcome and number. Reads only the first ones."""
+    """Return (error, operation name, outcome, count) for the most frequent errors of the operations in ``done``.
+
+    Only the first ``_ERRORS_READ`` unsuccessful operations count.
+    """
     counts: Counter[tuple[str, str, str]] = Counter()
     for position in done.index[done["outcome"] != "ok"][:_ERRORS_READ]:
         op = history.op(position)
@@ -61,7 +64,7 @@ def error_rows(history: History, done: Frame) -> list[tuple[str, str, str, str]]
 
 
 def leaders_section(terms: Mapping[str, Sequence[Term]], moves: Sequence[LeaderMove], seen: Overview) -> dict[str, Any]:
-    """Return the figure of the leaders, and their changes."""
+    """Return the template values of the report's section on leaders: the figure, a note and the table of changes."""
     figure, left_out = leader_figure(terms, seen.causes, seen.duration_ns) if terms else ("", 0)
     words = f"{count(len(moves), 'leader change')}: {leaders_words(moves)}." if moves else "No leader changed."
     return {
@@ -83,7 +86,10 @@ def leaders_section(terms: Mapping[str, Sequence[Term]], moves: Sequence[LeaderM
 
 
 def balances_section(spec: Mapping[str, Any], history: History, seen: Overview, begin: int) -> dict[str, Any]:
-    """Return the figure of what the reads of a bank saw, and a sentence on it."""
+    """Return the figure of a bank's balances from the time ``begin`` (ns) on, and a note on the totals.
+
+    The keys are ``balances`` and ``balances_note``. Both values are empty if no balances were read.
+    """
     found = balances(history)
     if found is None:
         return {"balances": "", "balances_note": ""}

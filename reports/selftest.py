@@ -85,7 +85,10 @@ def selftest_text(rows: Sequence[PlantedBugRow]) -> str:
 
 
 def write_table(path: Path, rows: Mapping[str, PlantedBugRow], order: Sequence[str]) -> None:
-    """Replace rows in the table of a Markdown file, which ends with the table. Bugs that are not in ``order`` go."""
+    """Update the table of planted bugs at the end of a Markdown file with ``rows``, which is keyed by bug name.
+
+    The table lists the bugs in ``order``, and drops all others.
+    """
     text = path.read_text(encoding="utf-8") if path.is_file() else ""
     before, _, table = text.partition(_HEAD)
     lines = {match[1]: match[0] for match in re.finditer(r"^\| `([^`]+)` \|.*\n", table, re.MULTILINE)}

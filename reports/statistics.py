@@ -169,7 +169,7 @@ class Balances(msgspec.Struct):
 
 
 def balances(history: History) -> Balances | None:
-    """Return what the reads saw; None if this is no bank, or nothing was read."""
+    """Return the totals and account balances that reads saw over time; None if this is no bank, or nothing was read."""
     import pandas as pd  # noqa: PLC0415 (slow to import; only a report needs it)
 
     if "balance" not in history.rows or "read" not in history.f_names:

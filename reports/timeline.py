@@ -48,7 +48,7 @@ class _Bar(msgspec.Struct, frozen=True):
 
 
 def window_around(history: History, ops: Sequence[OpView], outage: Outage | None) -> TimelineWindow | None:
-    """Return the time around the operations of an anomaly, or else around the longest outage."""
+    """Return the time window around an anomaly's ``ops``, or else around ``outage``; None if neither can be shown."""
     timed = bool(history.n and history.time[-1])
     times = history.time if timed else np.arange(history.n)
     if ops:
@@ -113,7 +113,10 @@ def _bars(history: History, window: TimelineWindow) -> list[_Bar]:
 
 
 def _lanes(bars: Sequence[_Bar], labels: Mapping[int, str]) -> tuple[list[int], int]:
-    """Return the processes to draw, those of the anomaly before all others, and the number of those left out."""
+    """Return the processes to draw, sorted, and the number of those left out.
+
+    A process is always drawn if the position of one of its operations is a key of ``labels``.
+    """
     processes = {bar.process for bar in bars}
     involved = {bar.process for bar in bars if bar.position in labels}
     others = sorted(processes - involved)[: max(_LANES - len(involved), 0)]
@@ -123,7 +126,10 @@ def _lanes(bars: Sequence[_Bar], labels: Mapping[int, str]) -> tuple[list[int], 
 def _draw_lanes(
     lanes: Sequence[int], bars: Sequence[_Bar], window: TimelineWindow, labels: Mapping[int, str]
 ) -> tuple[list[Markup], float]:
-    """Return the lanes with their bars, and their height."""
+    """Return the SVG elements of one row of bars per process in ``lanes``, and the y coordinate below the last.
+
+    ``labels`` has the names of the highlighted operations, by position in the history.
+    """
     y = _TOP
     parts: list[Markup] = []
     for process in lanes:

@@ -53,7 +53,7 @@ class NodeCost(msgspec.Struct):
 
     @property
     def cells(self) -> tuple[str, ...]:
-        """The cells of a row: see ``COST_HEADS``."""
+        """The table cells: node, upgrades done of those begun, duration, latency before and during, and outage."""
         done, begun = self.upgrades
         latencies = ["" if found is None else duration(found) for found in (self.before_ns, self.during_ns)]
         outage = duration(self.outage_ns) if self.outage_ns else "none"
@@ -63,7 +63,7 @@ class NodeCost(msgspec.Struct):
 
 
 def costs_of(steps: Sequence[UpgradeStep]) -> list[NodeCost]:
-    """Return what the steps of several runs cost, for each node."""
+    """Return for each node the median duration and latencies of its upgrade steps, and their longest outage."""
     nodes: dict[str, list[UpgradeStep]] = {}
     for step in steps:
         if step.begun:
@@ -155,7 +155,7 @@ def upgrade_section(results: Results) -> dict[str, Any]:
 
 
 def _cells(step: UpgradeStep) -> tuple[str, ...]:
-    """Return the cells of a row, without its state: see ``_HEADS``."""
+    """Return an upgrade step's table cells: node, start, duration, p50, p95, throughput, outage, recovery, leaders."""
     if not step.begun:
         return printable(step.node, _NAME), duration(step.start_ns), *[""] * (len(_HEADS) - 2)
     leaders = (step.leaders_before, step.leaders_left, step.leaders_back)
@@ -190,7 +190,11 @@ def anomaly_words(anomaly: Anomaly, results: Results) -> str:
 
 
 def placed(anomalies: list[dict[str, Any]], results: Results) -> list[dict[str, Any]]:
-    """Add to anomalies in JSON the last step that was over before each, and the first that began after it, or None."""
+    """Add ``after_step`` and ``before_step`` to the anomalies that have times, in place, and return the list.
+
+    They number the last upgrade step that ended before the anomaly and the first that began after it, or are None.
+    Without an upgrade, nothing changes.
+    """
     steps = _begun(results)
     for anomaly in anomalies:
         if steps and anomaly["start_ns"] is not None and anomaly["end_ns"] is not None:

@@ -153,7 +153,7 @@ def tested_cluster(cluster: str) -> str:
 
 
 def summary(results: Results, seen: Overview, *, names_faults: bool = True) -> str:
-    """Explain the verdict in a sentence or two, which name the faults unless something else does."""
+    """Explain the verdict in a sentence or two. With ``names_faults``, a valid or unknown one counts the faults."""
     client = upper_first(_client_note(results))
     if results.valid is False:
         found = results.anomalies()

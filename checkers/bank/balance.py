@@ -84,7 +84,11 @@ class TotalBalance:
     def _check_totals(
         self, history: HistoryLike, reads: _BalanceReads, complete: Any, evidence: FoundAnomalies
     ) -> dict[str, Any]:
-        """Report wrong totals, and return the first, the worst and the last of them for the report."""
+        """Report the reads with a wrong total, among those that the mask ``complete`` selects.
+
+        Return the ``first``, ``worst`` and ``last`` of them, and the ``lowest`` and ``highest`` wrong total; empty if
+        none is wrong.
+        """
         half = read_back(history).half
         expected = self._total + reads.missing_money(half)
         expected += reads.missing_money_of_closed(half, temporary_accounts(history), expected)
@@ -146,13 +150,13 @@ class _BalanceReads:
         self.sum = self.sum_up(self._rows["balance"])
 
     def sum_up(self, values: Longs) -> Longs:
-        """Return for each read the sum of the values in its rows."""
+        """Return for each read the sum of ``values`` over its account records. ``values`` has one entry per record."""
         # Unlike reduceat, differences of running totals are right for reads without rows, too.
         running = running_total(values)
         return running[self._row_start[self.at + 1]] - running[self._row_start[self.at]]
 
     def missing_money(self, half: list[HalfCommit]) -> Longs:
-        """Return for each read how much the half commits that it saw change the total."""
+        """Return for each read how much the partially applied commits that it saw change the total."""
         account, version = self._rows["account"], self._rows["version"]
         changes: dict[int, list[tuple[int, int]]] = {}
         for row in (row for each in half for row in each.present):
@@ -165,10 +169,12 @@ class _BalanceReads:
         return self.sum_up(total)
 
     def missing_money_of_closed(self, half: list[HalfCommit], temporary: Longs, expected: Longs) -> Longs:
-        """Return for each read how much half commits change its total through closed accounts, which it lacks.
+        """Return for each read how much partially applied commits change its total through closed accounts.
 
         No version shows whether such a read saw the half commit, so the order in time decides. If both ran at the same
         time, the sum of the read decides.
+
+        ``temporary`` lists the accounts that transfers opened. ``expected`` is each read's total without this change.
         """
         change = np.zeros(len(self.at), np.int64)
         undecided = np.zeros(len(self.at), bool)
@@ -188,7 +194,7 @@ class _BalanceReads:
         return change
 
     def _order(self, row: int) -> tuple[Mask, Mask]:
-        """Return which reads came before the transfer that wrote this row, and which after it."""
+        """Return masks of the reads before and of the reads after the transfer that wrote the record ``row``."""
         completed = int(np.searchsorted(self._history.row_start, row, side="right")) - 1
         ts = self._history.fields["ts"][self.at]
         commit_ts = self._history.fields["commit_ts"][completed]
@@ -197,7 +203,7 @@ class _BalanceReads:
         return np.where(ts < 0, before, ts < commit_ts), np.where(ts < 0, after, ts >= commit_ts)
 
     def change(self, written: int) -> int:
-        """Return by how much the transfer that wrote this row changed the account's balance."""
+        """Return by how much a transfer changed a balance. ``written`` is the index of the record that it wrote."""
         account, balance = self._rows["account"], self._rows["balance"]
         begin = int(self._row_start[np.searchsorted(self._row_start, written, side="right") - 1])
         read = begin + int(np.flatnonzero(account[begin:written] == account[written])[0])
@@ -211,7 +217,10 @@ def _negative_balances(history: HistoryLike) -> Longs:
 
 
 def _wrong_transfers(history: HistoryLike) -> tuple[Longs, Longs]:
-    """Return the committed transfers whose records do not fit each other, and those that do not fit the request."""
+    """Find wrong committed transfers, and return the positions of their completions in two arrays.
+
+    In the first, the written records contradict the read ones. In the second, they contradict the request.
+    """
     at = np.flatnonzero((history.type == OK_CODE) & (history.f == f_code(history, "transfer")))
     at = at[history.row_start[at + 1] - history.row_start[at] == 4]
     first = history.row_start[at]
@@ -237,7 +246,7 @@ def _wrong_transfers(history: HistoryLike) -> tuple[Longs, Longs]:
 
 
 def _wrong_refusals(history: HistoryLike) -> Longs:
-    """Return the transfers that failed for lack of money, but had read a balance that was enough."""
+    """Return the completion positions of transfers that failed for lack of money, but had read enough money."""
     fields = history.fields
     at = np.flatnonzero((fields["flags"] & INSUFFICIENT != 0) & (history.type == FAIL_CODE))
     owner, rows = rows_of(history, at)

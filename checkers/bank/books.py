@@ -36,7 +36,7 @@ class TotalsEncoder:
         self._accounts: dict[str, int] = {}
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return the fields of a transfer, and the accounts and balances of a successful read.
+        """Return a transfer's (from, to, amount), and a successful read's accounts and balances, as integers.
 
         ``NIL`` stands for a balance that is nil, and for an amount that is no whole number.
 
@@ -177,7 +177,7 @@ def describe_read(history: HistoryLike, completed: int) -> str:
 
 
 def account_of_row(history: HistoryLike, row: int) -> tuple[int, str]:
-    """Return the completion that a row belongs to, and the name of the row's account."""
+    """Return the position of the completion that holds entry ``row`` of ``history.rows``, and its account's name."""
     completed = int(np.searchsorted(history.row_start, row, side="right")) - 1
     value = history.op(completed).value
     place = row - int(history.row_start[completed])

@@ -90,7 +90,7 @@ class BankEncoder:
         return self
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return the integers of the operation, and six for each of its records, flat.
+        """Return the operation's ``fields`` as integers, and six integers per account record in one flat list.
 
         Raises:
             ValueError: the operation is malformed.

@@ -66,7 +66,7 @@ class BankNarrator(GraphNarrator):
         )
 
     def missed(self, reader: int, read: int, written: int) -> str:
-        """Explain that a transaction read an old version, although it had seen the writer of another one."""
+        """Return a sentence: ``reader`` read the version ``read``, although a transaction wrote ``written``."""
         writer = self.name(int(self.facts.versions.writer[written]))
         return f"But {self.name(reader)} read {self.version(read)}, although {writer} wrote {self.version(written)}."
 
@@ -100,7 +100,10 @@ class BankNarrator(GraphNarrator):
         )
 
     def contradiction(self, case: Sequence[int]) -> Explained:
-        """Explain what is wrong with a row of ``Contradictions``, and name the transactions concerned."""
+        """Explain an account record that matches no committed write; return the transactions and the text.
+
+        ``case`` is the record's index, followed by 0 if its writer is wrong or 1 if its previous writer is.
+        """
         row, by_previous = case
         rows = self.history.rows
         facts = self.facts

@@ -33,7 +33,10 @@ _OTHERS: Final = (
 
 
 def separate_reads(facts: BankFacts) -> BankFacts:
-    """Add a transaction with the reads of each half commit, numbered after all others."""
+    """Return the facts plus one read-only transaction per partially applied commit, with a copy of its reads.
+
+    The new transactions are numbered after all others.
+    """
     if not facts.half:
         return facts
     own = np.array([half.txn for half in facts.half], np.int32)
@@ -57,7 +60,7 @@ def separate_reads(facts: BankFacts) -> BankFacts:
 
 
 def drop_guards(graph: Dependencies, half: list[HalfCommit]) -> Dependencies:
-    """Remove the rw edges that start at half commits: what these read may have changed before they wrote."""
+    """Return the graph without rw edges from partially applied commits, whose reads may have become stale."""
     if not half:
         return graph
     rw = graph[RW]

@@ -65,7 +65,7 @@ class ReadBack(NamedTuple):
 
     @property
     def missing(self) -> list[int]:
-        """The rows with writes that never happened."""
+        """The indices in ``history.rows`` of the acknowledged writes that never happened."""
         return [row for half in self.half for row in half.missing]
 
 
@@ -150,7 +150,11 @@ def _marked(history: HistoryLike, txns: BankTransactions, wrote: _Written, flag:
 def _look_up(
     history: HistoryLike, txns: BankTransactions, back: _Readbacks, wrote: _Written, writer: Ints
 ) -> _ReadbackResults:
-    """Look up each write, by transfer and account, in what was read back. Of a closed account, nothing must be left."""
+    """Return for each write whether its readback shows it, whether it is missing, and the record that was read.
+
+    ``writer`` is the transaction that wrote each record. A write that closes an account counts as present if the
+    readback lacks the account.
+    """
     owner, read = rows_of(history, back.completed)
     txn = back.txn[owner]
     names, account = np.unique(history.rows["account"][np.concatenate((wrote.row, read))], return_inverse=True)

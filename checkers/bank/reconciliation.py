@@ -174,7 +174,7 @@ class Reconciliation:
         return [*ops, *(int(books.transfers.invoked[transfer]) for transfer in causes)], text
 
     def _causes(self, read: int, other: int) -> dict[int, str]:
-        """Find the transfers that alone explain the difference between two reads; map each to an explanation."""
+        """Find transfers that alone explain the difference between two reads; return a phrase by transfer number."""
         books = self._books
         excess = self._rest[read] - self._rest[other]
         if self._open[read] or self._open[other] or np.count_nonzero(excess) != 2:

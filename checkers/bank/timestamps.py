@@ -60,7 +60,7 @@ class WrongCommit(NamedTuple):
 
 
 def report_timestamps(history: HistoryLike, facts: BankFacts, narrator: BankNarrator, evidence: FoundAnomalies) -> None:
-    """Add the anomalies of timestamps to the evidence."""
+    """Add to ``evidence`` the reads and commits whose timestamps contradict each other."""
     for name, cases in contradictions(history, facts).items():
         explain = _explain_misread if name in ("future-read", "stale-read") else _explain_commit
         evidence.add_all(name, cases, partial(explain, name, facts, narrator))
@@ -96,7 +96,11 @@ class _CommitTimes(NamedTuple):
 
     @staticmethod
     def of(facts: BankFacts, commit_ts: Longs) -> _CommitTimes:
-        """Order the commit timestamps of the transactions along the accounts."""
+        """Index each version's commit timestamp, and the versions of its account that bound this timestamp.
+
+        These are the one that committed last up to this version, and the one that committed first from it on.
+        ``commit_ts`` has one entry per transaction.
+        """
         of_version = np.append(commit_ts, [_UNKNOWN] * SENTINELS)[facts.versions.writer]
         slots = facts.slots
         before = np.arange(len(of_version), dtype=np.int64)

@@ -115,7 +115,11 @@ class OpenQuestions(NamedTuple):
 def check_transfers(
     history: HistoryLike, reads: Calls, models: Sequence[str], evidence: FoundAnomalies
 ) -> OpenQuestions:
-    """Add to the evidence the anomalies of the weakest rule that these successful reads break."""
+    """Check that the transfers explain the balances of these successful reads; return what remains undecided.
+
+    ``models`` select the rules for which transfers a read must include. ``evidence`` gets the anomalies of the weakest
+    broken rule.
+    """
     books = Books(history, reads)
     if len(books.unreadable):
         index = history.number(int(books.unreadable[0]))
@@ -163,7 +167,8 @@ def _reconcile(books: Books, models: Sequence[str]) -> _Outcome:
 def _rules(books: Books, models: Sequence[str]) -> Iterator[tuple[str, Longs, Longs]]:
     """Yield the rules for which transfers a read must include, from weak to strong.
 
-    Each rule is the name of its anomaly, and the arguments ``since`` and ``until`` of a ``Reconciliation``.
+    Each is (anomaly name, since, until), with one history position per read in both arrays. A read must include the
+    transfers acknowledged before ``since``, and may include those invoked before ``until``.
     """
     reads = books.reads
     never = np.full(len(reads.invoked), -1)

@@ -94,7 +94,7 @@ class BankTransactions(NamedTuple):
         return marks
 
     def of_rows(self, history: HistoryLike) -> Ints:
-        """Return for each row the transaction whose completion has it, or ``UNKNOWN``."""
+        """Return for each account record in ``history.rows`` the transaction that read or wrote it, or ``UNKNOWN``."""
         at = np.full(history.n, UNKNOWN, np.int32)
         completed = self.completion >= 0
         at[self.completion[completed]] = np.flatnonzero(completed)
@@ -168,7 +168,10 @@ class Effects(NamedTuple):
 
 
 def effects_of(history: HistoryLike, txns: BankTransactions, missing: list[int]) -> Effects:
-    """Find out what took effect, in time linear in the history. The writes in the rows ``missing`` never happened."""
+    """Return which transactions committed and what they read and wrote, in time linear in the history.
+
+    ``missing`` has the indices in ``history.rows`` of writes that never happened.
+    """
     rows = history.rows
     named = Named(txns.of_rows(history), txns.number_of(rows["writer"]), txns.number_of(rows["previous"]))
     doubtful = txns.doing(history, "transfer") & (txns.status == INFO_CODE)
@@ -187,9 +190,10 @@ def effects_of(history: HistoryLike, txns: BankTransactions, missing: list[int])
 
 
 def _committed(history: HistoryLike, txns: BankTransactions, doubtful: Mask, named: Named) -> Mask:
-    """Mark the committed transactions: the acknowledged ones, and ``doubtful`` transfers that others saw.
+    """Mark the committed transactions: the acknowledged ones, and transfers of unknown outcome that others saw.
 
-    A transfer was seen if a row of a transaction with a known outcome names it. This repeats until nothing changes.
+    ``doubtful`` marks the transfers of unknown outcome. One was seen if a transaction with a known outcome has a record
+    that gives it as writer or previous writer. This repeats until nothing changes.
     """
     committed = txns.status == OK_CODE
     if not doubtful.any():
@@ -207,7 +211,10 @@ def _committed(history: HistoryLike, txns: BankTransactions, doubtful: Mask, nam
 
 
 def _unrecorded(history: HistoryLike, doubtful: Mask, installed: Installed, reads: Longs, named: Named) -> Installed:
-    """Return the writes that doubtful transfers did not record, but others saw."""
+    """Return the writes that transfers of unknown outcome (``doubtful``) did not record, but others saw.
+
+    ``installed`` has the recorded writes; ``reads`` has the indices of the records that were read.
+    """
     recorded = doubtful[installed.txn]
     known = set(zip(installed.txn[recorded].tolist(), installed.account[recorded].tolist(), strict=True))
     found: list[tuple[int, int, int, int, int]] = []

@@ -86,7 +86,9 @@ class BankFacts(NamedTuple):
 
 
 def bank_facts(history: HistoryLike) -> BankFacts:
-    """Read a history's columns (``checkers.bank.columns``), in time linear in the history.
+    """Extract a bank history's transactions, account versions and contradictory records, in linear time.
+
+    The history needs the columns of ``checkers.bank.columns``.
 
     Raises:
         UsageError: see ``transactions_of``.
@@ -151,7 +153,10 @@ class _Builder:
         return number
 
     def _find(self, slot: Ints, writer: Ints) -> Ints:
-        """Return the versions in these slots by these writers, or ``NONE``."""
+        """Return the version that each ``writer`` wrote in its ``slot``, or ``NONE`` if it wrote none.
+
+        A slot is the integer for a pair of account and version number.
+        """
         found = np.where((slot >= 0) & (self._version_writer[slot] == writer) & (writer != EMPTY), slot, NONE)
         if self._further:
             for at in np.flatnonzero((found < 0) & (slot >= 0)).tolist():
@@ -159,7 +164,11 @@ class _Builder:
         return found.astype(np.int32, copy=False)
 
     def _parents(self, slots: Slots, number: Ints, installed: Installed) -> tuple[Ints, Longs]:
-        """Return the version that each version replaced, and the rows whose previous writer fits no version."""
+        """Return the version that each version replaced, and the indices of the records without such a version.
+
+        The previous writer that these records give did not write the version before. ``number`` is the version of each
+        write in ``installed``.
+        """
         found = self._find(slots.find(installed.account, installed.version - 1), installed.previous)
         for at in np.flatnonzero(installed.previous == EMPTY).tolist():
             found[at] = self._nearest_below(int(self._version_slot[number[at]]), slots)
@@ -177,9 +186,10 @@ class _Builder:
         return NONE
 
     def _reads(self, slots: Slots, row: Longs, reads: Longs) -> tuple[Ints, Longs]:
-        """Return the version that each row read, or ``NONE``, and the rows that fit no version.
+        """Match the account records at the indices ``reads`` with the versions that were written.
 
-        ``row`` gets the first read of each version whose writer did not record it.
+        Return the version of each (``NONE`` without a match), and the indices of the unmatched records. ``row`` maps
+        versions to records; a version without a record gets its first read, in place.
         """
         writer = self._writer[reads]
         found = self._find(slots.find(self._rows["account"][reads], self._rows["version"][reads]), writer)
@@ -197,7 +207,12 @@ class _Builder:
         return found, reads[~fits]
 
     def _contradictions(self, bad_writes: Longs, bad_reads: Longs) -> Contradictions:
-        """Sort the rows that fit no version by the outcome of the transaction that they name."""
+        """Classify the account records that refer to a version which no committed transaction wrote.
+
+        The arguments index the records that replaced or read such a version. A record is ``future`` if the alleged
+        writer is its own transaction, ``aborted`` if that writer failed, and else ``garbage``. The result also lists
+        the versions that were written twice.
+        """
         account = self._rows["account"]
         # A transfer that read a bad record also replaced it; the read alone is reported.
         read = set(zip(self._row_txn[bad_reads].tolist(), account[bad_reads].tolist(), strict=True))
@@ -231,7 +246,7 @@ class Slots:
     """
 
     def __init__(self, accounts: Longs, versions: Longs, others: Longs) -> None:
-        """Make slots for these versions, and for version 0 of the accounts in ``others``."""
+        """Assign an integer, its slot, to each pair of account and version, and to version 0 of accounts ``others``."""
         largest = max((int(some.max()) for some in (accounts, others) if len(some)), default=-1)
         self._names = None
         if largest >= _LARGEST_DENSE_ACCOUNT:
@@ -256,7 +271,7 @@ class Slots:
         return accounts if self._names is None else np.searchsorted(self._names, accounts)
 
     def find(self, accounts: Longs, versions: Longs) -> Ints:
-        """Return the slots of these versions of known accounts; ``NONE`` for a version that has no slot."""
+        """Return the integer that stands for each pair of a known account and a version; ``NONE`` if there is none."""
         code = self._code(accounts)
         if self._ranks is not None:
             versions = places_in(self._ranks, versions)

@@ -51,7 +51,7 @@ class KeyEncoder:
         self._keyed: bool | None = None
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return the key, ``NIL`` if there is none, and what the other encoder returns.
+        """Encode the operation with the inner encoder, and put the key's code (or ``NIL``) before its fields.
 
         Raises:
             ValueError: the operation is malformed, or only some operations have a key.

@@ -81,7 +81,7 @@ class CounterChecker:
 def _check_direction(history: HistoryLike, adds: Calls, reads: Calls, evidence: FoundAnomalies) -> str:
     """If all adds have the same sign, report reads of one process in which the counter moves the other way.
 
-    Return a note if that happens between the reads of different processes.
+    Return a note if that happens between any two reads, also of different processes; else an empty string.
     """
     amounts = history.fields["amount"][adds.invoked]
     value = history.fields["amount"][reads.completed]

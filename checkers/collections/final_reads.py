@@ -19,7 +19,7 @@ MAY_LAG: Final = 'the last read of a process misses adds, but it may only lag: m
 
 
 def unread_adds(adds: Calls, reads: Calls) -> list[str]:
-    """Return the phrase for the headline if adds were acknowledged after the last read began."""
+    """Return a list with one caveat if adds were acknowledged after the last read began; else an empty list."""
     late = (adds.completed[adds.outcome == OK_CODE] > reads.invoked.max(initial=-1)).any()
     return ["no final read, so the last adds were not checked"] if late else []
 

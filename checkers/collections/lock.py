@@ -79,7 +79,10 @@ class LockChecker:
 
 
 def _first_conflict(calls: Calls, acquires: list[bool]) -> _Conflict | None:
-    """Return the first operation that fits into no order; None if there is an order of all."""
+    """Return the first lock operation that no valid order allows, with the one before it; None if all are valid.
+
+    ``acquires`` says for each call whether it acquires the lock or releases it.
+    """
     never = int(max(calls.invoked.max(initial=0), calls.completed.max(initial=0))) + 1
     ends = np.where(calls.outcome == OK_CODE, calls.completed, never).tolist()
     events = [(at, call) for call, at in enumerate(calls.invoked.tolist())]

@@ -95,7 +95,7 @@ class CounterEncoder:
     row_fields: tuple[str, ...] = ()
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return the amount that an invocation adds or an ok read returns, else 0.
+        """Return ``((amount,), ())`` with the amount that an invocation adds or an ok read returns, else 0.
 
         Raises:
             ValueError: the operation is malformed.
@@ -125,7 +125,7 @@ class TimestampEncoder:
         self._in_parts: bool | None = None
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return both parts of the timestamp that an ok completion returns, else zeros.
+        """Return ``((high, low), ())``: the timestamp of an ok completion as two integers, else zeros.
 
         Raises:
             ValueError: the operation is malformed, or some timestamps have two parts and some have one.
@@ -159,7 +159,10 @@ def _integer(value: Any) -> int:
 
 
 def number_elements(history: HistoryLike, adds: Calls, rows: Longs) -> tuple[int, Longs, Longs]:
-    """Number the elements from 0. Return how many there are, the element of each add, and that of each row."""
+    """Number the distinct elements from 0; return their count, the number of each added one, and of each read one.
+
+    ``rows`` has the indices of the read elements in ``history.rows``.
+    """
     codes = np.concatenate((history.fields["element"][adds.invoked], history.rows["element"][rows]))
     names, numbers = np.unique(codes, return_inverse=True)
     return len(names), numbers[: len(adds.invoked)], numbers[len(adds.invoked) :]

@@ -170,7 +170,10 @@ class _Elements:
         return early[_count_up(self._added[early]) >= self.takes[self._added[early]]]
 
     def doubt(self, takes: Calls, left: Longs) -> str:
-        """Return why the elements of these enqueues may be lost; empty if they may just as well wait in the queue."""
+        """Return why elements that were never dequeued may be lost; empty if they may still wait in the queue.
+
+        ``left`` has the numbers of their enqueues; ``takes`` are the operations that dequeue.
+        """
         later = takes.where((takes.invoked > self.adds.completed[left[0]]) & (takes.completed >= 0))
         for invoked, completed in zip(later.invoked[::-1].tolist(), later.completed[::-1].tolist(), strict=True):
             if _found_empty(self._history, completed):

@@ -100,7 +100,10 @@ class _ReadElements(NamedTuple):
 
 
 def _split_duplicates(returned: _ReadElements, total: int) -> tuple[_ReadElements, Longs]:
-    """Keep each of the ``total`` elements once per read. Also return the read and the row of each repeated element."""
+    """Return the read elements without repeats within a read, and a table of the repeats.
+
+    Each entry of the table is (read, index in ``history.rows``). ``total`` counts the distinct elements.
+    """
     pairs, first, count = np.unique(returned.read * total + returned.element, return_index=True, return_counts=True)
     twice = first[count > 1]
     duplicates = np.stack((returned.read[twice], returned.row[twice]), axis=1)
@@ -136,7 +139,7 @@ class _ElementTimes:
         self.lost = (self._known < reads.invoked[self.last_read]) & ~in_last & (self.attempted < self._never)
 
     def unexpected(self) -> Longs:
-        """Return the read, the row and the element wherever a read returned an element that no add had attempted."""
+        """Return (read, index in ``history.rows``, element) for each element read before any add of it began."""
         found = self._found
         wrong = self.attempted[found.element] > self._reads.completed[found.read]
         return np.stack((found.read[wrong], found.row[wrong], found.element[wrong]), axis=1)
@@ -160,7 +163,10 @@ class _ElementTimes:
         return "" if final.certain.any() else NO_FINAL_READ
 
     def count_stale_and_unread(self) -> dict[str, int]:
-        """Count the known elements that a read missed but that are not lost, and those that no read followed."""
+        """Count the known elements that a read missed but that are not lost, and those that no read followed.
+
+        The keys are ``stale`` and ``never_read``.
+        """
         found = self._found
         invoked = self._reads.invoked
         later_reads = len(invoked) - np.searchsorted(invoked, self._known, side="right")
@@ -180,7 +186,7 @@ def _earliest(elements: Longs, positions: Longs, total: int, never: int) -> Long
 
 
 def _element(history: HistoryLike, reads: Calls, read: int, row: int) -> Any:
-    """Return the element that a read returned in this row."""
+    """Return the element of read number ``read`` that entry ``row`` of ``history.rows`` encodes."""
     completed = int(reads.completed[read])
     return history.op(completed).value[row - int(history.row_start[completed])]
 
@@ -276,7 +282,10 @@ class _Disorders:
         return sorted(indices), f"{text}: no order of the two adds explains both."
 
     def late(self, pair: list[int]) -> Explained:
-        """Explain that an operation began after another had completed, although the reads order it first."""
+        """Explain that an operation began after another had completed, although the reads order it first.
+
+        ``pair`` has the positions of that invocation and of that completion.
+        """
         began, ended = pair
         early = int(self._history.pair[ended])
         before = f"{describe(self._history, early)} had completed at index {self._history.number(ended)}"

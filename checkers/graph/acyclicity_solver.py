@@ -177,7 +177,10 @@ def solve(n: int, edges: Sequence[Pair], choices: Sequence[Choice], deadline: fl
 
 
 def _propagate(state: _State, choices: Sequence[Choice], failures: list[int], deadline: float) -> bool:
-    """Decide all choices with only one possible alternative. Return False if a choice has none."""
+    """Decide all choices with only one possible alternative. Return False if a choice has none.
+
+    This updates ``state``. ``failures`` counts for each choice how often it was the dead end.
+    """
     closure = state.closure
     changed = True
     while changed:
@@ -206,7 +209,10 @@ def _propagate(state: _State, choices: Sequence[Choice], failures: list[int], de
 
 
 def _prefer(state: _State, choices: Sequence[Choice], failures: list[int], deadline: float) -> bool:
-    """Take the preferred alternative of each open choice, else the other one. Return False if neither fits."""
+    """Take the first alternative of each open choice, or the second if the first would close a cycle.
+
+    This updates ``state``. If a cycle arises anyway, count that choice in ``failures`` and return False.
+    """
     closure = state.closure
     for place in state.left:
         check_deadline(deadline)

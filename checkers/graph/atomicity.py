@@ -62,7 +62,7 @@ class Broken(NamedTuple):
 def decide_visibility(
     case: GraphInput, known: Dependencies, groups: Sequence[Longs], models: Mapping[str, Validity], deadline: float
 ) -> tuple[dict[str, Validity], list[Broken]]:
-    """Decide the models that do not follow from others.
+    """Decide the read-atomic and causal models whose verdict is still unknown.
 
     Args:
         case: the history.

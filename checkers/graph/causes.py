@@ -110,7 +110,8 @@ class _MissedWriterSearch:
     def missed(self, clocks: ClockBatch, part: slice) -> Longs:
         """Find the writers that the reads ``clocks.pairs[part]`` missed, although these causally precede them.
 
-        Return an array of three rows: the line, the read and the missed writer.
+        Return an array of three rows: the writer's line (a causally ordered series of transactions), the read and the
+        missed writer.
         """
         read = clocks.pairs[part]
         begin = np.searchsorted(self._groups, self._key[read] + clocks.lines.start)
@@ -163,7 +164,11 @@ class ClockBatch(NamedTuple):
 
 
 def clocks_of(size: int, parts: Sequence[Edges], marks: Marks, pairs: tuple[Longs, Longs]) -> Iterator[ClockBatch]:
-    """Yield the clocks of each pair of vertices for each line, once. ``marks`` must not be empty."""
+    """Compute vector clocks in the graph of ``size`` vertices and the edges ``parts``; yield those of ``pairs``.
+
+    A clock has one entry per line, a causally ordered series of the vertices in ``marks``, which must not be empty. The
+    batches cover each pair and line once.
+    """
     rank, source, target = _in_order(size, parts)
     marked = rank[marks.vertex]
     one = rank[pairs[0]]

@@ -157,7 +157,10 @@ class _Walks:
         self._line_place = self._line_start[self._line] + self._begun[self._line]
 
     def shortest(self, fewest: Longs) -> list[_KnownCycle]:
-        """Find the shortest cycle of each component that has one with less than ``fewest`` transactions."""
+        """Find the shortest cycle of each component that has one with less than ``fewest`` transactions.
+
+        ``fewest`` has one limit per transaction. The call lowers it to the lengths that it finds.
+        """
         n = self._n
         component = self._component
         begun = self._begun
@@ -222,7 +225,10 @@ class _Walks:
         return self._ended[at % self._n] < self._begun[start % self._n] if self._timed else at == start
 
     def _long(self, states: Longs, bound: Longs) -> Iterator[_KnownCycle]:
-        """Find a cycle through the last transaction of each component that has none yet."""
+        """Yield a cycle through the last transaction of each component that has none yet.
+
+        ``states`` are the vertices on cycles. ``bound`` has the known cycle length of each component, and is updated.
+        """
         left = states[bound[self._component[states]] == _UNBOUNDED]
         if self._timed:
             left = left[left < self._n]
@@ -278,7 +284,10 @@ class _Walks:
 
 
 def _named(steps: list[LabelledEdge], members: Longs, level: int) -> Cycle:
-    """Name a cycle after its edges."""
+    """Return the cycle with the anomaly name that its edges and the isolation ``level`` give, such as ``G1c``.
+
+    ``members`` maps the vertices in ``steps`` to transactions.
+    """
     labels = [label for _, _, label in steps]
     if RW in labels:
         in_a_row = (RW, RW) in pairwise([*labels, labels[0]])

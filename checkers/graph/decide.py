@@ -101,6 +101,8 @@ def _detect_cycles(
 
     The cycles that other models forbid lie within these components. Both graphs have the same edges; only some labels
     differ.
+
+    The verdicts are keyed by (isolation level, order).
     """
     intervals, process = case.intervals, case.process
     edges = sum(len(each.source) for each in isolated.values())
@@ -125,7 +127,11 @@ def _search(
     deadline: float,
     report: Callable[[dict[str, Validity]], None],
 ) -> list[Refutation]:
-    """Search for the requested and weaker models that the graph leaves open. Return the refutations."""
+    """Search for version orders that satisfy the requested and weaker models; return the refutations.
+
+    ``cells`` has the verdict by (isolation level, order), and is updated. ``report`` gets the verdicts so far, by model
+    name, before each search.
+    """
     left = [cell for cell, valid in cells.items() if valid and cell[0] >= NONADJACENT]
     cells |= dict.fromkeys(left, "unknown")
     refuted: list[Refutation] = []
@@ -213,7 +219,7 @@ def judge_graph(
 def _decide_visible(
     case: GraphInput, decision: Decision, models: dict[str, Validity], context: CheckContext
 ) -> tuple[dict[str, Validity], list[Broken]]:
-    """Decide the models of ``VISIBILITY``, unless only weaker ones are requested: they would take most of the time.
+    """Decide the read-atomic and causal models, unless only weaker ones are requested: they are slow to decide.
 
     Returns:
         All models, and the broken ones to report. Only a check that asks for these models has their anomalies, because

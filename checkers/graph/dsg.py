@@ -169,7 +169,10 @@ class Intervals(NamedTuple):
 
 
 def realtime_edges(intervals: Intervals) -> tuple[Edges, int]:
-    """Return the edges of the chain of time nodes, and the number of nodes. These follow the transactions."""
+    """Return edges that encode the real-time order of the transactions, and the number of helper vertices in them.
+
+    The helpers, called time nodes, form a path and are numbered after the transactions.
+    """
     invoked, completed, length = intervals
     n = len(invoked)
     begins = np.flatnonzero(invoked >= 0).astype(np.int32)

@@ -60,7 +60,7 @@ class GraphNarrator(ABC):
 
     @abstractmethod
     def missed(self, reader: int, read: int, written: int) -> str:
-        """A sentence about a version that a transaction read, and another one whose writer it had seen."""
+        """Return a sentence: ``reader`` read the version ``read``, although it saw the writer of ``written``."""
 
     def describe_all(self, txns: Iterable[int]) -> str:
         """Describe several transactions."""

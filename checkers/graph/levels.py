@@ -65,13 +65,19 @@ class Ordered(NamedTuple):
 def ordered(
     dependencies: Dependencies, intervals: Intervals, process: Integers, order: int, *, by_networkx: bool = False
 ) -> Ordered:
-    """Add the edges of an order, given by its position in ``checkers.models.ORDERS``."""
+    """Return the dependency graph with the edges of an order: 0 for none, 1 for process order, 2 for real time.
+
+    With ``by_networkx``, networkx searches this graph even if it is large.
+    """
     edges, nodes = edges_of_order(intervals, process, order)
     return Ordered(len(process), nodes, dependencies, edges, by_networkx)
 
 
 def edges_of_order(intervals: Intervals, process: Integers, order: int) -> tuple[Edges, int]:
-    """Return the edges of an order, and the number of time nodes in them."""
+    """Return the edges of an order, and the number of helper vertices (time nodes) that they need.
+
+    ``order`` is 0 for none, 1 for process order, 2 for real time.
+    """
     if order == REALTIME:
         return realtime_edges(intervals)
     return process_edges(intervals, process) if order else NOTHING, 0
@@ -161,9 +167,11 @@ def broken(
     *,
     by_networkx: bool = False,
 ) -> list[int]:
-    """Return the lowest broken level for each order; ``HIGHEST + 1`` for none.
+    """Return the lowest broken isolation level without an order, with process order, and with real time.
 
     ``groups`` are the components at the highest level with real time, from ``groups_at``.
+
+    ``HIGHEST + 1`` means that no level is broken.
     """
     if not groups:
         return [HIGHEST + 1] * len(ORDERS)

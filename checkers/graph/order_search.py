@@ -111,14 +111,18 @@ class _Ends:
     """Finds the edges that follow from the order of two chains, in the graph of a few transactions."""
 
     def __init__(self, touching: Touching, place: dict[int, int], copies: int | None) -> None:
-        """``place`` maps transactions to vertices; ``v + copies`` is a second copy (``checkers.graph.levels``)."""
+        """Prepare to build the edges between the writers and readers of version chains.
+
+        ``place`` maps transactions to vertices. If the graph has each vertex twice, ``v + copies`` is the second copy
+        of ``v`` (see ``checkers.graph.levels``); otherwise ``copies`` is None.
+        """
         self._touching = touching
         self._place = place
         self._copies = copies
         self._sources: dict[int, tuple[int, int]] = {}
 
     def through(self, chain: int) -> list[Pair]:
-        """The edges from the first writer of a chain to the last one."""
+        """Return the edges from the first to the last writer of a chain, a series of consecutive versions."""
         head = self._place[int(self._touching.head_writer[chain])]
         tail = self._place[int(self._touching.tail_writer[chain])]
         if head == tail:
@@ -126,7 +130,10 @@ class _Ends:
         return [(head, tail)] if self._copies is None else [(head, tail), (head + self._copies, tail)]
 
     def fans(self, earlier: int, later: int) -> list[Fan]:
-        """The edges that follow if one chain precedes the other."""
+        """Return the edges that follow if the version chain ``earlier`` precedes ``later``, grouped by their target.
+
+        They lead from the last writer and the last readers of ``earlier`` to the first writer of ``later``.
+        """
         wrote, read = self._sources.get(earlier) or self._find(earlier)
         head = self._place[int(self._touching.head_writer[later])]
         read &= ~(1 << head)
@@ -135,7 +142,7 @@ class _Ends:
         return [fan for fan in fans if fan.sources]
 
     def _find(self, chain: int) -> tuple[int, int]:
-        """The writer and the readers of the last version of a chain, as bits."""
+        """Return and cache two bit sets of vertices: the writer and the readers of a version chain's last version."""
         place = self._place
         copies = self._copies
         tail = place.get(int(self._touching.tail_writer[chain]))
@@ -162,7 +169,10 @@ class SmallOrders:
         touching: Touching,
         cell: tuple[int, int],
     ) -> None:
-        """Take the transactions (sorted), and the certain edges, times and processes between them."""
+        """Take the transactions (sorted), and the certain edges, times and processes between them.
+
+        ``touching`` indexes their version chains. ``cell`` is the model to satisfy, as (isolation level, order).
+        """
         self.members = members
         self._inner = inner
         self._intervals = intervals
@@ -171,7 +181,9 @@ class SmallOrders:
         self._level, self._order = self._cell = cell
 
     def solve(self, deadline: float) -> list[list[int]] | None:
-        """Order the chains of each key so that there is no forbidden cycle; return None if that is impossible.
+        """Return for each key its chains in an order without a forbidden cycle; None if that is impossible.
+
+        A chain is a series of versions that directly replaced each other.
 
         Raises:
             OutOfTime: the deadline has passed, or the problem is too large.
@@ -196,6 +208,8 @@ class SmallOrders:
         """Build the solver's input: the number of vertices, the certain edges and the choices.
 
         Also return the two chains that each choice orders.
+
+        A chain is a series of versions that directly replaced each other.
         """
         graph = ordered(self._inner, self._intervals, self._process, self._order)
         size, parts = edges_of(graph, self._level)
@@ -244,7 +258,10 @@ class SmallOrders:
         return found
 
     def alternatives(self) -> list[Alternative]:
-        """Return for each unordered pair of chains their first writers, and the edges that each order would add."""
+        """Return for each unordered pair of chains their first writers, and the edges that each order would add.
+
+        A chain is a series of versions that directly replaced each other.
+        """
         touching = self._touching
         return [
             (
@@ -265,7 +282,10 @@ class SmallOrders:
         return edges + [(txn, head, RW) for txn in self._touching.readers(earlier) if txn in own and txn != head]
 
     def shrunk(self, deadline: float) -> SmallOrders:
-        """Leave out transactions that the contradiction does not need, as far as time allows."""
+        """Return this unsolvable problem without the transactions that its contradiction does not need.
+
+        At the deadline, return the smallest problem so far.
+        """
         left = np.arange(len(self.members))
         size = max(len(left) // 2, 1)
         try:
@@ -290,7 +310,10 @@ class SmallOrders:
 def taken_out(
     sets: Sequence[set[int]], case: GraphInput, known: Dependencies, touching: Touching, cell: tuple[int, int]
 ) -> list[SmallOrders]:
-    """Build one version-order problem for each disjoint set of transactions, for the model ``cell``."""
+    """Build one version-order problem for each disjoint set of transactions, for the model ``cell``.
+
+    ``cell`` is (isolation level, order).
+    """
     groups = [np.array(sorted(members), np.int64) for members in sets]
     inner: dict[str, list[Edges]] = {label: split(edges, groups, len(case.process)) for label, edges in known.items()}
     return [
@@ -381,7 +404,10 @@ class Orders:
         return self._decide_rest(rank, level, order, deadline)
 
     def _groups(self, rank: Longs, level: int, order: int) -> list[Longs]:
-        """Return disjoint groups of transactions that have forbidden cycles; none if there are no such cycles."""
+        """Return disjoint groups of transactions with forbidden cycles if the version chains are ordered by ``rank``.
+
+        ``level`` and ``order`` select the model. The list is empty if there are no such cycles.
+        """
         case = self._case
         graph = guessed(case, self._chains, in_order(self._chains, rank))
         found = []
@@ -403,6 +429,8 @@ class Orders:
         """In each cyclic group, swap the ``rank`` of the two closest neighbouring chains, in place.
 
         Skip the pairs in ``exchanged``, and return that array with the new pairs added.
+
+        A chain is a series of versions that directly replaced each other.
         """
         group = np.full(len(self._case.process), -1, np.int64)
         for number, members in enumerate(groups):

@@ -100,7 +100,11 @@ def _argue(
 def _suppose(
     edges: Sequence[Dependency], left: Sequence[Alternative], level: int, supposed: int
 ) -> tuple[ProofStep, Alternative, Sequence[Dependency]] | None:
-    """Find the supposition with the shortest refutation. Return the conclusion, its pair, and the edges that follow."""
+    """Settle one of the open write orders in ``left`` by supposing the opposite and refuting it.
+
+    Return the step with the shortest proof, the alternative that it settles, and the edges that follow; None if there
+    is no such step. ``supposed`` limits further nested suppositions.
+    """
     found: list[tuple[ProofStep, Alternative, Sequence[Dependency]]] = []
     for alternative in left:
         (first, second), one_way, other_way = alternative

@@ -103,6 +103,9 @@ class Scope:
         """Return edges from the writers of all elements of a list to its readers, through one vertex for each version.
 
         The versions of a key that lists show are numbered in their order.
+
+        Also return the number of these extra vertices. ``is_shown`` marks the versions that lists show, and ``proper``
+        the reads to connect.
         """
         there = np.flatnonzero(is_shown)
         there = there[np.argsort(self.key[there], kind="stable")]
@@ -120,7 +123,10 @@ class Scope:
         return Edges(missed.writer.astype(np.int32), self.writer[missed.version].astype(np.int32))
 
     def visibility_path(self, writer: int, version: int, order: int, *, causal: bool) -> list[int]:
-        """Return how a reader of a version saw a writer: the transactions from the writer to the reader."""
+        """Return how a reader of a version saw a writer: the transactions from the writer to the reader.
+
+        The path may use the edges of ``order`` (none, process or real time). Without ``causal``, it has only its ends.
+        """
         is_reader = np.zeros(self.n, bool)
         is_reader[self.reader[self.read == version]] = True
         is_reader[writer] = False

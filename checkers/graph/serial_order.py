@@ -36,7 +36,10 @@ class EffectMoments(NamedTuple):
 
 
 def moments_of(graph: Dependencies, intervals: Intervals) -> EffectMoments:
-    """Find a moment for each transaction within its interval."""
+    """Estimate when each transaction took effect: within its interval, and after its dependencies if possible.
+
+    The result also has the dependencies that contradict these moments.
+    """
     length = intervals.length
     number = np.int32 if (length + 1) * _BETWEEN <= np.iinfo(np.int32).max else np.int64
     begun = np.maximum(intervals.invoked, 0)
@@ -80,7 +83,7 @@ def groups_in_time(
 
 
 def _spanned(moments: EffectMoments) -> Longs:
-    """Return the transactions, sorted, between the ends of the dependencies that lead back."""
+    """Return the transactions, sorted, whose moments lie within the span of a dependency that points back in time."""
     moment, back = moments
     if not len(back.source):
         return np.zeros(0, np.int64)

@@ -40,7 +40,7 @@ _STEPS: Final = 1_000  # edges that a move follows at most
 
 
 def displace(earliest: Longs, latest: Longs, edges: Edges, length: int) -> tuple[Longs, Longs]:
-    """Move the windows of transactions that contradict real time; return all windows.
+    """Return new ``earliest`` and ``latest`` arrays, moved for the transactions whose edges contradict real time.
 
     Args:
         earliest: the earliest position at which each transaction may have taken effect.
@@ -111,7 +111,7 @@ class Chains(NamedTuple):
 
     @property
     def are_open(self) -> bool:
-        """Whether the order of any two chains is open."""
+        """Whether a key has two chains (series of consecutive versions) whose order is unknown."""
         return len(self.key) > 0 and int(np.bincount(self.key[~self.is_first]).max()) > 1
 
 
@@ -150,7 +150,11 @@ class Windows:
         self._draw_in(self._along_edges, _ALONG_EDGES)
 
     def zones(self) -> ChainZones:
-        """Compute the zones of the chains."""
+        """Return two history positions for each chain of consecutive versions, which together are its zone.
+
+        They are the first position by which one of its transactions had taken effect, and the last position after which
+        one did.
+        """
         chains = self._chains
         writer = self._head_writer
         first = np.full(len(chains.key), self._length, np.int64)
@@ -167,7 +171,10 @@ class Windows:
         return ChainZones(first, last)
 
     def in_time(self, zones: ChainZones) -> Longs:
-        """Return the chains in the order of their zones' midpoints; the invocation of the writer breaks ties."""
+        """Return the numbers of the version chains, sorted by the midpoints of their time spans in ``zones``.
+
+        The invocation of the first writer breaks ties.
+        """
         return np.lexsort((self._invoked[self._head_writer], zones.first + zones.last))
 
     def _stale_reads(self) -> Edges:
@@ -259,9 +266,11 @@ _EDGES: Final = 1_000  # and in addition
 
 
 def chains_of(case: GraphInput) -> Chains | None:
-    """Return the chains of keys with an open order; None if there is no such key.
+    """Split the versions of keys with an unknown version order into chains; None if there is no such key.
 
     Keys in which a version was replaced twice are left out. This is a lost update, which is reported as such.
+
+    A chain is a series of versions that directly replaced each other.
     """
     if case.key is None:
         return None
@@ -282,10 +291,12 @@ def chains_of(case: GraphInput) -> Chains | None:
 
 
 def prefix_pairs(case: GraphInput, chains: Chains) -> tuple[Ints, Ints]:
-    """Return pairs of versions with a certain order: the end of an initial chain, and the beginning of another chain.
+    """Return (earlier, later) versions: the last of a key's initial chain, and the first of each other chain.
 
     Keys with many readers of the initial version and many chains are left out, because they would cause too many edges.
     The search takes this order into account anyway.
+
+    A chain is a series of versions that directly replaced each other.
     """
     readers = np.bincount(case.read_version, minlength=len(case.versions.writer))
     size = np.bincount(chains.key, minlength=_keys(case))  # chains of each key
@@ -306,7 +317,7 @@ def _keys(case: GraphInput) -> int:
 
 
 def _tails(parent: Ints, child: Ints) -> Ints:
-    """Return for each version without a parent the last one of its chain."""
+    """Return the last descendant of each version without a parent. All other versions map to themselves."""
     tails = np.arange(len(parent), dtype=np.int32)
     later = np.flatnonzero(parent >= 0)
     root = tails.copy()
@@ -317,20 +328,20 @@ def _tails(parent: Ints, child: Ints) -> Ints:
 
 
 def in_order(chains: Chains, rank: NDArray[np.number]) -> Longs:
-    """Sort the chains by key and rank."""
+    """Return the indices that sort the version chains by key and ``rank``, each key's initial chain first."""
     # One number sorts twice as fast as three keys.
     return np.argsort(chains.key * np.int64(len(rank)) + np.where(chains.is_first, -1, rank), kind="stable")
 
 
 def neighbours(chains: Chains, order: Longs) -> tuple[Longs, Longs]:
-    """Return the pairs of chains of one key that follow each other."""
+    """Return (earlier, later) arrays of the version chains that are adjacent in ``order`` and have the same key."""
     before, after = order[:-1], order[1:]
     same = chains.key[before] == chains.key[after]
     return before[same], after[same]
 
 
 def guessed(case: GraphInput, chains: Chains, order: Longs) -> Dependencies:
-    """Derive the dependencies for this order of the chains."""
+    """Return the dependencies that result if each key's chains of consecutive versions follow in this ``order``."""
     before, after = neighbours(chains, order)
     parent = case.versions.parent.copy()
     parent[chains.head[after]] = chains.tail[before]
@@ -359,7 +370,7 @@ class Touching:
         self._start = np.searchsorted(txn[by_txn], np.arange(len(case.process) + 1))
 
     def readers(self, chain: int) -> list[int]:
-        """The transactions that read the last version of a chain."""
+        """Return the transactions that read the last version of a chain, a series of consecutive versions."""
         return self._readers[self._reader_start[chain] : self._reader_start[chain + 1]].tolist()
 
     def readers_of(self, chains: Longs) -> tuple[Longs, Ints]:
@@ -369,7 +380,10 @@ class Touching:
         return np.repeat(np.arange(len(chains)), count), self._readers[ranges(begin, count)]
 
     def chains_of(self, txns: Iterable[int]) -> dict[int, set[int]]:
-        """Return by key the chains of which these transactions wrote an end, or read the last version."""
+        """Return by key the chains whose first or last version these transactions wrote, or whose last they read.
+
+        A chain is a series of versions that directly replaced each other.
+        """
         found: dict[int, set[int]] = {}
         for txn in txns:
             for chain in self._chain[self._start[txn] : self._start[txn + 1]].tolist():
@@ -377,7 +391,11 @@ class Touching:
         return found
 
     def with_writers(self, group: Sequence[int]) -> set[int]:
-        """Add the writers of all chains that the group touches, for keys with several such chains."""
+        """Return the transactions in ``group``, plus the first and last writers of the chains that they access.
+
+        A chain is a series of versions that directly replaced each other. Only keys on which the group accesses several
+        chains count.
+        """
         members = set(group)
         for chains in self.chains_of(group).values():
             if len(chains) > 1:
@@ -386,7 +404,11 @@ class Touching:
         return {txn for txn in members if txn >= 0}
 
     def whole(self, own: Collection[int]) -> list[list[int]]:
-        """Return by key the chains whose ends these transactions wrote, the initial chain first."""
+        """Return one list per key of the chains whose first and last writers are among the transactions ``own``.
+
+        A chain is a series of versions that directly replaced each other. The initial chain comes first, if they access
+        it.
+        """
         is_first = self.chains.is_first
         head = self.head_writer
         tail = self.tail_writer

@@ -107,7 +107,10 @@ class Visibility(Scope):
         return not len(moments_of({WW: edges}, self.intervals).back.source)
 
     def _missed_in_process(self, reads: Mask) -> Missed:
-        """For each read find the last earlier writer of its key in the same process."""
+        """Find the reads that did not return their own process's last earlier write of the key.
+
+        Only reads in the mask ``reads`` count. Return each such writer with the version that was read instead.
+        """
         certain = np.flatnonzero((self.intervals.completed != NEVER)[self.writer])
         asked = np.flatnonzero(reads & (self.intervals.invoked != NEVER)[self.reader])
         txn = np.concatenate((self.writer[certain], self.reader[asked]))
@@ -138,7 +141,10 @@ class Visibility(Scope):
         return begun, ended
 
     def _overlapping(self, begun: Longs, ended: Longs) -> Iterator[tuple[Longs, Longs]]:
-        """Yield the writers that each reader saw through others, unless real time already orders the two."""
+        """Yield batches of (writers, readers): the reader saw the writer, perhaps through other transactions.
+
+        Pairs are left out if the writer ``ended`` before the reader had ``begun``, as real time orders those.
+        """
         bits = self.size.bit_length()
         low = (1 << bits) - 1  # a pair is one number, with the earlier vertex in these bits
         source, target = (part.astype(np.int64) for part in self.shown)

@@ -27,7 +27,10 @@ def is_bank(history: History) -> bool:
 
 
 def read_bank(history: History, calls: Sequence[RecordedCall]) -> TracedVersions:
-    """Return the transactions of these operations. What the final reads hold follows from the whole history."""
+    """Return the bank operations in ``calls`` as transactions, with the writer of each version read or replaced.
+
+    The result also says which writes survive in the final reads; that follows from the whole history.
+    """
     made = [(_new_txn(call), call[1].value) for call in calls if call[1].f in ("transfer", "read", READBACK)]
     writers = defaultdict(TracedTxn, {0: NOTHING, **{value["id"]: txn for txn, value in made}})
     flags = history.fields["flags"]

@@ -125,7 +125,7 @@ class _Diagnosis:
         return {at if history.type[at] == INVOKE_CODE else int(history.pair[at]) for at in places}
 
     def _read(self) -> tuple[TracedVersions, bool]:
-        """Read the history's transactions; also return False if the history is so large that only parts were read."""
+        """Return the history's transactions, and a flag that is False if it is so large that only parts were read."""
         history = self._history
         is_run = bool(self._results.workload)
         if history.implied.any() or history.times is not None:  # the order of the entries may not be that of time

@@ -54,7 +54,10 @@ def scan_incidents(
 
 
 def _groups(history: History, names: set[str]) -> list[WrongReads]:
-    """Group the reads with each of these anomalies by time and keys, as ``symptoms`` does."""
+    """Return the wrong reads whose anomaly is in ``names``, grouped by anomaly and by closeness in time.
+
+    Reads with a common key may lie further apart.
+    """
     groups: list[WrongReads] = []
     last: dict[str, tuple[WrongReads, set[int]]] = {}
     for cases in find_cases(history):

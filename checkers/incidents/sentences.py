@@ -144,7 +144,11 @@ class IncidentNarrator:
         return [f"{reads} returned {values}", who, keys]
 
     def _suspects(self, cases: Sequence[SymptomCase], named: Sequence[SymptomCase]) -> list[str]:
-        """Return the stores that all ``named`` cases asked; only one if a fault or the correct reads single it out."""
+        """Return the stores that may have served the stale reads in ``cases``.
+
+        These are the stores that every case in the subset ``named`` asked. Only one is returned if a fault or the
+        correct reads single it out.
+        """
         common = set.intersection(*(set(case.txn.stores) for case in named)) if named else set()
         stale = {case.txn for case in cases}
         newer = {(key, write) for case in cases for key, write in zip(case.keys, case.others, strict=True)}

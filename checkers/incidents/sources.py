@@ -128,7 +128,10 @@ def _add_lists(history: History, made: Sequence[tuple[TracedTxn, Op]]) -> None:
 
 
 def _add_registers(history: History, made: Sequence[tuple[TracedTxn, Op]], kind: str) -> None:
-    """Add the reads of values that were written once. The initial value may be among them, so no order follows."""
+    """Fill in the reads and writes of register transactions, in place. Skip keys with a repeated value.
+
+    ``kind`` is the kind of the history. A written value may equal the initial one, so no version order follows.
+    """
     steps = {
         txn: _steps(history, txn, op) if kind == RW_REGISTER.name else _register_steps(history, txn, op)
         for txn, op in made

@@ -56,7 +56,10 @@ class SymptomGroup:
 
 
 def find_groups(versions: TracedVersions, time: Longs) -> list[SymptomGroup]:
-    """Return all that went wrong. ``time`` has the time of each entry of the history."""
+    """Return the wrong timestamps, visible failed writes, stale reads and lost writes, grouped by kind and time.
+
+    ``time`` has the time of each entry of the history.
+    """
     late = list(_late_timestamps(versions))
     behind = {case.txn for case in late}
     stale = [case for case in _stale_reads(versions) if case.txn not in behind]

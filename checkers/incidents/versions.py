@@ -116,7 +116,10 @@ class TracedVersions:
         self._next: dict[tuple[Key, TracedTxn], list[TracedTxn]] = {}
 
     def _lost_of(self, key: Key) -> Iterator[tuple[TracedTxn, TracedTxn]]:
-        """Yield each acknowledged write that the final reads lack, and the first write of its dead branch."""
+        """Yield each acknowledged write of ``key`` that the final reads lack, and the oldest lost write it builds on.
+
+        The second may be the write itself.
+        """
         kept = self.kept[key]
         roots: dict[TracedTxn, TracedTxn] = {}
         for write in self.acknowledged[key]:

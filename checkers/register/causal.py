@@ -56,12 +56,15 @@ class ProcessPositions(NamedTuple):
 
     @property
     def branches(self) -> Mask:
-        """Mark the operations that branch off from their session, and count as a process of their own."""
+        """Mark the operations of unknown outcome after which their process went on. Each counts as its own process."""
         return self.process != self.session
 
 
 def places(ops: Operations, found: Sources) -> ProcessPositions:
-    """Compute the positions. Operations are sorted by invocation, which is also the order of each process."""
+    """Return each operation's process, its position and predecessor there, and the writer of the value it saw.
+
+    ``ops`` is sorted by invocation, which is also the order of each process.
+    """
     n = len(ops.access)
     names, session = np.unique(ops.process, return_inverse=True)
     order = np.argsort(session, kind="stable")
@@ -86,7 +89,10 @@ def places(ops: Operations, found: Sources) -> ProcessPositions:
 
 
 def in_order(place: ProcessPositions) -> tuple[list[int], list[int]]:
-    """Sort the operations by causal order. If it has a cycle, also return the operations of one."""
+    """Return the operations in causal order, and those of one causal cycle.
+
+    Without a cycle the second list is empty. With one, the first list is incomplete.
+    """
     n = len(place.turn)
     following = np.full(n, -1, np.int64)
     has = place.turn > 1
@@ -206,7 +212,10 @@ class Latest:
         self._code = code[order]
 
     def find(self, process: Any, key: Longs, index: Longs) -> Longs:
-        """Return positions in ``sorted``, or -1 for none."""
+        """Find for each ``key`` the latest chosen operation among the first ``index`` operations of ``process``.
+
+        Return their positions in ``self.sorted``; -1 where there is none.
+        """
         group = (process * self._keys + key) * self._stride
         if not len(self._code):
             return np.full(len(key), -1, np.int64)
@@ -214,7 +223,7 @@ class Latest:
         return np.where((at >= 0) & (self._code[np.maximum(at, 0)] > group), at, -1)
 
     def operation(self, at: Longs) -> Longs:
-        """Return the operations at these positions; the result for -1 is meaningless."""
+        """Return the operation numbers for positions that ``find`` returned; the result for -1 is meaningless."""
         return self.sorted[at] if len(self.sorted) else at
 
 
@@ -238,7 +247,9 @@ def observers(ops: Operations, found: Sources) -> Longs:
 
 
 def causal_misses(ops: Operations, found: Sources, clocks: VectorClocks, deadline: float) -> Misses:
-    """Find WriteCOInitRead (``written`` is -1) and WriteCORead, at most one for each operation.
+    """Find the operations that saw an old value although a newer write causally precedes them.
+
+    Each gets at most one miss. These are the patterns WriteCOInitRead (``written`` is -1) and WriteCORead.
 
     Raises:
         OutOfTime: the deadline has passed.
@@ -261,5 +272,5 @@ def causal_misses(ops: Operations, found: Sources, clocks: VectorClocks, deadlin
 
 
 def older(clocks: VectorClocks, written: Longs, write: Longs) -> Mask:
-    """Whether each value of ``written`` comes before another write to its key; an initial value always does."""
+    """Mark where the write in ``written`` causally precedes the one in ``write``; an initial value (-1) always does."""
     return (written < 0) | ((written != write) & clocks.before(np.maximum(written, 0), write))

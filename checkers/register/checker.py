@@ -162,7 +162,7 @@ class _WeakerModels:
         self._explain = CausalNarrator(history, ops)
 
     def decide(self, context: CheckContext) -> None:
-        """Decide as much as possible, and write it to the dictionaries of models and notes."""
+        """Decide the register models below linearizability, and store their verdicts, notes and anomalies."""
         self._decided[EVENTUAL], note = eventual(self._history, self._ops, self._evidence)
         self._notes[EVENTUAL] = f"eventual {_UNKNOWN} {note}"
         found = sources(self._ops)

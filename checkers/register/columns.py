@@ -53,7 +53,7 @@ class RegisterEncoder:
         self._keyed: bool | None = None
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return the key, the value and the expected value.
+        """Return the integer codes of (key, value, value that a cas expects), and an empty tuple: it has no rows.
 
         Raises:
             ValueError: this is not an operation on a register, or only some operations have a key.
@@ -67,7 +67,10 @@ class RegisterEncoder:
         return _NOTHING, ()
 
     def encode_many(self, ops: Sequence[Op]) -> tuple[list[list[int]], list[int], list[list[int]]]:
-        """Encode many operations at once, see ``EncodesMany``."""
+        """Encode many operations at once; return the columns of keys, values and expected values.
+
+        The other two results are the row count of each operation, always 0, and the row columns, always empty.
+        """
         reads = self._reads
         pairs = [op.value if op.type == INVOKE or (op.type == OK and op.f in reads) else _IGNORED for op in ops]
         cas = [at for at, op in enumerate(ops) if op.f == "cas" and pairs[at] is not _IGNORED]
@@ -135,7 +138,7 @@ class KvEncoder:
         self._names = Interner()
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return the key, the value and ``NIL``.
+        """Return the integer codes of (key, value, ``NIL``), and an empty tuple: it has no rows.
 
         Raises:
             ValueError: this is not an operation on a key-value store.
@@ -194,7 +197,7 @@ class Operations(NamedTuple):
 
     @property
     def observed(self) -> Longs:
-        """The slot that each read or cas saw; -1 for writes."""
+        """The number of the (key, value) pair that each read or cas saw; -1 for writes."""
         return np.where(self.access == READ, self.slot, np.where(self.access == CAS, self.old_slot, -1))
 
 
@@ -260,6 +263,8 @@ def seen(ops: Operations, n: int) -> Mask:
     """Return which operations happened: those that completed, and those whose value was seen by one that happened.
 
     No operation saw the other ones. An order that explains the history still does so without them.
+
+    ``n`` is the length of the history.
     """
     happened = ops.completed < n
     open_ones = np.flatnonzero(~happened)

@@ -79,7 +79,10 @@ def end_of_faults(history: HistoryLike) -> int | None:
 
 
 def _done(ops: Operations, writes: Longs) -> dict[int, int]:
-    """For the slot of each value, the position at which the last of its writes completed; -1 for initial values."""
+    """Map the number of each (key, value) pair to the position where the last of its ``writes`` completed.
+
+    An initial value that none of them wrote gets -1.
+    """
     done = dict.fromkeys(ops.initial.tolist(), -1)
     for slot, completed in zip(ops.slot[writes].tolist(), ops.completed[writes].tolist(), strict=True):
         done[slot] = max(done.get(slot, -1), completed)

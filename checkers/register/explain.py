@@ -108,7 +108,10 @@ class CausalNarrator(OperationNarrator):
         return self.indices(numbers[:_STEPS]), f"{text}: {self.listed(numbers, _STEPS)}."
 
     def missed(self, place: ProcessPositions, miss: list[int]) -> Explained:
-        """Explain why an operation saw an old value, from a row of ``causal.Misses``."""
+        """Explain that an operation saw an old value although a newer write causally precedes it.
+
+        ``miss`` is the operation, the writer of the value (-1 for the initial one), and the newer write.
+        """
         observer, written, write = miss
         operations = [observer, write, *([written] if written >= 0 else [])]
         text = f"{self._saw(observer, written)}, but {self.op(write)} comes before it: "
@@ -118,7 +121,10 @@ class CausalNarrator(OperationNarrator):
         return self.indices(operations), f"{text}."
 
     def session(self, model: str, miss: list[int]) -> Explained:
-        """Explain how an operation broke a session guarantee, from a row of ``causal.Misses``."""
+        """Explain how an operation broke the session guarantee ``model``.
+
+        ``miss`` is the operation, the writer of the value that it saw, and the operation that it had to reflect.
+        """
         observer, written, by = miss
         if model == READ_YOUR_WRITES:
             why = f"its process had already done {self.op(by)}, which is newer"
@@ -130,7 +136,10 @@ class CausalNarrator(OperationNarrator):
         return self.indices([by, observer]), f"{self._saw(observer, written)}, but {why}."
 
     def no_order(self, cycle: list[LabelledEdge], members: list[int]) -> Explained:
-        """Explain why the operations on all keys together have no order, from a ``sequential.Contradiction``."""
+        """Explain why the operations have no sequentially consistent order.
+
+        The proof is ``cycle``, or else ``members``, a subset that has no order either. Both may be empty.
+        """
         text = "no order of all operations keeps the order of each process and fits what was read"
         if cycle:
             steps = [self._step(*step) for step in cycle[:_STEPS]]
@@ -157,7 +166,7 @@ class CausalNarrator(OperationNarrator):
         return f"{self.op(observer)} saw the initial value" if written < 0 else self._step(written, observer, WR)
 
     def _path(self, place: ProcessPositions, first: int, last: int) -> str:
-        """The steps by which one operation comes causally before another."""
+        """Describe in words the steps by which operation ``first`` causally precedes ``last``."""
         came: dict[int, int] = {last: -1}
         rim = [last]
         for at in rim:

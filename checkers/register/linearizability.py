@@ -111,7 +111,10 @@ class ZoneFindings(NamedTuple):
 
 
 def zones(ops: Operations, found: Sources, n: int) -> ZoneFindings:
-    """Decide all keys on which each observed value has one writer. ``n`` is the length of the history."""
+    """Decide linearizability of the keys on which each observed value has one writer, by Gibbons and Korach's zones.
+
+    Return the contradictions, and a mask of the keys that they break. ``n`` is the length of the history.
+    """
     keys = len(ops.initial)
     blocks = _blocks(ops, found)
     broken = np.zeros(keys, bool)
@@ -185,7 +188,11 @@ def _blocks(ops: Operations, found: Sources) -> Blocks:
 
 
 def _disorders(number: Longs, head: Longs, part: Longs, invoked: Longs, completed: Longs) -> list[Disorder]:
-    """Find the operations in the wrong order; all arrays are sorted by block and part."""
+    """Return the pairs of operations whose required order within a block contradicts real time.
+
+    A block is a write with the reads and cas that build on it. For each operation ``number``, ``head`` identifies its
+    block and ``part`` is its required rank there. All arrays are sorted by these two.
+    """
     stride = int(max(completed.max(), invoked.max())) + 4
     base = np.cumsum(first_of_each(head)) * stride
     latest, holder = running_maximum(base + invoked)
@@ -296,9 +303,9 @@ def verdict_on(
 
 
 def search_calls(ops: Operations, own: Any, n: int) -> list[SearchCall]:
-    """Convert the operations that ``own`` selects to calls for ``linearize``, with slots as their values.
+    """Convert the operations that ``own`` selects to calls for ``linearize``.
 
-    ``n`` is the length of the history.
+    Their values are the numbers of (key, value) pairs. ``n`` is the length of the history.
     """
     columns = (ops.access, ops.slot, ops.old_slot, ops.invoked, ops.completed)
     rows = list(zip(*(column[own].tolist() for column in columns), strict=True))
@@ -313,9 +320,11 @@ def search_calls(ops: Operations, own: Any, n: int) -> list[SearchCall]:
 
 
 def _last_seen(rows: Sequence[tuple[int, ...]], n: int) -> dict[int, int]:
-    """Return for each value the last completion of an operation that observes it.
+    """Map each value to the position of the last completion of an operation that observes it.
 
     A cas of unknown outcome observes its expected value for as long as its new one is observed.
+
+    Each row is (access, value, expected value, invoked, completed). ``n`` is the length of the history.
     """
     last: dict[int, int] = {}
     expected: dict[int, set[int]] = {}  # by the new value of such a cas

@@ -139,7 +139,10 @@ def _is_well_formed(op: Op) -> bool:
 
 
 def _by_key(call: Op, end: Op, *, with_repeats: bool) -> Iterator[tuple[str, Any, OpType]]:
-    """Yield name, value and outcome of the operations on single registers that an operation consists of."""
+    """Yield name, value and outcome of the operations on single registers that an operation consists of.
+
+    With ``with_repeats``, retries of a write are yielded too, as writes of unknown outcome.
+    """
     if call.f in READS:
         if end.type == OK:
             for pair in end.value:

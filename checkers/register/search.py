@@ -155,7 +155,7 @@ class _Memo:
         self._count = 0
 
     def add(self, config: _Config) -> bool:
-        """Remember a configuration; return False if an equal one was tried that covers at least the same writes."""
+        """Remember a search state and return True; return False if an equal or more permissive one was tried."""
         before = self._by_event.setdefault(config.event, {}).setdefault((config.mask, config.state), [])
         if any(config.covered & ~each == 0 for each in before):
             return False
@@ -222,7 +222,7 @@ class _LinearizationSearch:
         return bits
 
     def _open_writes(self) -> list[int]:
-        """For each event, the bits of the open writes that will complete."""
+        """Return for each event a bit set of the writes that are in progress just before it and will complete."""
         found = []
         writes = 0
         for at, _ in self._events:
@@ -324,7 +324,7 @@ class _LinearizationSearch:
         return mask | self._bit[at], (path, at)
 
     def _forward(self, config: _Config) -> _Config:
-        """Advance to the next completion of a call that has not taken effect."""
+        """Return the search state advanced to the next completion of a call that has not taken effect."""
         event, mask, covered, state, path = config
         calls = self._calls
         bits = self._bit

@@ -110,7 +110,7 @@ class Contradiction(NamedTuple):
 
 
 def sequential(ops: Operations, found: Sources, n: int, deadline: float) -> Contradiction | None:
-    """Return why there is no such order; None if there is one.
+    """Return why the operations have no sequentially consistent order; None if they have one.
 
     Args:
         ops: the operations that happened. No two cas may have replaced the same value.

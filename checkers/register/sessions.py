@@ -44,7 +44,7 @@ class SessionCheck:
         self._reflected = self._reflected_so_far()
 
     def misses(self) -> dict[str, Misses]:
-        """Return the misses by guarantee.
+        """Return the operations that break each of the four session guarantees, by the guarantee's name.
 
         For monotonic reads and writes follow reads, ``missed`` is not the write that had to be reflected but an
         operation that observed it.
@@ -62,7 +62,7 @@ class SessionCheck:
         return Misses(self._observers[wrong], self._writer[wrong], missed)
 
     def _reflected_so_far(self) -> Ints:
-        """For each observer and each process, count the operations that come before a write observed so far.
+        """Return a table by observer (a read or cas) and process: how many operations precede a write seen so far.
 
         "So far" includes the observer and the earlier operations of its process on the key. The last column says
         whether any write was observed.
@@ -81,16 +81,20 @@ class SessionCheck:
         return table
 
     def _stands_before(self, at: Longs) -> Mask:
-        """Whether the value of each observer comes before a write that the observer at position ``at`` had seen."""
+        """Mark each read or cas whose value causally precedes a write that another one had seen.
+
+        ``at`` has the index of that other one among the reads and cas, or -1 for none.
+        """
         written = np.maximum(self._writer, 0)
         column = np.where(self._writer >= 0, self._place.process[written], self._place.processes)
         needed = np.where(self._writer >= 0, self._place.turn[written], 1)
         return (at >= 0) & (self._reflected[np.maximum(at, 0), column] >= needed)
 
     def _of_others(self, missed_by: Callable[[int, Longs], tuple[Longs, Longs]], *, with_writer: bool) -> Misses:
-        """Find the observers that miss a write implied by what their session had read from each process.
+        """Find the reads and cas that miss a write implied by what their session had read from some process.
 
-        ``missed_by`` gets the number of its operations before such a write, or ``with_writer`` up to it.
+        ``missed_by`` gets a process and, for each read or cas, the number of that process's operations before the last
+        write read from it; ``with_writer`` counts that write too. It returns the offenders and what each missed.
         """
         place = self._place
         own = self._observers

@@ -127,7 +127,7 @@ class Coverage:
         return self.judge(self.measure(history), faults_of(history) if self._faults else [])
 
     def measure(self, history: History) -> Shown:
-        """Measure what the clients did."""
+        """Return the clients' operation counts by phase, their time span, modes and overlap, and the first errors."""
         work = clients_work(history)
         ok = work & (history.type == OK_CODE)
         begin = _begin_of_final_phase(history)
@@ -221,7 +221,10 @@ def modes_used(history: History) -> dict[str, int]:
 
 
 def _first_error(history: History, is_wanted: Callable[[str], bool] = bool) -> str:
-    """Return the first error of an operation with an unknown outcome; ``is_wanted`` gets the word of the error."""
+    """Return the text of the first error that left a client operation's outcome unknown; empty if there is none.
+
+    Only errors count whose short name (``error_word``) passes ``is_wanted``.
+    """
     for op in history.ops(INFO_CODE):
         if op.error and op.process != NEMESIS and is_wanted(str(op.error_word)):
             words = op.error if isinstance(op.error, list) else [op.error]

@@ -64,7 +64,7 @@ class FaultProofs:
         ]
 
     def doubts(self) -> list[str]:
-        """Return the other reasons why the faults prove too little."""
+        """Return the reasons why the faults prove too little, apart from required nemeses without a verified fault."""
         return self._strict_doubts() if self._named is None else self._doubts_by_name()
 
     def note(self) -> str:

@@ -70,7 +70,10 @@ class EpochSummary(msgspec.Struct):
 
 
 def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
-    """Return the closing reads of an epoch that succeeded, each with its invocation, and how many there should be."""
+    """Return the successful reads that close an epoch, and how many there should be (0 if none was invoked).
+
+    The final state is read in numbered parts. The dict maps a part's number to its read's invocation and completion.
+    """
     calls = calls_of(history)
     found = {}
     parts = 0
@@ -132,7 +135,7 @@ def summarise(history: History, shown: Shown, threads: int, zones: str) -> Epoch
 
 
 def _last_start(history: History, calls: Calls) -> int:
-    """Return when the last operation before the closing reads began."""
+    """Return the time in ns at which the last operation before the final reads began; 0 if there is none."""
     ops = (history.op(at) for at in map(int, calls.invoked[::-1]))
     return next((op.time for op in ops if not op.is_final), 0)
 
@@ -158,7 +161,10 @@ def quantile(histogram: Mapping[int, int], share: float) -> int:
 
 
 def _needed(history: History, table: Longs, threads: int) -> Mask:
-    """Mark the operations that decide outages and recoveries."""
+    """Mark the operations that a summary must keep to compute outages and recovery times.
+
+    ``table`` has one row per operation: start time, end time, outcome and process. ``threads`` counts the clients.
+    """
     begun, ended, outcome, process = table.T
     keep = (ended < 0) | (ended - begun > NOTABLE_NS)
     for times, among in ((begun, begun >= 0), (ended, ended >= 0), (ended, outcome == OK_CODE)):
@@ -257,7 +263,10 @@ class Outline:
         return {f: _with_share(counts) | {"latency_ns": quantiles(f)} for f, counts in self._counts.items()}
 
     def stats(self, threads: int) -> dict[str, Any]:
-        """Return the details of the checker ``stats``."""
+        """Return the outcomes, latencies, errors and availability of all epochs, as the checker ``stats`` does.
+
+        ``threads`` is the number of client threads.
+        """
         errors = {
             name: dict(each.most_common()) if isinstance(each, Counter) else each for name, each in self._errors.items()
         }
@@ -378,7 +387,7 @@ class LongHistory(History):
 
 
 def compared_reads(history: History, zones: object, results: Results) -> dict[str, ReadStatistics] | None:
-    """Return the statistics of each way to read; None unless the run has zones, or counts its modes."""
+    """Return the read statistics by read mode; None if the run neither has ``zones`` nor counted its modes."""
     if not zones and not results.details_of(Coverage.name).get("modes"):
         return None
     return history.outline.reads if isinstance(history, LongHistory) else find_reads(history)

@@ -68,7 +68,10 @@ class _Notes(msgspec.Struct):
 
 
 def find_reads(history: History, rounded: Callable[[int], int] = int) -> dict[str, ReadStatistics]:
-    """Return the reads of each way that has any, with ``rounded`` times. This parses every successful operation."""
+    """Return the latency, staleness and serving stores of the successful reads, by read mode.
+
+    ``rounded`` maps a duration in ns to its histogram bucket. This parses every successful operation.
+    """
     commits: list[tuple[int, int]] = []  # the timestamp, and the time of the acknowledgement
     reads: dict[str, list[tuple[_Notes, int, int]]] = defaultdict(list)
     counts = clients_work(history) & (history.pair >= 0)

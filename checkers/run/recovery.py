@@ -40,7 +40,7 @@ class Times(msgspec.Struct):
 
 
 def recovery_times(history: History, *, with_unverified: bool = False) -> Times:
-    """Measure the recovery.
+    """Return how long after the last fault the first success, full throughput and complete replicas came, in ns.
 
     With ``with_unverified``, faults without a proof count as possibly in force, so the recovery begins after them.
 

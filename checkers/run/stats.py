@@ -41,7 +41,10 @@ class Stats:
 
 
 def availability(history: History, threads: int = 0) -> dict[str, Any]:
-    """Return the longest outage, the share of the time without outages, and the recoveries from the faults."""
+    """Return the longest outage, the share of the time without outages, and the recoveries from the faults.
+
+    ``threads`` is the number of client threads; with 0, each process counts as one.
+    """
     faults = faults_of(history)
     measure_recovery(faults, history, threads)
     longest = max(outages(history, ()), key=lambda outage: outage.length, default=None)
@@ -92,7 +95,10 @@ def _latencies(took: Longs, kinds: NDArray[Any]) -> dict[str, dict[str, int]]:
 
 
 def count_errors(history: HistoryLike) -> dict[str, Any]:
-    """Count the words of errors by outcome."""
+    """Count the clients' errors by their short names, under the keys ``fail`` and ``info``.
+
+    A long history is sampled: ``looked_at`` is the size of the sample, and ``of`` the number of all errors.
+    """
     work = clients_work(history)
     at = np.flatnonzero(work & np.isin(history.type, (FAIL_CODE, INFO_CODE)) & (history.pair >= 0))
     picked = at[:: max(-(-len(at) // _ERRORS_READ), 1)]
@@ -200,7 +206,10 @@ def measure_recovery(faults: Sequence[InjectedFault], history: HistoryLike, thre
 
 
 def _by_thread(history: HistoryLike, threads: int) -> list[tuple[int, Longs, Longs]]:
-    """Return of each thread when its operations were invoked and when they succeeded (``_NEVER`` if they did not)."""
+    """Return (thread, invocation times, success times) per client thread; ``_NEVER`` stands for no success.
+
+    Process ``p`` belongs to thread ``p % threads``. If ``threads`` is 0, each process is a thread.
+    """
     invoked, completed, outcome = calls_of(history)
     succeeded = np.where(outcome == OK_CODE, history.time[completed], _NEVER)
     thread = history.process[invoked] % threads if threads > 0 else history.process[invoked]

@@ -79,7 +79,10 @@ def find_overload(history: History, limit: int) -> Iterator[Finding]:
 
 
 def _collect(history: History) -> tuple[Any, list[_Change], list[tuple[int, int]]]:
-    """Return the accepted requests (begin, end, index of the operation), the changes of the limit, and the kills."""
+    """Return the accepted requests (begin, end, index of the operation), the changes of the limit, and the kills.
+
+    Each kill of the service is (begin, end). All times are in ns.
+    """
     requests: list[tuple[int, int, int]] = []
     changes: list[_Change] = []
     kills: list[tuple[int, int]] = []
@@ -102,7 +105,10 @@ def _collect(history: History) -> tuple[Any, list[_Change], list[tuple[int, int]
 
 
 def _largest_limit(initial: int, changes: list[_Change], start: int, *, was_killed: bool) -> int:
-    """Return the largest limit that may have been in force in the second from ``start``."""
+    """Return the largest rate limit that may have been in force in the second from ``start`` (ns).
+
+    If the service ``was_killed``, it may have returned to the ``initial`` limit.
+    """
     known = [_Change(-1, -1, initial), *changes]
     replaced = max((change.began for change in known if change.ended < start), default=-1)
     possible = [change.limit for change in known if change.began < start + SECOND and change.ended >= replaced]

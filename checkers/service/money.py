@@ -126,7 +126,10 @@ def _wrong_totals(history: History, first: Op, reads: Iterable[Op]) -> Iterator[
 
 
 def _transfers_of(history: History, *, may_decline_later: bool) -> _Transfers:
-    """Sort the transfers by their outcome."""
+    """Group the transfers by outcome: done, only accepted, refused, unknown and pending.
+
+    An answer 202 counts as only accepted if the service ``may_decline_later``, and else as done.
+    """
     found = _Transfers([], [], [], [], [])
     running = {}
     later = outcomes(history)
@@ -203,7 +206,10 @@ def _first_transfer(initial: Balances) -> Op:
 
 
 def _outside_of_range(left: Mapping[str, int], last: Op, allowed: Sequence[_Guess]) -> Iterator[Finding]:
-    """Report the accounts whose balance is wrong whichever of the allowed guesses is right."""
+    """Yield a finding for each balance in the final read ``last`` that is too high or low for any ``allowed`` guesses.
+
+    A guess adds or undoes one transfer. ``left`` is the unexplained change of each account.
+    """
     for account, change in left.items():
         effects = [guess.sign * effect_of(guess.op, account) for guess in allowed]
         gains = sum(effect for effect in effects if effect > 0)
@@ -216,7 +222,9 @@ def _outside_of_range(left: Mapping[str, int], last: Op, allowed: Sequence[_Gues
 
 
 def _solve(left: Mapping[str, int], guesses: Sequence[_Guess]) -> list[_Guess] | None:
-    """Choose the most likely guesses that together explain what is left of the balances; None if there are none.
+    """Return the most likely guesses that add up to ``left``, each account's unexplained change; None if none do.
+
+    A guess adds or undoes one transfer.
 
     Raises:
         Undecided: the search takes too long.

@@ -22,12 +22,12 @@ _SHOWN: Final = 6  # transfers that an explanation lists
 
 
 def outcome_of(op: Op) -> bool | None:
-    """Return whether a transfer has happened, given the completion of a question; None if that is open."""
+    """Return the answer to a query for a transfer's outcome: True if done, False if declined, else None."""
     return {DONE: True, DECLINED: False}.get(op.value.get("outcome"))
 
 
 def outcomes(history: History) -> dict[str, bool | None]:
-    """Return for transfers that clients asked for after the last one whether they have happened, by their keys."""
+    """Map the key of each transfer whose outcome was queried to the last answer: done (True), declined, or None."""
     if OUTCOME not in history.f_names:
         return {}
     return {op.value["key"]: outcome_of(op) for op in history.ops() if op.f == OUTCOME}

@@ -78,7 +78,10 @@ class OldEpoch:
                 self._undecided[key].append(written)
 
     def compare(self, read: Op, invoked: int, found: FoundAnomalies) -> int:
-        """Judge a read that succeeded, whose invocation has the index ``invoked``. Return how many keys it has."""
+        """Compare a successful read of a closed epoch's data with its last known state, and remember the new state.
+
+        Add an unexplained change to ``found``, at the invocation index ``invoked``. Return the number of compared keys.
+        """
         part = (read.ext or {})[AGAIN]
         kind = self._state.kind
         before = self._known.get(part) or _values(kind, self._state.reads[part][1])

@@ -75,7 +75,10 @@ class UnconfirmedReads:
         return any(verdict.counts or verdict.valid is False for verdict in verdicts) and bool(self.completions)
 
     def settle(self, verdicts: list[Verdict], check: Callable[[History], list[Verdict]]) -> list[Verdict]:
-        """Return the verdicts as far as they also hold without these reads. ``check`` judges another history."""
+        """Return the verdicts as far as they also hold without the reads that may be below the GC safe point.
+
+        ``check`` judges the history without these reads.
+        """
         if not self.matter(verdicts):
             return verdicts
         others = check(_Without(self._history, self.completions))

@@ -141,7 +141,7 @@ class Lives:
         return _SETUP if value == INITIAL else self._inserts.get((key, value))
 
     def latest_values(self, key: int, read: ReadResult) -> list[int]:
-        """Return the last value that was certainly inserted before a read: by timestamps, and by real time."""
+        """Return up to two values of ``key``: the last inserted before the read by timestamps, and by real time."""
         values = []
         if read.ts and (place := bisect_right(self._by_ts[key], (read.ts, math.inf))):
             values.append(self._by_ts[key][place - 1][1])
@@ -161,7 +161,7 @@ class Lives:
                     break
 
     def judge_value(self, key: int, value: Any, read: ReadResult) -> WrongKey | None:
-        """Return what is wrong with a value that a read returned."""
+        """Return the anomaly if ``read`` must not have returned this value for ``key``; None if it is possible."""
         insert = self.insert_of(key, value)
         if insert is None:
             return WrongKey("garbage-read", read, key)
@@ -177,7 +177,7 @@ class Lives:
 
 
 def find_cases(history: History) -> Iterator[list[WrongKey]]:
-    """Yield the cases of each read that have the same anomaly, in the order of the history.
+    """Yield the wrong keys of the reads, in one list per read and anomaly, in the order of the history.
 
     A scan has skipped a missing key, unless several reads miss that value and none finds it again: then it is lost.
     """

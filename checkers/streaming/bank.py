@@ -138,7 +138,7 @@ class StreamingBank:
         return streaming_verdict(self.name, "strict-serializable", self.violation, left_open, self.figures)
 
     def settle(self) -> None:
-        """Check the window with all new operations, and fold it."""
+        """Check the kept and new operations. Set ``violation``, or else discard those that no later check needs."""
         if self.violation is not None:
             return
         table, rows, undecided, self.violation = self._past.admit(*self._taken(), self._failed, self._rows[:, WRITER:])
@@ -162,9 +162,9 @@ class StreamingBank:
             self._fold(window, facts, graph, intervals)
 
     def _taken(self) -> tuple[Longs, Longs]:
-        """Empty the buffer of new operations; return their table and their rows.
+        """Empty the buffer of new operations; return a table of them and a table of their account records.
 
-        The result includes earlier operations of unknown outcome that these rows name as writers.
+        The result includes earlier operations of unknown outcome that these records give as writers.
         """
         table = np.array(self._fresh, np.int64).reshape(-1, WIDTH)
         content = np.array(self._fresh_rows, np.int64).reshape(-1, ROW_WIDTH - 1)

@@ -122,7 +122,10 @@ class Floors(NamedTuple):
 
     @staticmethod
     def of(rows: Longs, floors: dict[int, Floor]) -> Floors:
-        """Look up the floors of these rows."""
+        """Return the floor of each account record in ``rows``, as arrays. ``floors`` is keyed by account.
+
+        An account's floor is its newest version among the transactions that the checker has discarded.
+        """
         accounts, at = np.unique(rows[:, ACCOUNT], return_inverse=True)
         found = [floors.get(account) for account in accounts.tolist()]
         table = np.array([floor or Floor(0, 0) for floor in found], np.int64).reshape(-1, 5)[at]
@@ -131,7 +134,10 @@ class Floors(NamedTuple):
 
 
 def rebased(rows: Longs, floors: dict[int, Floor]) -> Longs:
-    """Return the rows with versions that count from the floors, as if the set-up had written these."""
+    """Return a copy of the account records in which each account's floor is version 0, written by the set-up.
+
+    An account's floor is its newest version among the transactions that the checker has discarded.
+    """
     own = Floors.of(rows, floors)
     rows = rows.copy()
     at = own.known & (rows[:, VERSION] == own.version)
@@ -201,7 +207,7 @@ class HistoryWindow:
 
 
 def owned_by(rows: Longs, owners: Any) -> Mask:
-    """Mark the rows of the operations with these invocations."""
+    """Mark the account records in ``rows`` whose operations were invoked at the positions ``owners``."""
     return np.isin(rows[:, OWNER], owners)
 
 
@@ -244,7 +250,10 @@ class Past:
         self._read_at: dict[int, int] = {}  # the largest timestamp of a read at an old timestamp
 
     def may_show_up(self, rows: list[list[int]]) -> bool:
-        """Return whether an operation of unknown outcome with these records can still show up without a violation."""
+        """Return whether an operation of unknown outcome with these account records can still have committed.
+
+        It cannot if a record conflicts with the versions of transactions that the checker has discarded.
+        """
         for row in rows:
             floor = self.floors.get(row[ACCOUNT])
             if floor is None or row[VERSION] > floor.version:
@@ -256,10 +265,12 @@ class Past:
         return True
 
     def admit(self, table: Longs, rows: Longs, failed: FailedIds, seen: Longs) -> Admitted:
-        """Compare new operations with the floors.
+        """Return the new operations and their account records that agree with the floors, or else a violation.
 
         An operation of unknown outcome that contradicts a floor is discarded, so an operation that sees it reads
         garbage. A read below a floor that may be right loses its row, and is undecided.
+
+        An account's floor is its newest version among the transactions that the checker has discarded.
 
         Args:
             table: the operations.
@@ -298,7 +309,10 @@ class Past:
         return Admitted(table[~np.isin(table[:, INVOKED], dead)], rows, undecided)
 
     def _learned(self, rows: Longs) -> Floors:
-        """Return the floors of the rows, after completing unknown floors by what the rows read."""
+        """Return the floor of each account record, after filling in unknown values of floors from these records.
+
+        An account's floor is its newest version among the transactions that the checker has discarded.
+        """
         own = Floors.of(rows, self.floors)
         missing = own.known & ~own.has_values & (rows[:, VERSION] == own.version) & (rows[:, KIND] == READ)
         missing &= rows[:, WRITER] == own.writer
@@ -312,7 +326,10 @@ class Past:
         return Floors.of(rows, self.floors) if missing.any() else own
 
     def contradicted(self, window: HistoryWindow, facts: BankFacts) -> Anomaly | None:
-        """Compare reads at old timestamps with folded commits, and new commits with folded reads."""
+        """Return an anomaly if a timestamp in the window contradicts a discarded transaction; else None.
+
+        This compares reads at old timestamps with discarded commits, and new commits with discarded reads.
+        """
         if not self._committed_at and not self._read_at:
             return None
         table = window.table
@@ -336,7 +353,10 @@ class Past:
         return None
 
     def take(self, window: HistoryWindow, facts: BankFacts, folded: Mask) -> None:
-        """Update the floors and timestamps by the folded transactions of a window."""
+        """Remember each account's newest version and timestamps from the transactions that ``folded`` marks.
+
+        The checker is about to discard these transactions.
+        """
         slots = facts.slots
         writer = facts.versions.writer
         account = _accounts(facts)
@@ -371,7 +391,7 @@ def _has_failed(rows: Longs, where: Mask, failed: FailedIds) -> Mask:
 
 
 def _accounts(facts: BankFacts) -> Longs:
-    """Return for each slot the code of its account."""
+    """Return the account's code for each slot, the number of a pair of account and version."""
     account = np.zeros(facts.slots.count, np.int64)
     account[facts.slots.initial[1:]] = 1
     return np.cumsum(account)

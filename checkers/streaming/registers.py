@@ -57,14 +57,14 @@ NEVER: Final = 1 << 62  # the completion of an operation of unknown outcome
 
 
 def folded(table: Longs, is_open: Mask, known: Mask, decided: ZoneFindings, low: Longs) -> Longs:
-    """Return the operations that must be kept.
+    """Return the rows of ``table`` that later linearizability checks still need, with old operations merged.
 
     Args:
         table: the operations that happened.
         is_open: marks the open ones.
         known: marks those on keys that are decided.
-        decided: their blocks, which have no contradictions.
-        low: L of each key.
+        decided: their blocks (each a write with the reads and cas that build on it), which have no contradictions.
+        low: for each key, where its earliest open operation began, or else the history's length.
     """
     keys = len(low)
     total = len(table)
@@ -99,7 +99,12 @@ def folded(table: Longs, is_open: Mask, known: Mask, decided: ZoneFindings, low:
 def _trimmed(  # noqa: PLR0917 (columns)
     table: Longs, head: Longs, part: Longs, low: Longs, held: Mask, total: int
 ) -> Longs:
-    """Drop everything before the last closed part of each block; ``held`` blocks have open operations and stay."""
+    """Return the operations in ``table``, with the settled beginning of each block merged into one operation.
+
+    A block is a write with the reads and cas that build on it. ``head`` is each operation's block and ``part`` its rank
+    there; blocks from ``total`` on begin with an initial value. An operation is settled if it completed before its
+    key's position in ``low``. ``held`` marks blocks with open operations, which stay unchanged.
+    """
     table = table.copy()
     free = ~held[head]
     closed = free & (table[:, COMPLETED] < low[table[:, KEY]])

@@ -66,7 +66,7 @@ class _TxnEncoder:
         self._asked: dict[int | str, Any] = {}
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return no integers for the operation, and three for each of its rows.
+        """Return an empty tuple, and a flat list of (kind, key, value) codes for micro-operations and list elements.
 
         Raises:
             ValueError: the value is not a list of micro-operations, or differs from that of the invocation.
@@ -80,7 +80,9 @@ class _TxnEncoder:
         return (), rows
 
     def encode_many(self, ops: Sequence[Op]) -> tuple[Sequence[Any], Any, Sequence[Any]]:
-        """Encode many operations at once, see ``EncodesMany``.
+        """Encode many transactions at once, as rows of (kind, key, value) for micro-operations and list elements.
+
+        Return an empty tuple, the number of rows of each transaction, and the three columns of all rows.
 
         Raises:
             ValueError, TypeError: an operation is malformed. Then none of them was encoded.
@@ -271,7 +273,7 @@ def transactions_of(history: HistoryLike) -> Transactions:
 
 
 def micro_ops_of(history: HistoryLike, txns: Transactions) -> MicroOps:
-    """Collect the rows of a history."""
+    """Return the micro-operations of all transactions as arrays, from each completion or else the invocation."""
     of_op = np.full(history.n, -1, np.int32)
     numbers = np.arange(len(txns.invocation), dtype=np.int32)
     is_open = txns.completion < 0
@@ -305,17 +307,19 @@ class Written(NamedTuple):
 
     @property
     def of_row(self) -> Ints:
-        """For each row in ``MicroOps`` the number of the write, or -1 if it is no write."""
+        """For each micro-operation its index among the writes, or -1 if it is no write."""
         found = np.full(len(self.seen), -1, np.int32)
         found[self.row] = np.arange(len(self.row), dtype=np.int32)
         return found
 
 
 def written(ops: MicroOps, status: Codes, showing: Mask) -> Written:
-    """Find the write whose value each row of ``showing`` shows. ``status`` is that of each transaction.
+    """Index all writes, and find the write behind each read value that the mask ``showing`` selects.
 
     If a value was written to a key several times, a write of an ``ok`` transaction has priority over ``info``, and
     ``info`` over ``fail``.
+
+    ``status`` is the outcome of each transaction.
     """
     row = np.flatnonzero(ops.what == WRITE)
     outcome = status.take(ops.txn[row])

@@ -71,7 +71,7 @@ class TxnNarrator(GraphNarrator):
         return self.history.number(int(self.invocation[txn]))
 
     def micro_op(self, row: int) -> list[Any]:
-        """Return the micro-operation of a row. For a list element, that is the read which returned the list."""
+        """Return entry ``row`` of ``MicroOps`` as ``[f, key, value]``; for a list element, the read of that list."""
         ops = self.facts.ops
         txn = ops.txn[row]
         place = -1
@@ -81,15 +81,18 @@ class TxnNarrator(GraphNarrator):
         return self._value(int(txn))[place]
 
     def key(self, row: int) -> str:
-        """The key of a row."""
+        """Return the key of micro-operation number ``row`` as text: ``key 7``."""
         return f"key {value_text(self.micro_op(row)[1])}"
 
     def value(self, row: int) -> str:
-        """The value that a row read or wrote."""
+        """Return the value that micro-operation number ``row`` read or wrote, as text."""
         return value_text(self.micro_op(row)[2])
 
     def element(self, row: int) -> str:
-        """The value of an ``ELEMENT`` row. Only the last elements of a list have such rows."""
+        """Return the list element at index ``row`` of ``MicroOps`` as text.
+
+        Only a list's last elements have an index.
+        """
         ops = self.facts.ops
         end = row
         while end < len(ops.what) and ops.what[end] in (ELEMENT, HIDDEN):
@@ -114,7 +117,7 @@ class TxnNarrator(GraphNarrator):
         return self._missed(*overwritten) if overwritten else self._replaced(*self._successive(source, target))
 
     def missed(self, reader: int, read: int, written: int) -> str:
-        """A sentence about a version that a transaction read, and another one whose writer it had seen."""
+        """Return a sentence: ``reader`` read the version ``read``, although a transaction wrote ``written``."""
         facts = self.facts
         seen = int(np.flatnonzero((facts.read_txn == reader) & (facts.read_version == read))[0])
         return f"But {self._seen(seen)}, although {self.writer(written)} {self.written(written)}."
@@ -124,7 +127,7 @@ class TxnNarrator(GraphNarrator):
         return self.name(int(self.facts.versions.writer[version]))
 
     def row_of(self, version: int) -> int:
-        """The row with the last write of a version."""
+        """Return the index of the micro-operation that made the last write of a version."""
         return int(self.facts.written.row[self.facts.version_write[version]])
 
     def written(self, version: int) -> str:
@@ -145,13 +148,13 @@ class TxnNarrator(GraphNarrator):
         return np.flatnonzero(self.facts.versions.writer == writer).tolist()
 
     def _successive(self, source: int, target: int) -> tuple[int, int]:
-        """Two versions of one key by these transactions, if possible in the known order."""
+        """Return a version by ``source`` and one of the same key by ``target``, if possible in this known order."""
         key = self.facts.version_key
         pairs = [(a, b) for b in self._versions_of(target) for a in self._versions_of(source) if key[a] == key[b]]
         return self._best(pairs, pairs) or pairs[0]
 
     def _overwritten(self, source: int, target: int) -> tuple[int, int] | None:
-        """A read of ``source``, and a later version by ``target``; None if they have no key in common."""
+        """Return the numbers of a read by ``source`` and of a version by ``target`` that may be newer; else None."""
         facts = self.facts
         reads = np.flatnonzero(facts.read_txn == source).tolist()
         key = facts.version_key
@@ -160,7 +163,10 @@ class TxnNarrator(GraphNarrator):
         return self._best(pairs, [(int(read[r]), v) for r, v in pairs])
 
     def _best(self, pairs: list[tuple[int, int]], versions: list[tuple[int, int]]) -> tuple[int, int] | None:
-        """Choose a pair whose versions follow each other directly, else one with a known order, else a possible one."""
+        """Return the entry of ``pairs`` whose (earlier, later) entry in ``versions`` has the best evidence.
+
+        Direct succession is best, then a known order, then a possible one. Return None if no order is possible.
+        """
         parent = self.facts.versions.parent
         direct = next((pair for pair, (a, b) in zip(pairs, versions, strict=True) if parent[b] == a), None)
         if direct is not None:

@@ -62,7 +62,10 @@ class _AcknowledgedReads(ABC):
         self._none = len(self._number)
 
     def stale(self) -> Longs:
-        """Return the places in ``rows`` of the stale reads."""
+        """Return the indices in ``self.rows`` of reads that miss a write acknowledged earlier.
+
+        Earlier means before their transaction began.
+        """
         facts = self.facts
         due = np.append(self.acknowledged[facts.written.txn], self.never)[self.newer]
         return np.flatnonzero(due < facts.txns.invocation[facts.ops.txn[self.rows]])
@@ -81,7 +84,7 @@ class _AcknowledgedReads(ABC):
 
     @abstractmethod
     def _reason(self, row: int, write: int) -> tuple[list[int], str]:
-        """Say why the write is newer than what the row has read, and which other transactions prove it."""
+        """Return the other transactions that prove ``write`` newer than what the read ``row`` saw, and the reason."""
 
     def _first_above(self, rank: Integers, key: Integers, floor: Integers) -> Longs:
         """Return for each key and floor the first number of a write to the key whose rank is above the floor.

@@ -63,7 +63,7 @@ class Lists(NamedTuple):
     timelines: Timelines
 
     def elements(self, ops: MicroOps, row: int) -> Integers:
-        """The rows of all elements of a list."""
+        """Return the indices in ``ops`` of all elements of the list that the read at index ``row`` returned."""
         key, length = int(ops.key[row]), int(ops.value[row])
         start = int(self.timelines.start[key])
         if self.what[row] == READ:
@@ -73,7 +73,10 @@ class Lists(NamedTuple):
 
 
 def lists_of(ops: MicroOps, committed: Mask) -> Lists:
-    """Collect the lists and build the timelines."""
+    """Return all lists that were read, the longest list of each key, and where the others diverge from it.
+
+    ``committed`` marks the committed transactions.
+    """
     rows = np.arange(len(ops.what), dtype=np.int32)
     is_element = np.isin(ops.what, (ELEMENT, HIDDEN))
     heads = np.flatnonzero(~is_element).astype(np.int32)
@@ -103,6 +106,9 @@ def lists_of(ops: MicroOps, committed: Mask) -> Lists:
 
 def _settle(recorded: Integers, ops: MicroOps, extending: Ints, into: tuple[Codes, Ints, Ints, Ints]) -> Ints:
     """Compare the lists read by operations of unknown outcome with the longest lists, which they may extend.
+
+    ``recorded`` indexes these reads in ``ops``, and ``extending`` the elements of the longest lists so far. ``into``
+    has the arrays ``what``, ``common``, ``tail`` and ``tail_end`` of ``Lists``, which are updated.
 
     Returns:
         The rows of the elements of the longest lists, in order.
@@ -157,7 +163,10 @@ class ListReads(NamedTuple):
 
 
 def odd_lists(here: ListReads) -> Odd:
-    """Find impossible lists, as rows of reads; ``dirty-update`` and ``own-order`` are pairs of rows."""
+    """Return the reads of impossible lists by anomaly name, as indices of micro-operations.
+
+    For ``dirty-update`` and ``own-order``, each entry is a pair of elements or appends instead.
+    """
     ops = here.ops
     wrote = here.wrote
     lists = here.lists
@@ -181,7 +190,10 @@ def odd_lists(here: ListReads) -> Odd:
 
 
 def _showing(here: ListReads, odd: Mask, diverging: Integers) -> Integers:
-    """Return the rows of the committed reads whose list contains an element that ``odd`` marks."""
+    """Return the indices of the committed reads whose list contains an element that ``odd`` marks.
+
+    ``diverging`` indexes the reads whose list is no prefix of their key's longest list.
+    """
     if not odd.any():
         return np.zeros(0, np.int64)
     ops = here.ops
@@ -200,7 +212,10 @@ def _showing(here: ListReads, odd: Mask, diverging: Integers) -> Integers:
 
 
 def _duplicates(here: ListReads, diverging: Integers) -> Mask:
-    """Elements that occur earlier in the same list."""
+    """Return a mask over the micro-operations of the list elements that also occur earlier in the same list.
+
+    ``diverging`` indexes the reads whose list is no prefix of their key's longest list.
+    """
     lists = here.lists
     line = here.lists.timelines
     odd = np.zeros(len(here.ops.what), bool)
@@ -222,7 +237,10 @@ def _duplicates(here: ListReads, diverging: Integers) -> Mask:
 
 
 def _intermediate_reads(here: ListReads, diverging: Integers) -> Integers:
-    """Reads that end with an element to which its transaction appended another one."""
+    """Return the indices of the reads whose list ends between two appends of another transaction (G1b).
+
+    ``diverging`` indexes the reads whose list is no prefix of their key's longest list.
+    """
     if not here.intermediate.any():
         return np.zeros(0, np.int64)
     ops = here.ops
@@ -258,7 +276,10 @@ def _hides(ops: MicroOps) -> Mask:
 
 
 def _dirty(here: ListReads, failed: Mask) -> Integers:
-    """Elements of failed transactions, each with the next element of a committed one."""
+    """Return index pairs: a list element of a failed transaction, and the next element of a committed one.
+
+    ``failed`` marks the elements of failed transactions in the longest list of each key.
+    """
     line = here.lists.timelines
     if not failed.any():
         return np.zeros((0, 2), np.int64)
@@ -272,7 +293,7 @@ def _dirty(here: ListReads, failed: Mask) -> Integers:
 
 
 def odd_groups(here: ListReads) -> tuple[Odd, Integers]:
-    """Find anomalies inside transactions, as rows of reads.
+    """Find the ``internal`` and ``future-read`` anomalies within transactions, as indices of the reads.
 
     Returns:
         The anomalies; and the reads that contradict their own transaction, which count as external reads.
@@ -290,7 +311,10 @@ def odd_groups(here: ListReads) -> tuple[Odd, Integers]:
 
 
 def _suspicious(here: ListReads) -> Iterator[Integers]:
-    """Quickly select the groups that may be wrong, by the lengths and positions of their lists."""
+    """Yield the indices of one transaction's micro-operations on one key, wherever they may contradict each other.
+
+    This is a quick filter by the lengths of the lists and the positions of their elements.
+    """
     groups = here.groups
     ops = here.ops
     lists = here.lists

@@ -97,7 +97,11 @@ def append_facts(txns: Transactions, ops: MicroOps) -> AppendFacts:
 
 
 def _versions(ops: MicroOps, wrote: Written, committed: Mask, lists: Lists) -> tuple[Versions, Ints, Ints, _Chain]:
-    """Return the versions, the key and the last write of each, and what lists show of them."""
+    """Derive the versions of all keys from the committed appends.
+
+    Return the versions, the key of each, the last write of each, and the mapping from the positions in each key's
+    longest list to versions.
+    """
     line = lists.timelines
     write = wrote.seen[line.element]
     places = np.arange(len(write), dtype=np.int32)
@@ -132,7 +136,9 @@ def _versions(ops: MicroOps, wrote: Written, committed: Mask, lists: Lists) -> t
 
 
 def _placed(key: Ints, writer: Ints, write: Ints, m: int) -> tuple[_Placed, Ints]:
-    """Form the initial versions and those of the given elements, which are sorted by timeline.
+    """Form the initial versions of ``m`` keys, and one version per run of list elements with the same writer.
+
+    The arrays have the key, transaction and append of each element, sorted by key and position in the list.
 
     Returns:
         The versions, and the version of each element.
@@ -158,9 +164,11 @@ def _placed(key: Ints, writer: Ints, write: Ints, m: int) -> tuple[_Placed, Ints
 
 
 def _unplaced(wrote: Written, writes: Integers, placed: _Placed, of_write: Ints) -> Ints:
-    """Form versions without a known position, and enter them into ``of_write``. Return the last write of each.
+    """Form versions from the appends in ``writes``, whose list position is unknown; return the last append of each.
 
     If the last element that was seen is by the same transaction, its later appends belong to that version.
+
+    ``of_write`` maps appends to versions, and is updated.
     """
     tail = placed.newest[wrote.key[writes]]
     same = placed.writer[tail] == wrote.txn[writes]
@@ -187,7 +195,11 @@ def _intermediate(ops: MicroOps, wrote: Written, groups: Groups) -> Mask:
 def _external_reads(
     ops: MicroOps, lists: Lists, groups: Groups, chain: _Chain, seen_inside: Integers
 ) -> tuple[Integers, Ints]:
-    """Return the external reads that fit the timelines, and the version that each shows."""
+    """Return the indices of the reads of other transactions' state, and the version that each saw.
+
+    These are a transaction's first access to a key, if it reads a prefix of the key's longest list, and the reads in
+    ``seen_inside``. Reads that match no version are left out.
+    """
     row = groups.row[groups.begin == np.arange(len(groups.row))]
     row = np.concatenate((row[lists.what[row] == READ], seen_inside))
     length, key = ops.value[row], ops.key[row]
@@ -233,7 +245,7 @@ class AppendNarrator(TxnNarrator):
         return f"{begins}, which was read without {self.value(row)}, so {second} appended that later."
 
     def _witness(self, write: int) -> int:
-        """A read that shows an append, or -1."""
+        """Return the index of a read whose list has the element of append number ``write``; -1 if none is found."""
         rows = np.flatnonzero(self.facts.written.seen == write)
         if not len(rows):
             return -1
@@ -249,7 +261,7 @@ class AppendNarrator(TxnNarrator):
         return f"{self._seen(read)}, without {self.value(self.row_of(version))}, which {self.writer(version)} appended."
 
     def _writes(self, row: int) -> list[tuple[int, int]]:
-        """The row of each element of a list, and the append that it shows."""
+        """Return (index in ``MicroOps``, number of its append or -1) per element that the read ``row`` returned."""
         rows = self._lists.elements(self.facts.ops, row)
         return list(zip(rows.tolist(), self.facts.written.seen[rows].tolist(), strict=True))
 
@@ -357,7 +369,7 @@ class AppendNarrator(TxnNarrator):
         return [self._txn(row)], f"{self._read(row)}, after it had {' and '.join(said)}."
 
     def _beside(self, row: int) -> list[int]:
-        """All rows of the same transaction and key."""
+        """Return the indices of all reads and appends with the same transaction and key as micro-operation ``row``."""
         ops = self.facts.ops
         mine = np.flatnonzero((ops.txn == ops.txn[row]) & (ops.key == ops.key[row]))
         return mine[np.isin(self._lists.what[mine], (WRITE, READ, DIVERGING))].tolist()

@@ -98,7 +98,10 @@ class RepeatedValues:
             self.reads.append(read)
 
     def _writes(self, value: Integers) -> dict[int, list[int]]:
-        """The writes of each repeated value in the order of their invocations, without failed ones."""
+        """Map each repeated value's number to its writes that did not fail, in the order of their invocations.
+
+        ``value`` has this number for each write.
+        """
         wrote = self._wrote
         writes = self._repeated[self._txns.status[wrote.txn[self._repeated]] != FAIL_CODE]
         found: dict[int, list[int]] = {}
@@ -110,7 +113,11 @@ class RepeatedValues:
     def _registers(
         self, shown: Integers, writes_of: Mapping[int, list[int]]
     ) -> Iterator[tuple[list[int], AmbiguousRead]]:
-        """Find the ambiguous reads of registers. A transaction that reads a value again reads the same version."""
+        """Yield each register read with its possible writers, preceded by its indices in ``shown``.
+
+        ``shown`` has the repeated values that were read, and ``writes_of`` the writes of each value. A transaction that
+        reads a value again reads the same version, so these reads count as one.
+        """
         wrote = self._wrote
         own: dict[tuple[int, int], list[int]] = {}
         for value, writes in writes_of.items():
@@ -136,7 +143,11 @@ class RepeatedValues:
     def _elements(
         self, shown: Integers, writes_of: Mapping[int, list[int]]
     ) -> Iterator[tuple[list[int], AmbiguousRead]]:
-        """Find the ambiguous elements of lists. Equal elements at one position of a key count as one."""
+        """Yield each repeated list element with its possible writers, preceded by its indices in ``shown``.
+
+        ``shown`` has the repeated values that were read, and ``writes_of`` the writes of each value. Equal elements at
+        one position of a key count as one.
+        """
         ops, wrote = self._ops, self._wrote
         is_head = ops.what != ELEMENT
         position = ops.value[last_where(is_head)] - next_where(is_head) + np.arange(len(is_head))
@@ -169,7 +180,7 @@ class RepeatedValues:
             yield same, AmbiguousRead(key, writes, likely)
 
     def supposing(self, choice: Choice, *, others: bool) -> MicroOps:
-        """Return the micro-operations for a choice of writers.
+        """Return the micro-operations with unique values, as if each ambiguous read saw its write in ``choice``.
 
         With ``others``, the other reads show their likely writes; otherwise their results count as unknown.
         """
@@ -252,7 +263,7 @@ class _WriterSearch:
         self._known: dict[tuple[bool | tuple[int, int], ...], list[Anomaly]] = {}
 
     def refute(self, given: Mapping[int, Sequence[int]]) -> Anomaly | None:
-        """Return an anomaly if no choice satisfies the model; None if one does.
+        """Return an anomaly if no choice of writers for the ambiguous reads satisfies the model; None if one does.
 
         Args:
             given: the remaining writes of some reads, the likely one first. The other reads may show any of theirs.
@@ -299,7 +310,10 @@ class _WriterSearch:
         return anomaly
 
     def _open(self, numbers: Iterable[int], given: Mapping[int, Sequence[int]]) -> list[int]:
-        """Return the reads with several remaining writes, only the first one of each line."""
+        """Return the reads in ``numbers`` that still have several candidate writes; for lists only the first per key.
+
+        ``given`` has the remaining candidates of the reads that the search has narrowed down.
+        """
         reads = self._repeated.reads
         found: dict[int, int] = {}
         for number in numbers:
@@ -308,7 +322,10 @@ class _WriterSearch:
         return list(found.values())
 
     def _writes(self, number: int, given: Mapping[int, Sequence[int]]) -> Sequence[int]:
-        """Return the remaining writes of a read, the likely one first."""
+        """Return the candidate writes of the ambiguous read ``number``, the likely one first.
+
+        ``given`` has the remaining candidates of the reads that the search has narrowed down.
+        """
         read = self._repeated.reads[number]
         return given.get(number) or sorted(read.writes, key=lambda write: write != read.likely)
 

@@ -85,7 +85,10 @@ def register_facts(txns: Transactions, ops: MicroOps) -> RegisterFacts:
 
 
 def _installed(ops: MicroOps, wrote: Written, groups: Groups, writes: Integers) -> _Installed:
-    """Form the initial versions, and one version from the last of the ``writes`` in each group."""
+    """Return the initial version of each key, and one version for each transaction's last write to a key.
+
+    ``groups`` sorts the micro-operations by transaction and key; ``writes`` has the positions of the writes in it.
+    """
     m = len(ops.keys)
     last = writes[last_of_each(groups.code[writes])]
     write = wrote.of_row[groups.row[last]]
@@ -104,7 +107,11 @@ def _installed(ops: MicroOps, wrote: Written, groups: Groups, writes: Integers) 
 def _reads(  # noqa: PLR0917 (a part of register_facts)
     ops: MicroOps, txns: Transactions, wrote: Written, groups: Groups, of_write: Ints, at: Integers
 ) -> _ResolvedReads:
-    """Find the versions that the reads at these places in the groups returned, and the reads that are anomalies."""
+    """Return the version that each read saw, and the anomalous reads by anomaly name.
+
+    ``groups`` sorts the micro-operations by transaction and key; ``at`` has the positions of the reads in it.
+    ``of_write`` maps writes to versions.
+    """
     row = groups.row[at]
     seen = wrote.seen[row].astype(np.int64)
     is_nil = ops.value[row] == NIL
@@ -174,7 +181,11 @@ def orders_of(facts: Facts, case: GraphInput, *, linearizable: bool) -> tuple[Pa
 def _ordered_pairs(
     version: list[int], begun: list[int], ended: list[int], earlier: list[int], later: list[int]
 ) -> None:
-    """Add the pairs of one key (and process). Its accesses are sorted by invocation."""
+    """Append to ``earlier`` and ``later`` the versions of two accesses if one ended before the other began.
+
+    The first three lists describe the accesses to one key, sorted by invocation. Pairs that follow from others are left
+    out.
+    """
     waiting: list[int] = []  # accesses that may directly precede the next one
     for at, start in enumerate(begun):
         done = [one for one in waiting if ended[one] < start]

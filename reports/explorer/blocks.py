@@ -70,7 +70,7 @@ class OperationBlocks:
 
     @property
     def shortened_to(self) -> int | None:
-        """The characters to which the room has limited values; None if it has not."""
+        """The number of characters to which values were cut to meet the size budget; None if that was not needed."""
         return _LENGTHS[self._level] if self._level else None
 
     def add(self, entries: Sequence[TimelineEntry]) -> None:
@@ -124,7 +124,11 @@ def _title(op: Op) -> str:
 
 
 def _fields(entry: TimelineEntry, limit: int) -> dict[str, int | str]:
-    """Return what the history records of an operation: the parts of its value and of ``ext``."""
+    """Return an operation's details for display, by name: the items of its value and of ``ext``, and exact times.
+
+    A value that is no dict has the name ``value``. Integers of up to 64 bits stay integers; all else becomes text of at
+    most ``limit`` characters.
+    """
     invocation = entry.invocation
     last = entry.last
     value = invocation.value if last.value is None else last.value
@@ -204,7 +208,10 @@ def _describe_versions(versions: VersionHistory) -> list[Any]:
 
 
 def pack_logs(logs: NodeLogs | None, moments: Iterable[int], end: int, room: int) -> dict[int, str]:
-    """Return a block for each second of the logs. If the room is short, the seconds around ``moments`` (ns) win."""
+    """Return the compressed log lines by second of the run, up to the time ``end`` (ns), in at most ``room`` bytes.
+
+    The seconds around ``moments`` (ns) have priority. The result is empty without logs.
+    """
     if logs is None:
         return {}
     near = [moment // SECOND + step for moment in moments for step in (0, -1, 1)]

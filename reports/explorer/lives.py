@@ -97,7 +97,7 @@ class VersionHistory:
             self.order = VersionOrdering.DISAGREE
 
     def rows(self) -> tuple[VersionOrdering, list[VersionRow]]:
-        """Return the rows, and the order that they are in."""
+        """Return what the order of this key's versions rests on, and table rows with their writers and readers."""
         possible = Counter(write.version for write in self.writes if write.outcome != FAIL)
         repeats = any(times > 1 for times in possible.values()) or None in possible  # None is also the initial version
         if self.order is VersionOrdering.EVENTS or repeats:
@@ -113,7 +113,7 @@ class VersionHistory:
         return order, rows
 
     def _events(self, writes: Sequence[KeyWrite]) -> list[VersionRow]:
-        """Return a row for each write, and one for each series of reads that saw the same."""
+        """Return a table row for each write and each series of reads of one value, in the order of the operations."""
         events = [(op, False, version) for version, ops in self.readers.items() for op in ops]
         events += [(write.op, True, write.version) for write in writes]
         series: list[tuple[Hashable, int, list[int]]] = []
@@ -127,7 +127,11 @@ class VersionHistory:
         return [VersionRow(self.texts[version], writer, RowCertainty.ORDERED, ops) for version, writer, ops in series]
 
     def _versions(self, writes: Sequence[KeyWrite]) -> tuple[VersionOrdering, list[VersionRow]]:
-        """Return a row for each version: first those with a rank, then the others by the time of their writes."""
+        """Return what the order of the versions rests on, and a table row for each version.
+
+        Versions with a known rank (number, commit timestamp or list position) come first, then the others by the time
+        of their writes.
+        """
         written = {write.version for write in writes}
         unwritten = [KeyWrite(NO_WRITER, version, OK, None) for version in self.readers if version not in written]
         every = sorted(

@@ -161,7 +161,10 @@ def _describe(
 
 
 def _exact_times(scene: Scene, invocation: Op, completion: Op | None) -> dict[str, str]:
-    """Return the recorded times where the clock of the timeline cannot show them, as in a file whose times decrease."""
+    """Return the recorded times where the clock of the timeline cannot show them, as in a file whose times decrease.
+
+    The keys are ``recorded start`` and ``recorded end``.
+    """
     return {
         name: str(op.time)
         for name, op in (("recorded start", invocation), ("recorded end", completion))

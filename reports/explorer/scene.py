@@ -67,7 +67,7 @@ class Scene:
         self._proofs = [(each, self._find([*(e.source for e in each.cycle), *each.ops][:_OPS])) for each in chosen]
 
     def _find(self, indices: Iterable[int]) -> dict[int, int]:
-        """Return the position of the invocation of each operation that the history has."""
+        """Map each operation index to the position of its invocation. Skip indices that the history lacks."""
         found = {index: self._history.position(index) for index in indices}
         pairs = {index: (at, int(self._history.pair[at])) for index, at in found.items() if at is not None}
         return {index: other if 0 <= other < at else at for index, (at, other) in pairs.items()}
@@ -95,7 +95,7 @@ class Scene:
         return np.minimum(np.searchsorted(self.clock, inside), self._history.n - 1).tolist()
 
     def overview(self) -> list[list[int]]:
-        """Return for ok, fail and info how many operations of the whole history ended in each part of the time."""
+        """Return three histograms over the time of the history: how many operations ended as ok, fail and info."""
         begins = find_invocations(self._history)
         ends = self._history.pair[begins]
         outcomes = np.where(ends < 0, INFO_CODE, self._history.type[ends])
@@ -130,7 +130,10 @@ class Scene:
         return "; ".join(filter(None, (plan_words(fault), "" if has_evidence else "not verified")))
 
     def describe_leaders(self, changes: Sequence[LeaderChange]) -> list[dict[str, Any]]:
-        """Return the terms of PD and of the regions that changed most."""
+        """Return the leaders of PD and of the regions that changed most, for the timeline's script.
+
+        Each dict has the ``group`` and its ``terms`` as (begin, end, node). Omissions are added to ``self.notes``.
+        """
         terms = leader_terms(changes) if self.timed else {}
         groups = sorted(terms, key=lambda group: (group != "pd", -len(terms[group]), group))[:_GROUPS]
         if left_out := len(terms) - len(groups):
@@ -153,7 +156,10 @@ class Scene:
         ]
 
     def describe_incidents(self, numbers: dict[int, int]) -> list[dict[str, Any]]:
-        """Return the ``Incident`` objects; ``numbers`` has the number in the timeline of each kept position."""
+        """Return the kind, sentence, time span, operations and keys of each incident, for the timeline's script.
+
+        ``numbers`` maps the position of an invocation in the history to its number in the timeline.
+        """
         return [
             {
                 "kind": printable(incident.kind.replace("-", " "), _NAME),
@@ -182,7 +188,11 @@ class Scene:
         return proofs
 
     def describe_processes(self, begins: Longs, threads: int) -> dict[str, Any]:
-        """Return the process of each operation, the name and the lane of each process, and the names of the lanes."""
+        """Return the process of each operation, the name and the lane of each process, and the names of the lanes.
+
+        A lane is a row of the timeline. ``begins`` has the positions of the invocations. ``threads`` counts the client
+        threads, 0 if that is not known.
+        """
         history = self._history
         processes, firsts, of_op = np.unique(history.process[begins], return_index=True, return_inverse=True)
         given = {number: name for name, number in history.dialect.clients.items()} if history.dialect else {}
@@ -202,7 +212,10 @@ class Scene:
 
 
 def _share_lanes(firsts: Sequence[int], lasts: Sequence[int]) -> list[int]:
-    """Give each process the lane that has been free for the longest time, or else a new one."""
+    """Return a timeline row for each process: the one that has been free longest, or else a new one.
+
+    ``firsts`` and ``lasts`` have each process's first and last position. At ``_LANES`` rows, busy ones are reused.
+    """
     lanes = [0] * len(firsts)
     busy: list[tuple[int, int]] = []  # until when, and which lane
     for process in sorted(range(len(firsts)), key=firsts.__getitem__):
