@@ -103,7 +103,10 @@ class Proxy:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def route(self, server: Address, name: str = "", *, carries_commits: bool = True) -> Address:
-        """Return a new address whose connections lead to ``server``. See ``Route``."""
+        """Listen at a new local address that forwards connections to ``server``, and return that address.
+
+        A ``name`` registers the route in ``routes``. ``cut`` affects it only if it ``carries_commits``.
+        """
         route = Route(server, carries_commits=carries_commits)
         if name:
             self.routes[name] = route

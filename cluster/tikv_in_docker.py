@@ -426,6 +426,8 @@ class DockerCluster(TikvCluster):
     async def save_logs(self, folder: Path, *, whole: bool = False) -> None:
         """Write ``NODE.log`` for each node since ``start``, and for each store that has left. Skips missing logs.
 
+        With ``whole``, the logs also cover the time before ``start``.
+
         After an upgrade, a file begins with the log of the old server.
         """
         await asyncio.to_thread(self._prepare_logs, folder)

@@ -142,7 +142,7 @@ class ClusterWithHosts:
             await self._api.verify_identity(self._path)
 
     async def require_calm(self, targets: Collection[str]) -> None:
-        """Raise an EnvironmentFailure unless all servers run, and this run still has them reserved."""
+        """Renew the nodes' reservation; raise an EnvironmentFailure unless all servers run. Ignores ``targets``."""
         del targets
         await self.inventory.reserve()
         await self.inventory.require_running()

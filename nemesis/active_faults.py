@@ -211,7 +211,7 @@ class ActiveFaults:
         return merge_evidence(parts)
 
     async def _reconcile(self, resource: Resource, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:
-        """Reconcile a resource, and remember whether that was verified."""
+        """Change a resource's effects from ``before`` to ``after``; return the evidence, and note if unverified."""
         self._unverified.add(resource)
         evidence = await reconcile(self._faults, resource, before, after)
         if evidence.verified:

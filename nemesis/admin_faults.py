@@ -63,7 +63,10 @@ class _RegionFault(InstantFault):
         return max(super().timeout_s(topology), ATTEMPTS * self.attempt_s)
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
-        """Request the change for the region of the drawn key; after a failure, try the regions of the next keys."""
+        """Request the change for the region of the drawn key; after a failure, try the regions of the next keys.
+
+        Return the leader that was asked last, as the only target, and the evidence.
+        """
         keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
         return await _first_success(situation, keys, getattr(situation.faults, self.needs[0]), self.attempt_s)
 
@@ -110,11 +113,13 @@ class Split(_RegionFault):
         return {"key": stream.choice([key for key in range(topology.keys) if key not in topology.boundaries])}
 
     def max_count(self, topology: Topology) -> int | None:
-        """Allow one split for each key at which no region starts."""
+        """Return how many splits a run can have: one for each key at which no region starts."""
         return topology.keys - len(topology.boundaries)
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Split at the drawn key, or at the next key where no region starts yet.
+
+        Return the region's leader, as the only target, and the evidence.
 
         A plan with ``behind`` splits at a new key just after the drawn one.
         """
@@ -140,6 +145,10 @@ async def _first_success(
     situation: Situation, keys: Sequence[bytes], request: Callable[[bytes], Awaitable[Evidence]], attempt_s: float
 ) -> tuple[list[str], Evidence]:
     """Send a request for the regions of these keys until one succeeds, at most once for each leader.
+
+    Return a list with only the leader that was asked last, and its evidence, which is unverified if all attempts
+    failed. There are at most ``ATTEMPTS``, each limited to ``attempt_s`` times the timeout factor. Raise NotApplicable
+    if no region has a leader.
 
     A request may fail because its leader is cut off or about to be deposed; another leader may be fine.
     """
@@ -181,7 +190,7 @@ class Shuffle(LastingFault):
         return {"what": stream.choice(SHUFFLED)}
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Make no shuffle short, and most of them long, because PD's schedulers are slow."""
+        """Return the percentages of short, middle and long shuffles: mostly long, as PD's schedulers are slow."""
         return (0, 30, 70)
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:  # noqa: ARG002

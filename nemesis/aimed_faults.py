@@ -63,7 +63,10 @@ class _Aimed(InstantFault):
     first_ns: ClassVar[int]
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """Return a start every ``EVERY_NS``, each without a duration. A due fault waits until the cluster is calm."""
+        """Return ``(start, duration)`` in ns for a fault every ``EVERY_NS`` up to ``limit_ns``; the durations are 0.
+
+        A due fault waits until the cluster is calm.
+        """
         return [(start, 0) for start in range(min(self.first_ns, limit_ns // 4), limit_ns, EVERY_NS)]
 
     def why_impossible(self, topology: Topology) -> str:
@@ -84,10 +87,17 @@ class _Aimed(InstantFault):
 
     @abstractmethod
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:
-        """Return the trap for a change after which ``next_leader`` leads the keys."""
+        """Return a plan of which links to delay and which requests to hold while a region changes.
+
+        ``place`` says where the region is now, and ``next_leader`` leads its keys after the change.
+        """
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
-        """Change the region of the drawn key inside a trap. Try other regions if the trap catches no request."""
+        """Move, split or merge the drawn key's region while links are delayed or requests held, as ``trap`` plans.
+
+        Return the old and the next leader, and the evidence. Try other regions if no request comes to be held; raise
+        NotApplicable if none has one.
+        """
         requests = situation.requests
         if requests is None:
             raise NotApplicable("the clients do not run in processes of their own")
@@ -207,7 +217,10 @@ class DeafLeader(_Aimed):
     LATE_MS: ClassVar = 800  # well below the time until an election, also with the settings of --deep
 
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
-        """Delay messages from the other stores to the leader, starting one round trip early so that TCP adapts."""
+        """Return a plan to delay messages from the other stores to a region's leader while the region changes.
+
+        The delay begins ``LATE_MS`` before the change is ordered, so that TCP adapts. Ignores ``next_leader``.
+        """
         others = tuple(store for store in topology.stores if store != place.leader)
         late_s = self.LATE_MS / 1000
         return Trap([Late(others, place.leader, self.LATE_MS)], before_s=late_s, after_s=late_s)
@@ -221,7 +234,9 @@ class LateHeir(_Aimed):
     LATE_MS: ClassVar = 1_500
 
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
-        """Delay PD's messages to the next leader, and hold the region's writes until shortly after the order.
+        """Return a plan to delay PD's messages to ``next_leader``, and to hold the region's writes while it changes.
+
+        The writes are released shortly after PD gets the order for the change. Ignores ``place``.
 
         PD's report of the change is late too, so the writes do not wait for it.
         """
@@ -238,5 +253,8 @@ class OpenLocks(_Aimed):
     first_ns = 12 * SECOND
 
     def trap(self, place: Place, next_leader: str, topology: Topology) -> Trap:  # noqa: ARG002
-        """Hold the region's commits, rollbacks and lock resolutions, and delay no link."""
+        """Return a plan to hold a region's commits, rollbacks and lock resolutions while it changes.
+
+        It delays no link, and ignores all arguments.
+        """
         return Trap(caught=("commit", "rollback", "resolution"))

@@ -199,7 +199,10 @@ class NemesisClient:
         return HealResult(healed, list(failures.values()), merged)
 
     async def _settle(self) -> dict[str, Any]:
-        """Drain the late requests, and resolve the locks that faults of single requests have left."""
+        """Drain the late requests, and resolve the locks that faults of single requests have left.
+
+        Return ``{"locks": ...}`` with the number ``resolved`` or an ``error``; empty if no locks can be left.
+        """
         if self._requests is None or not self._requests.may_have_left_locks:
             return {}
         try:
@@ -228,7 +231,7 @@ class NemesisClient:
         return ActiveFault(fault_id, fault.kind, [])
 
     async def _start(self, fault: LastingFault, plan: dict[str, Any]) -> Performed:
-        """Inject a lasting fault."""
+        """Write a lasting fault to the journal and inject it; return its target nodes and the evidence."""
         active = await self._begin(fault, plan["id"])
         injection = fault.resolve(plan, await self._situation(active))
         if self._hosts is not None:
@@ -250,7 +253,7 @@ class NemesisClient:
         return injection.targets, evidence
 
     async def _stop(self, fault: Fault, fault_id: int) -> Performed:
-        """Undo a lasting fault."""
+        """Undo a lasting fault; return its target nodes, none if it is not in force, and the evidence."""
         active = self._active.by_id.get(fault_id)
         if active is None:
             return [], Evidence(verified=True, measured={"in_force": False})
@@ -258,7 +261,10 @@ class NemesisClient:
         return active.targets, await self._undo(active)
 
     async def _perform(self, fault: InstantFault, plan: dict[str, Any], ends_at: float) -> Performed:
-        """Carry out an instant fault, and undo what it leaves behind if it fails."""
+        """Carry out an instant fault; return its target nodes and the evidence. If it fails, undo what it has left.
+
+        ``ends_at`` is the end of the main phase, on the clock of the event loop.
+        """
         active = await self._begin(fault, plan["id"])
         situation = await self._situation(active, ends_at)
         try:
@@ -273,7 +279,7 @@ class NemesisClient:
         return targets, evidence
 
     async def _restart(self, active: ActiveFault, node: str, *, graceful: bool = False) -> Evidence:
-        """Restart a node for an instant fault."""
+        """Kill a node for an instant fault, or stop it if ``graceful``; restart it and return the evidence."""
         effects = [Dead(node, graceful=graceful)]
         self._write_to_journal(active, effects)
         stopped = await self._active.inject(active, effects)
@@ -281,7 +287,10 @@ class NemesisClient:
 
     @contextlib.asynccontextmanager
     async def _under(self, active: ActiveFault, effects: Sequence[Effect]) -> AsyncIterator[Evidence]:
-        """Keep effects in force for a part of an instant fault. After an error, ``_perform`` undoes them."""
+        """Keep ``effects`` in force while the block runs, and yield the evidence of their injection.
+
+        After an error, ``_perform`` undoes them.
+        """
         if not effects:
             yield Evidence(verified=True)
             return

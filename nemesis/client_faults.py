@@ -49,7 +49,7 @@ class CommitDeadline(InstantFault):
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Give commits tight deadlines until ``EXPIRED`` of them have timed out, or ``HURRY_S`` has passed.
 
-        The evidence has the number of ``hurried`` operations, and the deadlines that expired.
+        Return no target nodes, and evidence with the number of ``hurried`` operations and the deadlines that expired.
         """
         clients = cast("HurriedClients", situation.clients)
         percents = itertools.islice(itertools.cycle(PERCENTS), plan["id"] % len(PERCENTS), None)
@@ -101,7 +101,7 @@ class _ConnectionFault(InstantFault):
     real_ms = 1_000
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
-        """Catch a commit in the proxy, and disturb it."""
+        """Hold the next commit in the proxy and call ``disturb``; return no target nodes, and the evidence."""
         proxy = situation.proxy
         clients = situation.clients
         if proxy is None or clients is None:
@@ -138,7 +138,10 @@ class LostCommit(_ConnectionFault):
     kind = "lost-commit"
 
     async def disturb(self, proxy: Proxy) -> dict[str, int]:
-        """Cut the connections to the clients and to the servers, so that the held commit is lost."""
+        """Cut the connections to the clients and to the servers, so that the held commit is lost.
+
+        Return their number as ``connections_cut``.
+        """
         return {"connections_cut": proxy.cut()}
 
 
@@ -148,7 +151,7 @@ class LostReply(_ConnectionFault):
     kind = "lost-reply"
 
     async def disturb(self, proxy: Proxy) -> dict[str, int]:
-        """Deliver the commit, and cut when the server has answered."""
+        """Deliver the held commit, hold the reply, and cut the connections; return counts of reply bytes and cuts."""
         proxy.requests.release()
         return {"reply_bytes": await _catch(proxy.replies), "connections_cut": proxy.cut()}
 
@@ -159,7 +162,10 @@ class LateCommit(_ConnectionFault):
     kind = "late-commit"
 
     async def disturb(self, proxy: Proxy) -> dict[str, int]:
-        """Cut only the connections to the clients, and hold the commit for ``LATE_S`` more."""
+        """Cut only the connections to the clients, and hold the commit for ``LATE_S`` more.
+
+        Return their number as ``connections_cut``.
+        """
         cut = proxy.cut(only_clients=True)
         await asyncio.sleep(LATE_S)
         return {"connections_cut": cut}

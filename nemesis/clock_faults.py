@@ -60,7 +60,7 @@ class ClockSkew(LastingFault):
         return {**targets, "offsets_ms": [-stream.choice(BEYOND_LEASE_MS)], "beside": "partition"}
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Skew the clocks of the targets."""
+        """Return the target nodes, and effects that skew their wall clocks by the plan's offsets."""
         period = plan.get("period_ms", 0) * MILLISECOND
         pds = situation.topology.pds
         offsets = {
@@ -95,7 +95,7 @@ class ClockDrift(LastingFault):
     parameters = (Parameter("ppm", whole_number(-RATES_PPM[-1], RATES_PPM[-1]), default=RATES_PPM[-1], each_node=True),)
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Make many drifts long, because a wrong rate takes time to have an effect."""
+        """Return the percentages of short, middle and long drifts: many long, as a wrong rate takes time to matter."""
         return (30, 30, 40)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
@@ -105,7 +105,7 @@ class ClockDrift(LastingFault):
         return {**targets, "ppm": rates}
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Change the rates of the targets' clocks."""
+        """Return the target nodes, and effects that make their clocks drift at the plan's rates."""
         rates = _value_per_node(plan, situation, plan["ppm"])
         return Injection(list(rates), [Drifting(node, ppm) for node, ppm in rates.items()])
 

@@ -23,7 +23,10 @@ class _DiskFault(LastingFault):
     recovery_ms = Pause.recovery_ms
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:
-        """Make faults of several servers shorter than faults of one, because nothing runs without a majority."""
+        """Return the percentages of short, middle and long faults.
+
+        A fault of several servers is never long, because nothing runs without a majority.
+        """
         return (25, 40, 35) if plan["on"] in AT_ONE_NODE else (50, 50, 0)
 
 

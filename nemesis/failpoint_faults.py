@@ -69,7 +69,7 @@ class _AtFailpoints(LastingFault):
     allowed: ClassVar[tuple[str, ...]]
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Make no fault short, because a store needs time to reach a rare failpoint."""
+        """Return the percentages of short, middle and long faults: none short, as some failpoints are seldom hit."""
         return (0, 60, 40)
 
     def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
@@ -112,7 +112,8 @@ class FailpointDelay(_AtFailpoints):
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return the effect that makes the plan's failpoints sleep, or postpone their work.
 
-        The longer a sleep is, the fewer passes of a busy point get one.
+        A failpoint that requests reach all the time sleeps only on a share of its hits: the longer the sleep, the
+        fewer.
         """
         ms = plan["sleep_ms"]
         percent = min(100, max(1, 100 * MEAN_SLEEP_MS // ms))
@@ -136,6 +137,10 @@ class FailpointPanic(_AtFailpoints):
         return {**super().draw(stream, topology), "points": points}
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Return the effect that makes the plan's failpoints panic: rare ones at once, busy ones at a few passes."""
+        """Return the target stores, and the effect that makes the plan's failpoints panic there.
+
+        A rarely reached failpoint panics on every hit, a frequently reached one on ``PANIC_PERCENT`` percent of its
+        hits.
+        """
         points = [Failpoint(name, "panic", PANIC_PERCENT if name in BUSY else 100) for name in plan["points"]]
         return self.arm(plan, situation, points)

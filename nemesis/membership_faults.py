@@ -52,7 +52,10 @@ class RollingRestart(InstantFault):
         return NODE_S * len(topology.servers)
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
-        """Restart the nodes that no other fault holds down, until one more would not be up by the end of the phase."""
+        """Restart the plan's nodes one by one; return the restarted nodes and the evidence.
+
+        Skip nodes that another fault holds down. Stop when one more would not be up by the end of the phase.
+        """
         nodes = [node for node in plan["nodes"] if node not in situation.down]
         if not nodes:
             raise NotApplicable("every node is down already")
@@ -71,7 +74,10 @@ class RollingRestart(InstantFault):
 
 
 async def _restart(situation: Situation, node: str) -> Evidence:
-    """Restart a node gracefully and wait for stable leaders. It counts without them: other faults may prevent them."""
+    """Restart a node gracefully, wait for stable leaders, and return the evidence of the restart.
+
+    It is verified even if the leaders stay unstable, because other faults may cause that.
+    """
     await situation.faults.look()
     led = len(situation.faults.leaders())
     evidence = await situation.restart(node, graceful=True)
@@ -117,7 +123,7 @@ class StoreReplacement(LastingFault):
         return stream.choice(LONG_MS) * MILLISECOND
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:  # noqa: ARG002
-        """Add a store under the first unused name."""
+        """Return the effect that adds a store under the first unused name ``kvN``. Ignores ``plan``."""
         used = situation.topology.servers
         name = next(f"kv{i}" for i in range(1, len(used) + 2) if f"kv{i}" not in used)
         return Injection([name], [Joined(name)])

@@ -188,7 +188,7 @@ class Degrade(LastingFault):
         return plan
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Degrade the network of the targets."""
+        """Return the target nodes, and the effect that degrades their network as the plan says."""
         targets = find_targets(plan, situation)
         others = {name: plan[name] for name, _ in OTHER_ASPECTS.values() if name in plan}
         how = Degradation(loss_ppm=plan["loss_ppm"], delay_ns=plan["delay_ms"] * MILLISECOND, **others)
@@ -223,7 +223,7 @@ class Delay(LastingFault):
         return {**super().draw(stream, topology), "delay_ms": stream.choice(DELAYS_MS)}
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Delay the messages of the targets."""
+        """Return the target nodes, and the effect that delays their messages by the plan's ``delay_ms``."""
         targets = find_targets(plan, situation)
         return Injection(targets, [Degraded(tuple(targets), Degradation(delay_ns=plan["delay_ms"] * MILLISECOND))])
 
@@ -252,11 +252,11 @@ class ZoneLoss(LastingFault):
         return super().complete({**given, "zone": choice(*names).read(given.get("zone", names[-1]), "zone")}, topology)
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002
-        """Make most losses long, so that they last until the other zones have elected leaders."""
+        """Return the percentages of short, middle and long zone losses: mostly long, to allow for elections."""
         return (10, 30, 60)
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Kill the servers of the zone, or cut their links."""
+        """Return the servers of the plan's zone, and effects that kill them or cut them off from all others."""
         lost = list(situation.topology.zones[plan["zone"]])
         if plan["how"] == "dead":
             return Injection(lost, [Dead(node) for node in lost])

@@ -95,7 +95,7 @@ class ClientKill(InstantFault):
     needs = (KILL_CLIENT,)
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:  # noqa: ARG002
-        """Kill a client process during one of its commits."""
+        """Kill a client process during one of its commits; return no target nodes, and the evidence."""
         if situation.clients is None:
             raise NotApplicable("the clients live in the harness's own process")
         return [], await situation.clients.kill()

@@ -38,7 +38,10 @@ class Requests(InstantFault):
         return {"for_ms": ROUND_MS, "seed": stream.between(1, 1 << 30)}
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
-        """Return a start every ``EVERY_NS`` through the whole run, so that rounds run beside all other faults."""
+        """Return ``(start, duration)`` in ns for a round every ``EVERY_NS`` up to ``limit_ns``; the durations are 0.
+
+        So the rounds of request faults run beside all other faults.
+        """
         return [(start, 0) for start in range(min(FIRST_NS, limit_ns // 4), limit_ns, EVERY_NS)]
 
     def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
@@ -46,7 +49,7 @@ class Requests(InstantFault):
         return ROUND_MS / 1000 + DRAIN_S
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
-        """Let the clients disturb their requests for one round; return evidence that counts the injected faults."""
+        """Let the clients disturb their requests for one round; return no targets, and evidence with fault counts."""
         requests = situation.requests
         if requests is None:
             raise NotApplicable("the clients do not run in processes of their own")

@@ -178,7 +178,11 @@ class ScheduleBuilder:
                 self._recovered_at = max(self._recovered_at, recovered)
 
     def _add_companions(self, fault: Partition, first: PlannedFault, number: int) -> int:
-        """Add the clock skew beside a partition and its repetitions; return when the last repetition stops."""
+        """Schedule the repetitions of the partition ``first``; return when the last partition stops, in ns.
+
+        If it cuts off a region's leader and the run has clock skews, add one beside it. ``number`` selects the random
+        streams.
+        """
         if first.plan["on"] == "region-leader" and ClockSkew.kind in self._kinds:
             self._add_skew(first, self._streams("fault", fault.kind, number, "beside"))
         stop = first.stop

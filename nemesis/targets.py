@@ -28,7 +28,7 @@ AT_ONE_NODE: Final = ("one", "pd-leader", *AT_REGION)
 
 
 def why_no_target(on: str, topology: Topology) -> str:
-    """Return why the cluster has no nodes for an aim; empty if it has."""
+    """Return why the cluster has no nodes for a target selector such as ``region-leader``; empty if it has."""
     if on in _ROLE_OF:
         return why_no_role(_ROLE_OF[on], topology)
     return "the cluster has too few nodes" if len(topology.servers) < (2 if on == "some" else 1) else ""
@@ -50,9 +50,10 @@ def draw_weighted(stream: Stream, weights: Sequence[tuple[Word, int]]) -> Word:
 
 
 def draw_targets(stream: Stream, topology: Topology, aims: WeightedAims) -> FaultParams:
-    """Draw the targets of a plan: ``on`` and ``nodes``, and ``key`` if ``on`` refers to a region.
+    """Draw a target selector, such as ``region-leader``, from the weighted ``aims``, and nodes for it.
 
-    Aims for which the cluster has no nodes are left out.
+    Return a plan with the selector as ``on``, the ``nodes``, and a ``key`` if it refers to a region. Selectors for
+    which the cluster has no nodes are left out.
     """
     on = draw_weighted(stream, [(aim, weight) for aim, weight in aims if not why_no_target(aim, topology)])
     if on in AT_REGION and not topology.keys:
@@ -83,7 +84,7 @@ def _usual_nodes(topology: Topology, on: str) -> list[str]:
 
 
 def _candidates(topology: Topology, on: str) -> tuple[str, ...]:
-    """The nodes among which an aim chooses, or those with the role ``on``."""
+    """Return the nodes among which ``on`` chooses: a target selector such as ``one``, or a role."""
     return topology.servers if on in {"one", "some", "all"} else topology.roles[_ROLE_OF.get(on, on)]
 
 

@@ -102,7 +102,7 @@ class Append(InEpochs):
                 await asyncio.sleep(pause_ms / 1000)
 
     async def write(self, txn: Transaction, key: int, value: int) -> None:
-        """Append to a list."""
+        """Append ``value`` to the list at ``key``."""
         await txn.append(key, value)
 
     def next_read(self, draw: Stream) -> tuple[str, list[MicroOp]]:

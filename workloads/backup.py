@@ -49,7 +49,10 @@ class Backup(Transfers):
         return await (self._back_up(client, value) if f == "backup" else self.transact(client, f, value))
 
     async def _back_up(self, client: TxnClient, number: int) -> dict[str, Any]:
-        """Back up all accounts, restore them below another prefix, and describe both copies."""
+        """Back up all accounts, restore them below another prefix, and describe both copies.
+
+        ``number`` selects the prefix. The result has the backup's ``ts``, and the summaries ``saved`` and ``restored``.
+        """
         copy = Keyspace(self.name, f"{self._run_id}.{number}")
         ts = await client.store.current_timestamp()
         saved = await self._scan(client.store, self._keyspace, ts)
@@ -87,7 +90,7 @@ class Backup(Transfers):
         return [("backup", 0), ("read", None)]
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker of the backups and their copies, followed by the base class's checkers."""
         return [Invariant("backups", partial(find_wrong_backups, self.total)), *super().checkers()]
 
 

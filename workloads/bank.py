@@ -180,7 +180,11 @@ class TemporaryAccounts:
         self._closed = {account: initial_record(account, 0).row() for account in accounts}  # the last records
 
     def draw_change(self, draw: Stream, permanent: int, amount: int) -> dict[str, Any]:
-        """Draw a transfer that opens or closes an account; empty if there is none for it."""
+        """Draw the value of a transfer that opens a temporary account with ``amount``, or empties and closes one.
+
+        The other side is one of the first ``permanent`` accounts. Return an empty dict if no temporary account is
+        available.
+        """
         other = draw.below(permanent)
         if self._closed and (not self.open or draw.chance(1, 2)):
             account = draw.choice(sorted(self._closed))

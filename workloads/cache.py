@@ -58,7 +58,10 @@ class Cache(TxnWorkload):
         return self.client_of(store, perform)
 
     async def sell(self, txn: Transaction, order: list[Any]) -> list[Any]:
-        """Sell the next piece of an item; return its number and the stock, too."""
+        """Sell one piece of an item; return ``[item, [sold, delivered]]`` after the sale, or refuse if it is sold out.
+
+        ``order`` is the item and a cached stock, which replaces the stored one unless it is None.
+        """
         item, known = order
         stock = await get_existing(txn, item)
         sold, delivered = known or stock
@@ -82,7 +85,7 @@ class Cache(TxnWorkload):
         return f, draw.below(self.options["items"])
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker for oversold items and wrong stocks, followed by the base class's checkers."""
         return [Invariant("stock", find_oversold), *super().checkers()]
 
 
@@ -106,7 +109,11 @@ def find_oversold(history: History) -> Iterator[Finding]:
 def _wrong_stocks(
     read: Op, sales: Iterable[tuple[int, int]], entries: Counter[tuple[str, str, int]]
 ) -> Iterator[Finding]:
-    """Compare a final read with what was sold and delivered at least and at most."""
+    """Yield a finding for each item whose stock in a final read does not match its sales and deliveries.
+
+    ``sales`` has a pair that begins with the item for each sold piece. ``entries`` counts the history's entries by
+    operation name, type and item.
+    """
     for item, (sold, delivered) in enumerate(read.value):
         count = sum(each == item for each, _ in sales)
         most_sales, most_deliveries = (entries[f, INVOKE, item] - entries[f, FAIL, item] for f in ("sell", "deliver"))

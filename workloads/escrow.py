@@ -54,7 +54,7 @@ class Escrow(TxnWorkload):
     )
 
     def initial(self) -> dict[int, list[int]]:
-        """Return the initial accounts: each has money, and none of it is frozen."""
+        """Return ``[balance, frozen amount]`` by account: each begins with money, and none of it is frozen."""
         return {account: [BALANCE, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
@@ -72,7 +72,10 @@ class Escrow(TxnWorkload):
         return await self.transact(client, f, value)
 
     async def _end(self, client: TxnClient, payment: dict[str, Any]) -> dict[str, Any]:
-        """Confirm or cancel a payment. Retry after conflicts, because the amount stays frozen until then."""
+        """Confirm or cancel a payment, and return it in its final state.
+
+        Retry after conflicts, because the amount stays frozen until then.
+        """
         pause_s = SHORTEST_S
         while True:
             with contextlib.suppress(Aborted):
@@ -103,7 +106,10 @@ class Escrow(TxnWorkload):
         return ended
 
     async def _recover(self, client: TxnClient) -> list[dict[str, Any]]:
-        """Cancel the payments whose time is over. Fail if others are frozen, so that the last recovery is repeated."""
+        """Cancel the expired frozen payments, and return them in their final states.
+
+        Raise Refused if others remain frozen, so that the last recovery is repeated.
+        """
         now_ms = await _now_ms(client)
         found = await self.transact(client, "read", None)
         frozen = [payment for payment in found["payments"] if payment["state"] == FROZEN]
@@ -134,7 +140,7 @@ class Escrow(TxnWorkload):
         return [("recover", None), ("read", None)]
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker of the payments' outcomes, followed by the base class's checkers."""
         return [Invariant("escrow", find_wrong_outcomes), *super().checkers()]
 
 
@@ -175,7 +181,11 @@ def find_wrong_outcomes(history: History) -> Iterator[Finding]:
 def _wrong_payments(
     read: Op, began: int, outcomes: Mapping[int, tuple[int, str]], failed: Mapping[int, int]
 ) -> Iterator[Finding]:
-    """Find payments that had ended before a read but are missing in it, and failed ones that it has."""
+    """Find payments that had ended before a read but are missing in it, and failed ones that it has.
+
+    ``began`` is the index of the read's invocation. By payment id, ``outcomes`` has the index and the state of its end,
+    and ``failed`` the index of its failure.
+    """
     found = {payment["id"] for payment in read.value["payments"]}
     for number, (index, state) in outcomes.items():
         if index < began and number not in found:

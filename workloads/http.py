@@ -58,7 +58,7 @@ class Http(TxnWorkload):
         self._pending: dict[str, Any] = {}  # accepted transfers without an outcome
 
     def keys(self) -> Sequence[bytes]:
-        """Return the keys of the service, as far as the mapping names them."""
+        """Return the keys that faults can aim at: those that the mapping file lists, or else the default ones."""
         return sorted(key.encode() for key in self.service.keys) or super().keys()
 
     def split_keys(self) -> Sequence[bytes]:

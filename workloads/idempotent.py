@@ -47,7 +47,7 @@ class Idempotent(TxnWorkload):
         self._uncertain: deque[list[int]] = deque()  # orders without an answer
 
     def initial(self) -> dict[int, list[int]]:
-        """Return the initial accounts, each without money and payments."""
+        """Return ``[balance, number of payments]`` by account, all 0."""
         return {account: [0, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
@@ -65,22 +65,25 @@ class Idempotent(TxnWorkload):
         return answer
 
     async def lock(self, txn: Transaction, lock: list[int]) -> None:
-        """Lock an order, unless another process has locked it not long ago."""
+        """Lock an order for ``LOCKED_MS``, or raise Refused if it is locked. ``lock`` is ``[order, now in ms]``."""
         order, now_ms = lock
         if (await txn.get(f"lock {order}") or 0) > now_ms:
             raise Refused("locked")
         await txn.put(f"lock {order}", now_ms + LOCKED_MS)
 
     async def unlock(self, txn: Transaction, order: list[int]) -> None:
-        """Release the lock."""
+        """Release the application's lock on the order whose number is ``order[0]``."""
         await txn.put(f"lock {order[0]}", 0)
 
     async def look(self, txn: Transaction, order: list[int]) -> list[int] | None:
-        """Return the answer of an earlier payment, if there was one."""
+        """Return the stored result of ``pay`` for the order whose number is ``order[0]``; None if it is unpaid."""
         return await txn.get(f"order {order[0]}")
 
     async def pay(self, txn: Transaction, order: list[int]) -> list[int]:
-        """Pay an order unless it was paid. Return it with the number of the payment in its account."""
+        """Pay the order ``[number, account, amount]``; return it with the account's new count of payments appended.
+
+        If it was paid before, return the earlier result instead, unless a mistake is planted.
+        """
         number, account, amount = order
         if self.mistake == "none" and (earlier := await self.look(txn, order)):
             return earlier
@@ -112,7 +115,7 @@ class Idempotent(TxnWorkload):
             self._uncertain.append(op.value[:3])
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker that no order is paid twice or wrongly, followed by the base class's checkers."""
         return [Invariant("payments", find_wrong_payments), *super().checkers()]
 
 

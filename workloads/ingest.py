@@ -77,7 +77,7 @@ class Ingest(TxnWorkload):
                     return
 
     async def write(self, txn: Transaction, rows: dict[str, int]) -> None:
-        """Write rows below the given keys."""
+        """Write each value of ``rows`` at its key."""
         for key, row in rows.items():
             await txn.put(key, row)
 
@@ -91,7 +91,7 @@ class Ingest(TxnWorkload):
         return draw.choice(tuple(WAYS)), {"rows": rows}
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker for lost, duplicate and unexpected rows, followed by the base class's checkers."""
         return [Invariant("rows", find_wrong_rows, measure_speed), *super().checkers()]
 
 

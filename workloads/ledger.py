@@ -36,7 +36,7 @@ class Ledger(TxnWorkload):
     )
 
     def initial(self) -> dict[int, list[int]]:
-        """Return the initial accounts, which are empty. Balances may become negative."""
+        """Return ``[balance, number of log records]`` by account, all 0. Balances may become negative."""
         return {account: [0, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: Any, f: str, value: Any) -> Any:
@@ -47,7 +47,10 @@ class Ledger(TxnWorkload):
         return result
 
     async def post(self, txn: Transaction, order: dict[str, Any]) -> dict[str, Any]:
-        """Move an amount between two accounts, and write a record for each."""
+        """Move an amount between two accounts and log both changes; return ``order`` with these log ``records``.
+
+        With the mistake ``log-after-commit``, the caller writes the records later.
+        """
         order["records"] = []
         for account, amount in ((order["from"], -order["amount"]), (order["to"], order["amount"])):
             balance, records = await get_existing(txn, account)
@@ -75,7 +78,7 @@ class Ledger(TxnWorkload):
         return "post", {"id": next(self.unique), "from": source, "to": target, "amount": draw.between(1, MOST)}
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker that compares the log with the balances, followed by the base class's checkers."""
         return [Invariant("audit-log", find_differences), *super().checkers()]
 
 
@@ -104,7 +107,10 @@ def find_differences(history: History) -> Iterator[Finding]:
 
 
 def _differences(read: int, accounts: list[list[int]], log: list[list[int]]) -> Iterator[Finding]:
-    """Compare the log with the balances of the same snapshot."""
+    """Yield findings where the log is inconsistent, or differs from the balances of the same snapshot.
+
+    ``read`` is the index of the operation that returned both.
+    """
     # For each account, the number and the balance of its last record.
     last: dict[int, tuple[int, int]] = dict.fromkeys(range(len(accounts)), (0, 0))
     sides: dict[int, list[int]] = {}  # the amounts of each order

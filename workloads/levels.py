@@ -128,11 +128,11 @@ class Levels(TxnWorkload):
         )
 
     async def read(self, txn: Any, register: int) -> Any:
-        """Read a register with its vector."""
+        """Return a register's ``[value, version vector]``; None if it was never written."""
         return await txn.get(register)
 
     async def write(self, txn: Transaction, order: list[Any]) -> RegisterVersion:
-        """Write a register, with the versions that the writer knows."""
+        """Write and return a register's next version. ``order`` is ``[register, value, writer's version vector]``."""
         register, new, vector = order
         before = await txn.get(register)
         vector[register] = 1 if before is None else before[1][register] + 1
@@ -157,5 +157,5 @@ class Levels(TxnWorkload):
         return RegisterEncoder(REGISTER_F | dict.fromkeys((*CLAIMS, REFRESH), READ))
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers: each way to read by its own claim, and all timestamps."""
+        """Return a checker for the consistency claim of each way to read, followed by the base class's checkers."""
         return [*(ReadLevel(f, claim) for f, claim in CLAIMS.items()), *super().checkers()]

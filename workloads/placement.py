@@ -46,14 +46,17 @@ class Placement(SingleKeys):
     OPTIONS = (KEYS, read_share(20))
 
     async def setup(self, store: Store) -> None:
-        """Write the rules, and give PD time to satisfy them."""
+        """Order PD to keep a replica in each zone, wait up to ``SPREAD_S`` for that, then write the initial values."""
         async with _pd(store) as api:
             await spread_over_zones(api)
             await until(partial(find_replicas, api), is_spread, SPREAD_S)
         await super().setup(store)
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Send an operation on replicas or rules to PD, or run any other as a transaction."""
+        """Send an operation on replicas or rules to PD, or run any other as a transaction.
+
+        Return its result; for ``LOCATE``, the zones of each region's replicas.
+        """
         if f != LOCATE and f not in ORDERS:
             return await self.transact(client, f, value)
         async with _pd(client.store) as api:
@@ -74,7 +77,7 @@ class Placement(SingleKeys):
         return [(LOCATE, None), ("remove-rules", None), *(("read", key) for key in range(self.options["keys"]))]
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker of the replicas' zones, followed by the base class's checkers."""
         return [Invariant("placement", find_misplaced), *super().checkers()]
 
 

@@ -110,7 +110,10 @@ def _some(draw: Stream, f: str, keys: Sequence[int]) -> list[int]:
 
 
 def _failure(word: str, message: str, attempts: Sequence[int] | None) -> StoreError:
-    """Return the error of a write. It is definite only if the attempts were counted, and none can have written."""
+    """Return the error of a failed write, with the short name ``word``: ``Refused`` if definite, else ``Undetermined``.
+
+    It is definite only if ``attempts``, the counts of the attempts that may have written, are known and all 0.
+    """
     error = Refused(word) if attempts and not any(attempts) else Undetermined()
     error.word = word
     error.args = (message,)

@@ -82,7 +82,7 @@ class Recovery(SingleKeys):
         return any_of(marked_final(work), on_nemesis(replicas))
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker of the recovery time, followed by the base class's checkers."""
         return [RecoveryInTime(self.options["max_recovery"]), *super().checkers()]
 
 
@@ -152,7 +152,10 @@ _REACHED: Final = {
 
 
 def describe_recovery(history: History, *, with_unverified: bool = False) -> str:
-    """Say how long each part of the recovery took."""
+    """Return a sentence on how long each stage of the recovery took after the last fault.
+
+    With ``with_unverified``, faults that were not verified count too.
+    """
     times = recovery_times(history, with_unverified=with_unverified)
     took = [(getattr(times, name), reached) for name, reached in _REACHED.items()]
     parts = [f"{ns / SECOND:.1f} s until {reached}" for ns, reached in took if ns is not None]

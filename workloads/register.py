@@ -34,17 +34,17 @@ class Register(InEpochs):
         return following
 
     async def read(self, txn: Reads, operation: list[Any]) -> list[Any]:
-        """Read a register."""
+        """Read the register whose key is ``operation[0]``; return ``[key, value]``."""
         key, _ = operation
         return [key, await txn.get(key)]
 
     async def write(self, txn: Transaction, operation: list[Any]) -> None:
-        """Write a register without reading it."""
+        """Write a register without reading it. ``operation`` is ``[key, value]``."""
         key, value = operation
         await txn.put(key, value)
 
     async def cas(self, txn: Transaction, operation: list[Any]) -> None:
-        """Write a register if it has the expected value."""
+        """Compare and set a register; raise Refused on a mismatch. ``operation`` is ``[key, [expected, new]]``."""
         key, (expected, value) = operation
         if await txn.get(key) != expected:
             raise Refused("unexpected-value")

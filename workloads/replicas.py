@@ -67,7 +67,7 @@ class Replicas(SingleKeys):
         return value
 
     async def _read_replica(self, store: ReadsReplicas, replica: int, ts: int) -> dict[str, Any]:
-        """Return the data of a replica, and which keys each store has returned."""
+        """Read all keys at ``ts`` from one replica; return the pairs as ``data``, and keys by store as ``stores``."""
         keys = {self._keyspace.bytes_of(key): key for key in range(self.options["keys"])}
         read = await store.read_replica(replica, list(keys), ts)
         stores: dict[str, list[int]] = {}
@@ -77,7 +77,7 @@ class Replicas(SingleKeys):
         return {"data": sorted(values), "stores": dict(sorted(stores.items()))}
 
     async def change(self, txn: Transaction, order: list[Any]) -> None:
-        """Write some keys, and delete others."""
+        """Write some keys, and delete others. ``order`` is ``[keys to write, keys to delete, value]``."""
         written, deleted, value = order
         await txn.lock([*written, *deleted])
         for key in written:
@@ -120,7 +120,7 @@ class Replicas(SingleKeys):
         return clients(marked_final(time_limit(stagger(until_ok(read), retry_ns, name=name), limit_ns)))
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checkers that replicas agree and have the right data, followed by the base class's checkers."""
         return [
             Invariant("replicas", find_differing_replicas, finds_all=False),
             Invariant("changes", find_wrong_data, finds_all=False),

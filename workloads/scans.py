@@ -79,7 +79,7 @@ class Scans(TxnWorkload):
             await self.transact(client, f, value)
 
     async def toggle(self, txn: Transaction, value: dict[str, Any]) -> None:
-        """Delete those of the keys that exist, and insert the others."""
+        """Delete the ``value["keys"]`` that exist and insert the others; put the old pairs in ``value["found"]``."""
         keys = value["keys"]
         await txn.lock(keys)
         await txn.read_ahead(keys)
@@ -89,7 +89,10 @@ class Scans(TxnWorkload):
             await (txn.delete(key) if key in found else txn.insert(key, value["id"]))
 
     async def _scan(self, client: TxnClient, reader: Txn | Snapshot, value: dict[str, Any]) -> None:
-        """Scan a range. No client scans stale replicas, so a stale read also gets the keys from these."""
+        """Scan the range that ``value`` describes, and put the pairs in ``value["found"]``.
+
+        No client scans stale replicas, so a stale read also fetches the range by a batch get, into ``value["got"]``.
+        """
         bytes_of = self._keyspace.bytes_of
         if value["reverse"] and not scans_reverse(reader):
             value |= {"reverse": False, LEFT_OUT: "reverse"}
@@ -137,7 +140,7 @@ class Scans(TxnWorkload):
         return [(READ, whole | {"reverse": True}), (READ, whole | {"reverse": False})]
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker of the scans' results, followed by the base class's checkers."""
         return [Invariant("scans", find_wrong_scans, measure_scans), *super().checkers()]
 
 

@@ -74,7 +74,10 @@ class TimeTravel(Transfers):
             await self.transact(client, f, value)
 
     async def _collect(self, client: TxnClient, value: dict[str, Any]) -> None:
-        """Raise the safe point, and prove that old versions are gone if the servers keep them until they compact."""
+        """Raise the safe point, and prove that old versions are gone if the servers keep them until they compact.
+
+        ``value`` may give the ``safe_point``. It receives the one in force, and the ``evidence``.
+        """
         store = client.store
         ends_at = asyncio.get_running_loop().time() + COLLECTION_S
         if "safe_point" not in value:
@@ -139,7 +142,10 @@ class TimeTravel(Transfers):
         return [("read", {"ts": ts}) for ts in (*again, None)]
 
     def _final_phase(self) -> Generator:
-        """Collect garbage before the last reads: without faults, only the servers can be the reason if that fails."""
+        """Return a generator that collects garbage, with retries, and then runs the base class's final reads.
+
+        Without faults, only the servers can be the reason if the collection fails.
+        """
         self._collected = False
 
         def attempt() -> Generator:
@@ -158,7 +164,7 @@ class TimeTravel(Transfers):
         return any((ts or 0) < safe_point for begin, safe_point in _safe_points(history).items() if begin < op.index)
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker that old snapshots never change, followed by the base class's checkers."""
         return [Invariant("old-snapshots", partial(find_changed_snapshots, self.total)), *super().checkers()]
 
 

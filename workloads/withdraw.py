@@ -45,13 +45,16 @@ class Withdraw(TxnWorkload):
         return await self.transact(client, f, value)
 
     async def check(self, txn: Transaction, order: list[int]) -> None:
-        """Refuse an amount that the account does not have."""
+        """Raise Refused if the account's balance is below the amount. ``order`` is ``[account, amount]``."""
         account, amount = order
         if await get_existing(txn, account) < amount:
             raise Refused("insufficient-funds")
 
     async def withdraw(self, txn: Transaction, order: list[int]) -> list[int]:
-        """Check the balance, deduct the amount, and return the new balance, too."""
+        """Withdraw ``order``, which is ``[account, amount]``; return ``[account, amount, new balance]``.
+
+        Raise Refused if the balance is too low, except with the mistake ``check-then-deduct``.
+        """
         account, amount = order
         balance = await get_existing(txn, account)
         if balance < amount and self.mistake != "check-then-deduct":
@@ -60,7 +63,7 @@ class Withdraw(TxnWorkload):
         return [account, amount, balance - amount]
 
     async def deposit(self, txn: Transaction, order: list[int]) -> None:
-        """Add an amount to an account."""
+        """Add an amount to an account. ``order`` is ``[account, amount]``."""
         account, amount = order
         await txn.put(account, await get_existing(txn, account) + amount)
 
@@ -74,7 +77,7 @@ class Withdraw(TxnWorkload):
         return f, [draw.below(self.options["accounts"]), draw.between(1, MOST)]
 
     def checkers(self) -> list[Checker]:
-        """Return the checkers of this workload's history."""
+        """Return the checker of the balances, followed by the base class's checkers."""
         return [Invariant("balances", find_wrong_balances), *super().checkers()]
 
 

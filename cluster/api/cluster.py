@@ -189,7 +189,10 @@ class Cluster(Protocol):
 
 
 def _delegated(name: str) -> Callable[..., Any]:
-    """Return a method of ``CombinedFaults`` that calls ``name`` on the first part that has it, or raises UsageError."""
+    """Return a method of ``CombinedFaults`` that delegates ``name`` to the first fault injector that has it.
+
+    The method raises UsageError if none has it.
+    """
 
     async def method(self: CombinedFaults, *args: Any, **options: Any) -> Any:
         if (found := self.find(name)) is None:
@@ -218,11 +221,11 @@ class CombinedFaults:
             self.restart_resets_clocks = resets
 
     def find(self, name: str) -> Any:
-        """Return this attribute of the first part that has it, or None."""
+        """Return the attribute ``name`` of the first of the combined fault injectors that has it, or None."""
         return next((getattr(part, name) for part in self.parts if hasattr(part, name)), None)
 
     def capabilities(self) -> dict[str, Capability]:
-        """Return for each of ``INJECTIONS`` whether a part or a subclass has this method."""
+        """Return for each method name in ``INJECTIONS`` whether a combined injector or a subclass implements it."""
         own = [name for name in INJECTIONS if getattr(type(self), name) is not getattr(CombinedFaults, name)]
         yes, no = Capability(True), Capability(False, self.reason)
         return {name: yes if name in own or self.find(name) else no for name in INJECTIONS}
@@ -260,12 +263,12 @@ class CombinedFaults:
     set_failpoints = _delegated("set_failpoints")
 
     async def look(self) -> None:
-        """Refresh what a part knows about leaders."""
+        """Refresh the known leaders, if one of the combined fault injectors tracks them."""
         if look := self.find("look"):
             await look()
 
     def leaders(self) -> Mapping[str, str]:
-        """Return the nodes that lead."""
+        """Map ``pd`` and ``region ID`` to the node that leads each; empty if no injector tracks leaders."""
         return ask() if (ask := self.find("leaders")) else {}
 
     def pd_leader(self) -> str | None:

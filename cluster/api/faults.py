@@ -148,7 +148,7 @@ class Leaders(Protocol):
         ...
 
     def leaders(self) -> Mapping[str, str]:
-        """Return the nodes that lead: ``pd``, and ``region ID`` for each region that has a leader."""
+        """Map ``pd``, and ``region ID`` for each region that has a leader, to the name of the leading node."""
         ...
 
     def pd_leader(self) -> str | None:
@@ -274,7 +274,10 @@ class Disks(Protocol):
         ...
 
     async def fill_disk(self, node: str, on: bool, reserve_ms: int = 0) -> Evidence:
-        """Fill the disk, or free it again. For ``reserve_ms``, a part of the server's reserve is left."""
+        """Fill the node's disk, or free it again if ``on`` is false.
+
+        For the first ``reserve_ms``, some of the space that the server reserves stays free.
+        """
         ...
 
 

@@ -259,5 +259,5 @@ class CollectsGarbage(Protocol):
         ...
 
     async def collect_garbage(self, safe_point: int) -> int:
-        """Raise the safe point."""
+        """Raise the safe point of garbage collection; return the one in force."""
         ...

@@ -114,7 +114,9 @@ class ServerClocks:
                 await self._restart(node)
 
     async def errors(self, pid: int, least_ms: float = TRUE_MS) -> dict[str, float]:
-        """The clocks of a process that are wrong, each with its error in milliseconds. None without root.
+        """Map ``wall`` and ``monotonic`` to that clock's error in ms, if the process has one of at least ``least_ms``.
+
+        The result is empty if clock faults are unavailable, for example without root.
 
         Measuring a clock stops the process, so processes with true clocks are left out.
         """

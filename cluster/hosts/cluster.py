@@ -77,7 +77,7 @@ class HostCluster:
         return run_in_real_time(main)
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Which faults work depends on the kernel, on the installed programs and on the rights of this process."""
+        """Return for each fault and ability whether the kernel, the installed programs and our rights allow it."""
         found = dict.fromkeys((KILL_CLIENT, CUT_CONNECTIONS, *ABILITIES), Capability(False, self.faults.reason))
         found |= self.faults.capabilities() | self.networks.capabilities()
         if self.clocks is not None:
@@ -85,7 +85,7 @@ class HostCluster:
         return found
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
-        """Begin to watch the servers."""
+        """Begin to watch for exits of the servers, which run already. Ignores both arguments."""
         del split_keys, on_step
         self.servers.exits.begin()
 
@@ -93,7 +93,7 @@ class HostCluster:
         """Do nothing: the servers continue."""
 
     def store(self, client: str) -> Store:
-        """Not supported: the clients connect by themselves."""
+        """Raise NotImplementedError: the clients of this cluster connect by themselves."""
         raise NotImplementedError(client)
 
     async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:

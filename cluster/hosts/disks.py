@@ -81,11 +81,14 @@ class ServerDisks:
         return evidence
 
     async def slow_disk(self, node: str, iops: int) -> Evidence:
-        """Limit the writes of the server's control group."""
+        """Limit the server's control group to ``iops`` writes a second; 0 removes the limit."""
         return await self._disks()[node].slow(iops)
 
     async def fill_disk(self, node: str, on: bool, reserve_ms: int = 0) -> Evidence:
-        """Fill the disk with a file, or remove it. A server that has given up meanwhile then starts again."""
+        """Fill the disk with a file; if ``on`` is false, remove it and restart a server that has exited meanwhile.
+
+        For the first ``reserve_ms``, some of the space that the server reserves stays free.
+        """
         if on:
             return await self._disks()[node].fill(reserve_ms / 1000)
         evidence = await self._disks()[node].free()

@@ -176,7 +176,10 @@ class ExitFinder:
         self._last_exit[node] = at
 
     def _count_failed_start(self, latest: ServerExit) -> None:
-        """Count failed starts in a row as one entry, with the latest log that names damage, or else any cause."""
+        """Merge a failed start into the one exit record that counts the node's consecutive failed starts.
+
+        The record keeps the most useful log: the latest that reports damaged files, or else any cause.
+        """
         entry = self.failing.setdefault(latest.node, latest)
         entry.last_attempt = self._last_start.get(latest.node)
         if entry is latest:

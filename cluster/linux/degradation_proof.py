@@ -53,7 +53,7 @@ async def measure_degradation(
 
 
 def _judge_leaving(leaving: Sequence[LinkResult], how: Degradation) -> Evidence:
-    """Judge delay, order and duplicates, which affect only the datagrams that leave the degraded nodes."""
+    """Return evidence of whether the degraded nodes' datagrams were delayed, reordered and duplicated as asked."""
     fastest = min((result.fastest_ns for result in leaving if result.arrived), default=0)
     measured = {"fastest_ns": fastest}
     if how.reorder_ppm:  # netem reorders by sending some packets at once, and delaying the others

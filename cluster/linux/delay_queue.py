@@ -32,7 +32,10 @@ _RULE: Final = re.compile(rf"^-A {CHAIN} (?:-s ([\d.]+)/32 )?-j (?:RETURN|NFQUEU
 
 
 async def read_table(node: Machine) -> dict[str, int] | None:
-    """Return the delays in the rules of a node; None if it does not have our chain. Raises EnvironmentFailure."""
+    """Return the delays in a node's iptables rules, in ms by source; None if our iptables chain is absent.
+
+    Raises EnvironmentFailure.
+    """
     saved = await run_checked(node, ["iptables-save"])  # of the tables that exist: it needs no module
     return {source: int(ms or 0) for source, ms in _RULE.findall(saved)} if f":{CHAIN} " in saved else None
 

@@ -96,7 +96,7 @@ class Delays:
         return Evidence(evidence.verified and delayed.verified, evidence.measured | delayed.measured)
 
     async def _degrade_otherwise(self, nodes: Sequence[str], how: Degradation) -> Evidence:
-        """Let ``networks`` degrade the nodes. While it measures, no further link becomes late."""
+        """Degrade the nodes by ``NodeNetworks.degrade``, without delay queues. New link delays wait meanwhile."""
         async with self._lock:
             return await self._networks.degrade(nodes, how, [link for link, ms in self._late_ms.items() if ms])
 
@@ -112,7 +112,7 @@ class Delays:
         return Evidence(verified=True, measured={"from": list(sources), "to": node, "delay_ms": ms})
 
     def _planned_ms(self, source: str, target: str) -> int:
-        """Return the round trip of a link."""
+        """Return the intended round trip of a link in ms: the distance of its zones plus all injected delays."""
         zones = self._zones
         zone_of = self._zone_of
         distance = zones.round_trip_ms(zone_of.get(source, ""), zone_of.get(target, "")) if zones else 0
@@ -120,7 +120,7 @@ class Delays:
         return distance + late + self._slow_ms.get(source, 0) + self._slow_ms.get(target, 0)
 
     def _table(self, target: str, nodes: Sequence[Machine]) -> dict[str, int]:
-        """Return the delays of the packets that arrive at a node; empty if there are none."""
+        """Return the delays of packets that arrive at ``target``, in ms by source address; empty if all are 0."""
         zones = self._zones
         zone_of = self._zone_of
         table = {OTHERS: self._planned_ms(CLIENTS, target)}

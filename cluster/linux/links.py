@@ -200,7 +200,10 @@ class _Datagrams:
 async def _sockets(
     nodes: Mapping[str, Machine], links: Collection[Link], *, connect: bool = True
 ) -> AsyncIterator[tuple[_Datagrams, dict[Link, socket.socket]]]:
-    """Open one datagram socket in each node of the links, and one socket for each connection attempt."""
+    """Yield datagram sockets in the nodes of the links, and a stream socket by link; close all afterwards.
+
+    Without ``connect`` there are no stream sockets.
+    """
     names = sorted({name for link in links for name in link})
     outgoing = {name: [link for link in links if connect and link[0] == name] for name in names}
     opened: dict[str, list[socket.socket]] = {}

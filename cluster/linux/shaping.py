@@ -24,7 +24,7 @@ _NETEM_LIMIT: Final = 20_000  # packets in the queue; the default of 1000 would 
 
 
 def discipline(how: Degradation) -> list[str]:
-    """The words that describe the discipline to ``tc``; empty if none is needed."""
+    """Return the ``tc qdisc`` arguments for this degradation; empty if it needs no queueing discipline."""
     if how.delay_ns or how.duplicate_ppm or how.reorder_ppm:
         words = ["netem", "limit", str(_NETEM_LIMIT)]
         if how.delay_ns:
@@ -45,7 +45,7 @@ def _percent(ppm: int) -> str:
 
 
 async def shape(node: Machine, how: Degradation) -> dict[str, Any]:
-    """Install, change or remove our discipline; return what tc reports of it, or nothing if there is none.
+    """Replace our tc queueing discipline on a node to match ``how``; return tc's report of it, empty if there is none.
 
     Raises:
         EnvironmentFailure: tc refuses.
@@ -63,7 +63,7 @@ async def shape(node: Machine, how: Degradation) -> dict[str, Any]:
 
 
 async def read_shaping(node: Machine) -> dict[str, Any]:
-    """What tc reports of our discipline; empty if there is none, or no tc."""
+    """Return tc's report of the queueing discipline that we installed; empty if there is none, or no tc."""
     result = await node.run(["tc", "-statistics", "-json", "qdisc", "show"])
     if result.status == NOT_INSTALLED:
         return {}
@@ -79,7 +79,7 @@ def rate_kbit(report: dict[str, Any]) -> int:
 
 
 def describe(node: str, report: dict[str, Any]) -> str:
-    """One sentence about our discipline."""
+    """Return a sentence with the kind and the rate limit of the queueing discipline in tc's ``report``."""
     rate = rate_kbit(report)
     return f"{node} sends through {report['kind']}" + (f", {rate} kbit/s at most" if rate else "")
 

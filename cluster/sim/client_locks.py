@@ -122,7 +122,7 @@ async def _finish_async_commit(
 
 
 async def _resolve(connection: ClusterConnection, lock: wire.Locked, commit_ts: int, budget: Budget) -> None:
-    """Commit or roll back one lock of a transaction that has ended."""
+    """Commit a lock of an ended transaction at ``commit_ts``; roll it back if that is 0 or it is pessimistic."""
     connection.reached[LOCK_COMMITTED if commit_ts else LOCK_ROLLED_BACK] += 1
     if lock.kind == "pessimistic":  # it protects no write, so the outcome does not matter
         command: wire.Command = wire.PessimisticRollback((lock.key,), lock.start_ts, lock.for_update_ts)

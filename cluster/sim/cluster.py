@@ -212,7 +212,7 @@ class Pruner:
         self._closed: dict[str, ClusterConnection] = {}
 
     def prune_versions(self, reach_ms: int) -> bool:
-        """Remove the versions that were older than ``reach_ms`` in the round before. No history shows this.
+        """Remove the versions that were older than ``reach_ms`` at the previous call. No history shows this.
 
         Returns:
             False if the round is not possible now: PD has no leader, or a paused server may hold old requests.

@@ -130,7 +130,10 @@ class Committer:
         return commit_ts
 
     def _early_commit(self, share: list[bytes]) -> wire.EarlyCommit | None:
-        """Return what a prewrite of these keys needs to be the commit too; None for a commit in two phases."""
+        """Return the async or one-phase commit parameters for a prewrite of the keys ``share``; None for two phases.
+
+        A one-phase commit falls back to two phases here unless ``share`` has all its keys.
+        """
         if self._mode == "one-phase" and len(share) < len(self._mutations):
             self._mode = "two-phase"  # the keys are in several regions
         if self._mode == "two-phase":

@@ -31,7 +31,7 @@ class Concurrency:
         self.max_ts = max(self.max_ts, ts)
 
     def read(self, command: wire.ReadCommand) -> wire.Locked | None:
-        """Protect the snapshot that ``command`` reads from now on; return a memory lock that it must wait for."""
+        """Raise ``max_ts`` to the read's timestamp; return an in-memory lock that blocks the read, or None."""
         ts = command.ts
         if ts > self.max_ts:  # noqa: PLR1730 (a hot path: max() is slower)
             self.max_ts = ts
@@ -47,7 +47,7 @@ class Concurrency:
         return any(key >= command.start and lock.start_ts <= command.max_ts for key, lock in self._locks.items())
 
     def choose_commit_ts(self, command: wire.Prewrite, early: wire.EarlyCommit) -> wire.Prewrite:
-        """Return the command with the lowest commit_ts that is possible now, or 0 if that is too high."""
+        """Return a copy whose ``early.lowest_ts`` is the lowest possible commit_ts, or 0 if that is too high."""
         lowest = max(early.lowest_ts, 1 + max(self.max_ts, command.start_ts, command.for_update_ts))
         return replace(command, early=replace(early, lowest_ts=lowest if lowest <= early.highest_ts else 0))
 

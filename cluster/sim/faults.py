@@ -28,7 +28,10 @@ class Probes:
         self._longest_ns = _MAX_LATENCY_NS * network.latency
 
     async def times(self, links: Sequence[Link], each: int = 1) -> dict[Link, list[int]]:
-        """Send ``each`` messages over each link; return the nanoseconds of those that arrived, less the distance."""
+        """Send ``each`` messages over each link; return by link the latencies of those that arrived.
+
+        They are in nanoseconds, without the normal latency between the zones.
+        """
         took: dict[Link, list[int]] = {link: [] for link in links}
         began = self._loop.now()
 

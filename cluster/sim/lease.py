@@ -33,7 +33,7 @@ class LeaderLease:
         self._suspended = False
 
     def stamp(self) -> tuple[int, int]:
-        """Return the number and the time for the next message."""
+        """Allocate the next message's sequence number; return it with the current time of the leader's clock."""
         self.seq += 1
         return self.seq, self._clock()
 

@@ -58,7 +58,10 @@ class ServiceMachine:
         return self._stream.bits(8 * count).to_bytes(count, "little") if count else b""
 
     def refuse(self, what: str, instead: str) -> NoReturn:
-        """End the run, whoever catches the error."""
+        """Raise a UsageError that the simulation cannot do ``what``, with the advice ``instead``.
+
+        The run ends even if the service catches the error.
+        """
         error = UsageError(f"{self._name} {what}, which is impossible in the simulation: {instead}")
         self._loop.call_exception_handler({"exception": error})
         raise error

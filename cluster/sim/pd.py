@@ -105,7 +105,10 @@ class RegionTable:
         self._in_order = sorted(bootstrapped, key=_START)
 
     def find(self, key: bytes, *, before: bool = False) -> wire.RegionInfo:
-        """Return the region of a key, or that of the keys just before it; RegionInfo(None, None) in a gap."""
+        """Return the region of a key, or with ``before`` that of the keys just before it, and the region's leader.
+
+        Both are None if no known region has these keys.
+        """
         place = (bisect_left if before else bisect_right)(self._in_order, key, key=_START)
         if place:
             region = self._in_order[place - 1]
@@ -138,7 +141,10 @@ _GUARD_MS: Final = 1  # smallest step of the physical part, and its distance fro
 
 
 def first_physical(wall_ms: int, saved_ms: int) -> int:
-    """Return where a new leader begins: above everything that earlier leaders may have handed out."""
+    """Return a new PD leader's first physical time in ms: its wall clock, but above the saved limit ``saved_ms``.
+
+    Earlier leaders may have handed out timestamps up to that limit.
+    """
     return max(wall_ms, saved_ms + _GUARD_MS)
 
 
@@ -280,7 +286,7 @@ class PdMember(RaftNode):
 
     @property
     def last_ts(self) -> int:
-        """How far the timestamps of this member have come, if it leads."""
+        """A timestamp below all that this member and later leaders will hand out. Meaningful only while it leads."""
         return self._oracle.last
 
     def transfer_leader(self, target: str | None = None) -> None:
@@ -343,7 +349,10 @@ class PdMember(RaftNode):
     # Timestamps.
 
     def _timestamps_later(self, request: wire.GetTimestamps, reply: Reply, retries: int) -> None:
-        """Serve a request without a lease or without room in the window: confirm the leadership, or wait and retry."""
+        """Serve a timestamp request that must wait: confirm the leadership by a quorum, or retry later.
+
+        Reply ``PdNotLeader`` if this member cannot serve as leader, or no ``retries`` are left.
+        """
         if not self._raft.is_leader or self._waits or not retries:
             reply(wire.PdNotLeader(None if self._raft.leader == self.name else self._raft.leader))
         elif not self._oracle.ready:

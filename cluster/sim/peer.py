@@ -184,7 +184,10 @@ class Peer:
             self.raft.read(partial(self._read, request, reply))
 
     def region_error(self, request: wire.StoreRequest, *, leads: bool) -> wire.RegionError | None:
-        """Check the header of a request, in the same order as TiKV."""
+        """Return the region error that refuses a request, or None if it may be served.
+
+        The checks have TiKV's order: whether this peer ``leads``, the epoch, and a merge in progress.
+        """
         if not leads:
             return wire.NotLeader(self.region_id, self.raft.leader)
         region = self.machine.region
@@ -202,7 +205,7 @@ class Peer:
         return wire.EpochNotMatch((region, *(other for other in others if other is not None)))
 
     def _read(self, request: wire.StoreRequest, reply: Reply, confirmed: bool) -> None:
-        """Evaluate a command that writes nothing."""
+        """Evaluate a read-only command and reply. Unless Raft has ``confirmed`` the leadership, reply ``NotLeader``."""
         error = self.region_error(request, leads=confirmed)
         if error is not None:
             if confirmed:
@@ -219,7 +222,10 @@ class Peer:
         reply(evaluate(self.machine.data, command).answer)
 
     def _write(self, ticket: Ticket, request: wire.StoreRequest, reply: Reply, confirmed: bool) -> None:
-        """Evaluate a writing command, and propose its changes."""
+        """Evaluate a writing command, propose its changes to Raft, and reply once they are applied.
+
+        ``ticket`` holds the latches of its keys. Unless Raft has ``confirmed`` the leadership, reply ``NotLeader``.
+        """
         error = self.region_error(request, leads=confirmed)
         if error is not None:
             self._finish(ticket, reply, error)

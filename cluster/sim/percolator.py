@@ -215,7 +215,7 @@ def _prewrite_key(mvcc: Mvcc, changes: list[Change], command: wire.Prewrite, mut
 def _prewrite_new(
     mvcc: Mvcc, changes: list[Change], command: wire.Prewrite, mutation: wire.Mutation, ttl_ms: int
 ) -> object | None:
-    """Lock a key that this transaction has not prewritten yet, unless other transactions prevent it."""
+    """Add to ``changes`` the lock and value of a key not yet prewritten; return a conflict's key error, or None."""
     key = mutation.key
     start_ts = command.start_ts
     error = _conflict(mvcc, command, mutation)
@@ -423,7 +423,7 @@ def _check_txn_status(mvcc: Mvcc, command: wire.CheckTxnStatus) -> Evaluation:
 
 
 def _undecided(lock: Lock, command: wire.CheckTxnStatus) -> object | None:
-    """Return the answer if this lock does not decide about its transaction yet; None if it has expired."""
+    """Return the answer to a status check that must leave this lock in place; None if it may roll the lock back."""
     if not _is_primary(lock, command.primary):
         return wire.PrimaryMismatch(command.primary, command.lock_ts)
     if lock.min_commit_ts and not command.force_two_phase:

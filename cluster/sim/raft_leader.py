@@ -67,7 +67,11 @@ class Progress(Struct, gc=False):
         return True
 
     def rejected(self, prev_index: int, hint: int, hint_term: int, log: RaftLog) -> bool:
-        """Go back to where the logs may match, because they differ at ``prev_index``; return False for an old reply."""
+        """Lower the next index to send, because the follower's log differs at ``prev_index``.
+
+        ``hint`` and ``hint_term`` identify the follower's last entry that may match. Return False, and change nothing,
+        if the rejection is outdated.
+        """
         if self.mode == REPLICATE:
             if prev_index <= self.match:
                 return False

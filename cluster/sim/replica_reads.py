@@ -144,7 +144,10 @@ class ResolvedTs:
         self._known: list[tuple[int, int, int]] = []  # version of the region, index, resolved timestamp
 
     def learn(self, version: int, index: int, ts: int, applied: int) -> None:
-        """Remember that no commit at or below ``ts`` follows the entry at ``index``."""
+        """Remember that no commit at or below ``ts`` follows the entry at ``index``.
+
+        ``version`` is the region's version. Of the records up to the ``applied`` index, only the newest is kept.
+        """
         ready = [known for known in self._known if known[1] <= applied]
         later = [known for known in self._known if known[1] > applied]
         newest = max(ready, key=lambda known: (known[0], known[2]), default=None)

@@ -249,7 +249,10 @@ class Lifespan:
         self._is_over = False
 
     async def step(self, name: str, limit_s: float) -> str:
-        """Request ``startup`` or ``shutdown``; return why it failed. Many applications have nothing to do there."""
+        """Send the ASGI lifespan event ``startup`` or ``shutdown``, and wait up to ``limit_s`` for the answer.
+
+        Return why it failed; empty if it succeeded, or the application does not handle such events.
+        """
         if self._is_over:
             return ""
         self._answer = asyncio.get_running_loop().create_future()

@@ -116,7 +116,10 @@ class Postgresql(SqlDialect):
     _settings = ""
 
     async def prepare(self, connection: SqlConnection) -> None:
-        """Find out how to let deadlocks end soon. By default each takes a second, in which nearly all clients wait."""
+        """Choose the settings of later transactions: no sequential scans, and timeouts that end deadlocks soon.
+
+        By default each deadlock takes a second, in which nearly all clients wait.
+        """
         began = time.monotonic()
         is_superuser = await connection.execute("SELECT 1 WHERE current_setting('is_superuser') = 'on'") == "SELECT 1"
         wait_ms = max(_LEAST_WAIT_MS, round((time.monotonic() - began) * 1000 * _ROUND_TRIPS))
@@ -128,7 +131,10 @@ class Postgresql(SqlDialect):
         self._settings = "".join(f"; SET LOCAL {name} = '{value}'" for name, value in settings.items())
 
     async def begin(self, connection: SqlConnection, how: Begin) -> int | None:
-        """Begin a transaction, with settings for it alone: behind a pooler, the session is not ours."""
+        """Begin a transaction at ``how.level``; always return None, because PostgreSQL has no read timestamp.
+
+        The settings apply to this transaction alone: behind a pooler, the session is not ours.
+        """
         await connection.execute(f"BEGIN ISOLATION LEVEL {_in_sql(how.level)}{self._settings}")
 
 
@@ -162,7 +168,7 @@ class Mysql(SqlDialect):
         )
 
     async def begin(self, connection: SqlConnection, how: Begin) -> int | None:
-        """Begin a transaction."""
+        """Begin a transaction at ``how.level``; always return None, because MySQL has no read timestamp."""
         await self._set_next_level(connection, how.level)
         await connection.execute("START TRANSACTION")
 
@@ -191,7 +197,7 @@ class Tidb(Mysql):
         await connection.execute("SET tidb_retry_limit = 0")
 
     async def begin(self, connection: SqlConnection, how: Begin) -> int | None:
-        """Begin a transaction. A pessimistic one reads at several timestamps, so none is returned."""
+        """Begin a transaction and return its read timestamp; None for a pessimistic one, which reads at several."""
         await connection.execute(
             f"SET tidb_enable_async_commit = {how.commit == 'async':d}, "
             f"tidb_enable_1pc = {how.commit == 'one-phase':d}, "

@@ -81,7 +81,7 @@ def _option_value(text: str) -> str:
 
 @functools.cache
 def _tls_context(mode: str, authority: str | None, host: str) -> ssl.SSLContext | None:
-    """Return the context for MySQL's ``--ssl-mode`` and ``--ssl-ca``."""
+    """Return the TLS context for ``host``, by MySQL's ``--ssl-mode`` and ``--ssl-ca``; None if TLS is disabled."""
     if mode == "disabled":
         return None
 

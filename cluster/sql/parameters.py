@@ -71,7 +71,7 @@ class Parameters:
 
 @functools.cache
 def parameters_of(url: str) -> Parameters:
-    """Sort the parameters of a URL.
+    """Parse the query parameters of a database URL into the driver's options and our own, such as the timeout.
 
     Raises:
         UsageError: one is wrong, or asks for a protection that the driver cannot give.

@@ -42,7 +42,11 @@ async def connect(url: str, proxies: Sequence[Address], *, to_read: bool) -> Sql
 
 
 async def _first_of(url: str, proxies: Sequence[Address], target: str, first: int) -> SqlConnection:
-    """Try the hosts in turn, without waiting long for one: a frozen server accepts connections and never answers."""
+    """Return a connection to the first of the URL's hosts that answers and has the session attributes ``target``.
+
+    Attempts begin at the host with the index ``first``, through ``proxies`` if given. They overlap, because a frozen
+    server accepts connections and never answers. If all fail, their error is raised.
+    """
     count = len(DatabaseUrl.parse(url).hosts)
     waiting = [(first + step) % count for step in range(count)]
     attempts: dict[asyncio.Task[SqlConnection], int] = {}

@@ -153,7 +153,11 @@ class _Table:
                     await txn.rollback()
 
     async def _step(self, trial: PredicateTrial, number: int, txn: _PredicateTxn, who: int, action: Action) -> None:
-        """Run a statement and record its result. An error is raised unless it is a way to prevent the anomaly."""
+        """Run the statement for ``action`` in ``txn``, and append it with its result to the trial's steps.
+
+        ``number`` identifies the trial, and ``who`` the transaction (1 to 3). Errors are raised, except conflicts,
+        deadlocks and lock timeouts of the first two transactions, which prevent the anomaly.
+        """
         statement = _add(trial, number, who) if action == "add" else self._statement(action, trial.predicate, number)
         step = TrialStep(who, action, statement, error="no answer")
         trial.steps.append(step)

@@ -71,7 +71,10 @@ class SqlStore:
         return await self.read(body, how)
 
     async def read(self, body: Callable[[SqlTxn], Awaitable[T]], how: Begin, kind: type[SqlTxn] = SqlTxn) -> T:
-        """Run ``body`` and commit: PostgreSQL's serializable promises nothing about reads that are rolled back."""
+        """Run ``body`` in a new transaction of the class ``kind``, commit, and return the body's result.
+
+        PostgreSQL's serializable promises nothing about reads that are rolled back.
+        """
         txn = await self._begin(how, kind)
         try:
             result = await body(txn)

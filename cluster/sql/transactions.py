@@ -146,7 +146,10 @@ class SqlTxn:
         return rows
 
     async def _call(self, request: Callable[..., Awaitable[T]], *arguments: Any, may_commit: bool = False) -> T:
-        """Send a request. If it fails, end the transaction and raise the error that says what became of it."""
+        """Return the result of ``request(*arguments)``. If it fails, end the transaction and raise a StoreError.
+
+        With ``may_commit``, an SQL error that does not prove an abort becomes ``Undetermined``.
+        """
         if not self._is_open:
             raise Aborted("the transaction has ended")
         try:
@@ -186,7 +189,7 @@ class OneStatement(SqlTxn):
         self._ahead = {**dict.fromkeys(keys), **await self.batch_get(keys)}
 
     async def get(self, key: bytes) -> bytes | None:
-        """Read a key."""
+        """Return a key's value from ``read_ahead``, or else read it with a SELECT; None if it is absent."""
         return self._ahead[key] if key in self._ahead else await super().get(key)
 
     async def _fetch(self, statement: str, *arguments: Any) -> Rows:

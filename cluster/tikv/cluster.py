@@ -72,7 +72,7 @@ class TikvCluster(HostCluster):
         return found | library.abilities(self._client)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
-        """Get a cluster ready whose servers run."""
+        """Wait until the running servers serve, then split regions at ``split_keys`` and spread their leaders."""
         await self.get_ready(split_keys, on_step, boot=False)
 
     async def get_ready(self, split_keys: Sequence[bytes], on_step: OnStep, *, boot: bool) -> None:
@@ -123,7 +123,10 @@ class TikvCluster(HostCluster):
         return {**super().describe(), "client": library.describe_library(self._client), **self.facts}
 
     async def witness_skew(self, node: str, offset_ns: int) -> dict[str, object]:
-        """If the clock of PD's leader is ahead, measure the offset of the TSO from true time once it has followed."""
+        """Wait for the TSO to follow a forward skew of PD's leader; return its offset as ``tso_offset_ms``.
+
+        Return an empty dict if ``node`` does not lead PD, or ``offset_ns`` is not positive.
+        """
         if offset_ns <= 0 or self.pd.pd_leader() != node:
             return {}
 

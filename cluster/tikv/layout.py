@@ -147,7 +147,7 @@ def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
 
 
 def layer_named(name: str) -> dict[str, Any]:
-    """Return the settings of one of ``DockerOptions.kv_layers``."""
+    """Return the TiKV settings in the bundled configuration overlay ``name``, one of ``DockerOptions.kv_layers``."""
     return parse_toml(_own_config(f"tikv-{name}").decode(), name)
 
 

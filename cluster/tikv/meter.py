@@ -181,7 +181,7 @@ class StoreMeter:
             self._knows_stores = True
 
     async def _read(self, store: _MeteredStore, limit_s: float) -> _Process | None:
-        """Read a store if it can answer; return the process that did."""
+        """Fetch and record a store's metrics; return the record of its process, or None without an answer in time."""
         page = None if store.is_paused or store.has_left else await self._page(store.status_address, limit_s)
         return None if page is None else store.note(page)
 

@@ -233,7 +233,8 @@ class PdFaults:
     ) -> tuple[bool, PdRegion]:
         """Wait until ``holds`` is true of the region of ``key``; return whether it is, and the region.
 
-        Otherwise withdraw the order, also after a cancellation: PD would refuse all others for that region.
+        After ``limit_s`` (by default ``OPERATION_S``) or a cancellation, withdraw PD's pending order for the region
+        ``ordered``: PD would refuse all others for that region.
         """
         region = None
         try:

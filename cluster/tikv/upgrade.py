@@ -189,7 +189,7 @@ class NodeUpgrades:
             await until(is_free, bool, UNDO_S)
 
     async def _swap(self, node: Server, parts: _Parts) -> None:
-        """Stop the old server, and start the new one with its files."""
+        """Stop the old server, and start the new release on its files. ``parts`` records how long both steps take."""
         try:
             stopped = await self._servers.stop(node.name)
             if not stopped.verified:
@@ -236,7 +236,7 @@ class _Parts:
         self._since = time.monotonic()
 
     def end(self, part: str) -> None:
-        """End a part; the next one begins."""
+        """Record the seconds since the previous step of an upgrade under the name ``part``, and time the next step."""
         now = time.monotonic()
         self.seconds[part] = round(now - self._since, 3)
         self._since = now

@@ -57,7 +57,7 @@ def compare(old: ProgramVersion, new: ProgramVersion) -> Order:
 
 
 def _stage(text: str) -> tuple[int, str, int] | tuple[()]:
-    """The place of a version such as 8.5.0-rc.2 before 8.5.0; empty if it has none that is known."""
+    """Return the sort key ``(0, stage, number)`` of a pre-release suffix such as ``rc.2``; empty if it is unknown."""
     match = _STAGES.fullmatch(text)
     return (0, match[1], int(match[2] or 0)) if match else ()
 

@@ -111,7 +111,9 @@ class RowEncoder(Protocol):
     row_fields: tuple[str, ...]  # the integers of each of its rows; a row is one access to a key
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return the integers of the operation, and those of all its rows in one sequence.
+        """Return the operation's integers for ``fields``, and those of all its rows in one flat sequence.
+
+        A row is a repeated item of the value, such as a micro-operation, with one integer for each of ``row_fields``.
 
         The encoder also gets the operations of the nemesis.
 

@@ -343,7 +343,10 @@ class _Run:
             self._give_up(worker)
 
     def _complete(self, worker: _Worker, completion: Op) -> Op | None:
-        """Record the completion of the open operation. Return None if the interpreter has completed it already."""
+        """Record and return the completion of the worker's open operation.
+
+        Return None if the interpreter has completed it already, or recording has failed before.
+        """
         op = worker.open
         worker.open = None
         if op is None or self._record_failed:

@@ -150,6 +150,6 @@ class Trace(msgspec.Struct, frozen=True):
     outcomes: tuple[StepOutcome, ...]
 
     def rows(self) -> list[tuple[int, Step, StepOutcome]]:
-        """Return each step with its number and its outcome."""
+        """Return ``(number, step, outcome)`` for each step, counted from 1 and including the closing step."""
         steps = (*self.program.steps, CLOSING)
         return [(number, *pair) for number, pair in enumerate(zip(steps, self.outcomes, strict=True), start=1)]

@@ -170,7 +170,7 @@ class AcceptedAnomaly(KnownAnomaly, frozen=True):
 
     @property
     def covers(self) -> bool:
-        """Whether the run would fail without the entry."""
+        """Whether this entry of ``--known`` excuses anomalies: it matches at least one, and has not expired."""
         return self.count > 0 and not self.expired
 
 

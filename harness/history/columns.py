@@ -47,7 +47,7 @@ class PlainEncoder:
     row_fields: tuple[str, ...] = ()
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return no integers."""
+        """Return two empty sequences, whatever the operation: this encoder has no columns."""
         del op
         return (), ()
 
@@ -192,7 +192,9 @@ def make_chunk(
 
 
 def encode(encoder: RowEncoder, op: Op) -> tuple[array[int], array[int]]:
-    """Return the integers of an operation and those of its rows.
+    """Encode an operation as two int64 arrays: its own fields, and the fields of all its rows, one after another.
+
+    A row is a repeated item of the value, such as a micro-operation.
 
     Raises:
         ValueError: the value does not have the format of the workload, or an integer exceeds 64 bits.

@@ -31,7 +31,10 @@ class _Excess:
         self._bytes = 0
 
     def add(self, expanded: int, compressed: int) -> int:
-        """Add ``expanded`` bytes, after which the file is at the position ``compressed``. Return the excess."""
+        """Count ``expanded`` more bytes of output; return by how many bytes the output exceeds the allowed ratio.
+
+        ``compressed`` is the position in the gzip file now. The result is negative while there is room left.
+        """
         allowed = self._ratio * (compressed - self._compressed)
         self._bytes = max(self._bytes + expanded - allowed, -self._ratio * _AHEAD)
         self._compressed = compressed

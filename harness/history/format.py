@@ -64,11 +64,11 @@ class Format(Protocol):
         ...
 
     def op(self, text: bytes, index: int) -> Op:
-        """Parse the span of an operation that ``blocks`` has read before."""
+        """Parse the bytes of the operation at position ``index``, which ``blocks`` has read before."""
         ...
 
     def lead(self, text: bytes) -> int:
-        """Return the number of bytes in a span before the operation itself."""
+        """Return how many bytes of ``text``, such as blanks, precede the operation in it."""
         ...
 
 

@@ -144,7 +144,10 @@ def _encode_block(block: Block, source: Source, form: Format, encoder: RowEncode
 
 
 def _encode_ops(ops: Sequence[Op], encoder: RowEncoder) -> tuple[list[Integers], Integers, list[Integers]]:
-    """Return the columns of the fields, the number of rows of each operation, and the columns of the rows."""
+    """Encode operations; return their field columns, the number of rows of each, and the columns of these rows.
+
+    A row is a repeated item of an operation's value, such as a micro-operation.
+    """
     if isinstance(encoder, EncodesMany):
         try:
             return _checked(encoder, len(ops), *encoder.encode_many(ops))
@@ -157,7 +160,7 @@ def _encode_ops(ops: Sequence[Op], encoder: RowEncoder) -> tuple[list[Integers],
 def _checked(
     encoder: RowEncoder, ops: int, fields: Sequence[Any], counts: Any, rows: Sequence[Any]
 ) -> tuple[list[Integers], Integers, list[Integers]]:
-    """Return the columns as arrays if their lengths are correct."""
+    """Return ``fields``, ``counts`` and ``rows`` as arrays; raise ValueError unless they fit ``ops`` operations."""
     of_ops = [ints(column) for column in (counts, *fields)]
     of_rows = [ints(column) for column in rows]
     total = int(of_ops[0].sum())

@@ -57,7 +57,7 @@ class Records(Protocol):
         ...
 
     def append(self, prepared: Prepared, time: int) -> Op:
-        """Write the next operation with this ``time``."""
+        """Write the next operation with this ``time``, and return it with its index."""
         ...
 
 
@@ -196,7 +196,7 @@ class Recorder(MemoryRecorder):
             self._columns = None
 
     def close(self, *, sync: bool = True) -> None:
-        """Write the last columns, sync the history and close the files."""
+        """Write the last columns and close the files. With ``sync``, sync the history to disk before closing."""
         try:
             super().close()
             if self._failure is None and sync:
@@ -235,7 +235,7 @@ class _File:
             raise EnvironmentFailure(f"cannot record to {self._path}: {error.strerror}") from None
 
     def cut(self, size: int) -> None:
-        """Remove an incomplete line if possible."""
+        """Truncate the file to ``size`` bytes, to remove an incomplete line. Errors are ignored."""
         with contextlib.suppress(OSError):
             os.ftruncate(self._fd, size)
 

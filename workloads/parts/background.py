@@ -22,7 +22,7 @@ class SingleKeys(TxnWorkload):
     """Reads and writes of single keys. The workload needs the option ``KEYS``."""
 
     async def write(self, txn: Transaction, order: list[int]) -> None:
-        """Replace the value of a key."""
+        """Read a key and overwrite it. ``order`` is ``[key, value]``."""
         key, value = order
         await txn.get(key)
         await txn.put(key, value)
@@ -53,7 +53,7 @@ class Transfers(TxnWorkload):
         return dict.fromkeys(range(self.options["accounts"]), BALANCE)
 
     async def transfer(self, txn: Transaction, order: list[int]) -> None:
-        """Move an amount between two accounts."""
+        """Move an amount between two accounts. ``order`` is ``[source, target, amount]``."""
         source, target, amount = order
         await txn.put(source, await get_existing(txn, source) - amount)
         await txn.put(target, await get_existing(txn, target) + amount)

@@ -71,7 +71,10 @@ class BankClient(TxnClient):
             raise Refused("corrupt") from None
 
     async def _move(self, txn: Txn, value: dict[str, Any]) -> None:
-        """Read both accounts, and write them with the new balances."""
+        """Read both accounts of the transfer ``value``, and write the new balances; raise Refused if it is impossible.
+
+        The read timestamp and the written records are added to ``value``.
+        """
         value["ts"] = txn.start_ts
         records = await self._read_both(txn, value)
         if value["mode"] == "pessimistic":
@@ -139,7 +142,7 @@ class BankClient(TxnClient):
         return [*(await txn.batch_get(keys[:-SCANNED])).items(), *scanned]
 
     async def _scan(self, txn: Txn | Snapshot) -> list[tuple[bytes, bytes]]:
-        """Scan the keys of the first epoch. Towards its end, those of the next one appear between them."""
+        """Scan the accounts of the first epoch; return keys and values, without the keys of later epochs among them."""
         layout = self._layout
         pairs: list[tuple[bytes, bytes]] = []
         start = layout.start

@@ -46,7 +46,7 @@ class AccountRecord(msgspec.Struct, frozen=True):
     previous: int
 
     def row(self) -> list[int]:
-        """Return the record as the history contains it."""
+        """Return ``[account, balance, version, writer, previous]``, the record's form in the history."""
         return [self.account, self.balance, self.version, self.writer, self.previous]
 
     def successor(self, balance: int, writer: int) -> AccountRecord:

@@ -154,11 +154,14 @@ class TxnWorkload:
         raise UsageError(f"{name} needs a method `def next_write(self, draw)`, which returns the next operation")
 
     def next_read(self, draw: Stream, /) -> tuple[str, Any]:  # noqa: ARG002
-        """Draw an operation that only reads."""
+        """Return the name and the value of an operation that only reads; by default always ``("read", None)``."""
         return "read", None
 
     def in_mode(self, f: str, value: Any, modes: Mapping[str, Any]) -> tuple[str, Any]:
-        """Adapt an operation to the modes that were drawn for it. Real time does not bind a stale read."""
+        """Return an operation's name and value for its drawn modes: a stale read is renamed to ``STALE_READ``.
+
+        Real time does not bind a stale read.
+        """
         return (STALE_READ if modes.get("read_from") == "stale" else f), value
 
     def final_operations(self) -> Sequence[tuple[str, Any]]:
@@ -218,7 +221,7 @@ class TxnWorkload:
         return TxnClient(store, answer)
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation: one transaction, unless a workload replaces this method."""
+        """Run the method named ``f`` with ``value`` in one transaction, and return its result."""
         return await self.transact(client, f, value)
 
     async def transact(self, client: TxnClient, f: str, value: Any) -> Any:
@@ -238,7 +241,7 @@ class TxnWorkload:
             return await self._write(client, f, value, "optimistic")
 
     async def _write(self, client: TxnClient, f: str, value: Any, locks: Locks) -> Any:
-        """Carry out an operation that writes, and note what it reads and writes."""
+        """Run the method named ``f`` in a transaction and commit; note its reads and writes, and return its result."""
 
         async def work(txn: Txn) -> Any:
             transaction = Transaction(txn, self._keyspace, client.writer, locks)

@@ -201,7 +201,10 @@ class Transaction(Reads):
 
     @_awaited
     async def scan(self) -> dict[Key, Any]:
-        """Read all keys of the run. This needs an optimistic transaction, so a pessimistic one begins again as such."""
+        """Return all keys of the run with their values.
+
+        A pessimistic transaction raises ``NeedsSnapshot`` instead, so that it begins again as an optimistic one.
+        """
         if self._is_pessimistic:
             raise NeedsSnapshot
         return await super().scan()

@@ -27,11 +27,11 @@ class InEpochs(TxnWorkload):
         """Return the values of reads that together return every key which this epoch has used."""
 
     def set_up(self) -> Any:
-        """Return the value of the operation that writes the initial values of an epoch; None if there are none."""
+        """Return the value of the operation that writes an epoch's initial data; by default None: there is none."""
         return None
 
     def attempt(self, value: Any) -> Any:
-        """Return the value for one attempt at a closing read."""
+        """Return the value for one attempt at a read that ends an epoch; by default ``value`` unchanged."""
         return value
 
     def weight(self) -> int:
@@ -39,7 +39,10 @@ class InEpochs(TxnWorkload):
         return 1
 
     def successor(self) -> Self:
-        """Make the workload of the next epoch. Give it keys that no epoch has used, unless the clients do."""
+        """Return a new workload for the next epoch, with the same class, options, run id, modes and oldest timestamp.
+
+        It has the same keys too. Overrides of this method, or the clients, switch to unused ones.
+        """
         following = type(self)(self.options, self._run_id)
         following.modes = self.modes
         following.oldest_ts = self.oldest_ts

@@ -53,7 +53,7 @@ class HttpClient:
         self._sent = 0  # requests of this client
 
     async def invoke(self, op: Op) -> Op:
-        """Carry out the operation."""
+        """Send the operation's HTTP requests to the service, and return its completion."""
         self._begin(op.index)
         kind, value, error = await getattr(self, f"_{op.f}")(op.value)
         return op.replace(type=kind, value=value, error=error, ext={**(op.ext or {}), **self._notes})
@@ -111,11 +111,14 @@ class HttpClient:
         raise UsageError(f"[status] of the mapping: {problem[1]}")
 
     async def _transfer(self, value: dict[str, Any]) -> Result:
-        """Transfer money; while the outcome is unknown, send the same key again."""
+        """Transfer money; while the outcome is unknown, send the same key again.
+
+        The key is the idempotency key. Return the type, the value and the error of the completion.
+        """
         return await self._pay(value, self._service.headers)
 
     async def _forged(self, value: dict[str, Any]) -> Result:
-        """Try a transfer with forged credentials."""
+        """Try a transfer with forged credentials; return the type, the value and the error of the completion."""
         return await self._pay(value, self._service.forged[value["forged"]])
 
     async def _pay(self, value: dict[str, Any], headers: Mapping[str, str]) -> Result:
@@ -148,7 +151,10 @@ class HttpClient:
             await self._pause(RETRY_S * tries)
 
     async def _follow(self, value: Mapping[str, Any], answer: Response) -> Result:
-        """Ask for the outcome of an accepted transfer until it is known, or until the operation has taken too long."""
+        """Ask for the outcome of an accepted transfer until it is known, or until the operation has taken too long.
+
+        ``answer`` is the response that accepted it. Return the type, the value and the error of the completion.
+        """
         status = self._service.status
         assert status
         try:
@@ -165,7 +171,11 @@ class HttpClient:
                 return kind, value, error
 
     async def _outcome(self, value: Mapping[str, Any]) -> Result:
-        """Ask for the outcome of a transfer that was pending when its own operation ended."""
+        """Ask for the outcome of a transfer that was pending when its own operation ended.
+
+        Return the type, the value and the error of the completion: ``ok`` with ``outcome`` in the value, or ``fail`` if
+        the service reported no state.
+        """
         await self._pause(RETRY_S)
         kind, _, error = await self._ask(value)
         if kind == INFO and "state" not in self._notes:

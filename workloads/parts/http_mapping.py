@@ -252,7 +252,7 @@ def _start(content: Any) -> str:
 
 
 def _search(expression: str, answer: Response, what: str) -> Any:
-    """Find a single value in an answer."""
+    """Return the text or integer at a JMESPath ``expression`` in an answer, or raise a ValueError naming ``what``."""
     content = _json(answer)
     try:
         found = jmespath.search(expression, content)

@@ -117,7 +117,7 @@ def _create(found: type[Workload], options: Mapping[str, Any], run_id: str) -> W
 
 
 def mistakes(only: str = "") -> dict[str, str]:
-    """Return the mistakes of applications that can be planted, by their names for ``--bug``.
+    """Return the description of each application mistake that can be planted, by its name for ``--bug``.
 
     Args:
         only: the name of a workload; empty: all.

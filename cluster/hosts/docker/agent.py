@@ -40,11 +40,11 @@ class Channel:
         self._channels.forget(self._number)
 
     def send(self, message: dict[str, Any]) -> None:
-        """Send the request or the answer."""
+        """Send a request or an answer as one line of JSON."""
         self.write(json.dumps(message).encode() + b"\n")
 
     async def receive(self) -> dict[str, Any] | None:
-        """Return the request or the answer; None if the channel ends first."""
+        """Read and decode the next line of JSON; return None if the channel ends first."""
         line = await self.reader.readline()
         return json.loads(line) if line.endswith(b"\n") else None
 
@@ -85,7 +85,7 @@ class Channels:
             channel.reader.feed_eof()
 
     async def read(self, stream: asyncio.StreamReader, on_new: Callable[[Channel], object] = lambda _: None) -> None:
-        """Hand the data of the stream to the channels, until it ends."""
+        """Pass each frame of the stream to its channel until the stream ends. ``on_new`` receives each new channel."""
         with contextlib.suppress(asyncio.IncompleteReadError):
             while True:
                 number, length = _FRAME.unpack(await stream.readexactly(_FRAME.size))

@@ -145,9 +145,9 @@ class DockerHost:
             await self._engine.call(self._engine.api.kill, self._server, "SIGKILL")
 
     async def create(self, path: str, content: bytes, disk_size: tuple[int, int] = (0, 0)) -> None:
-        """Create both containers, give the server this file, and start the pause container.
+        """Create the server's and the pause container, give the server this file, and start the pause container.
 
-        If the node has a disk, create that first, with this size and this reserve.
+        If the node has a disk, create that first. ``disk_size`` is its size and the server's reserve, in bytes.
 
         Raises:
             EnvironmentFailure: Docker refuses.

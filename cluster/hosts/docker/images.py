@@ -214,7 +214,7 @@ def _exists(engine: Engine, image: str) -> bool:
 
 
 def _obtain(engine: Engine, image: str, recipe: bytes | None) -> str:
-    """Build the image, or pull it if there is no recipe; return the engine's complaint."""
+    """Build the image from the Dockerfile ``recipe``, or pull it without one; return the error, empty on success."""
     api = engine.api
     try:
         if recipe is None:

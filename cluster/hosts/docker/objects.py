@@ -110,6 +110,8 @@ def _nodes(network: dict[str, Any], pause_containers: list[dict[str, Any]]) -> t
 def create_network(engine: Engine, name: str, subnet: str, options: bytes, owner: str, *, stays: bool = False) -> None:
     """Create the network of a cluster for the process ``owner``, with its options as a label. Blocks.
 
+    ``stays`` labels the cluster as one that outlives its owner.
+
     Raises:
         EnvironmentFailure: the name or the subnet is in use.
     """

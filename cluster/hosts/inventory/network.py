@@ -81,7 +81,10 @@ class PortNetworks:
         return Evidence(not silent, {"links": len(links), "silent": [f"{a}>{b}" for a, b in silent], **measured})
 
     async def degrade(self, nodes: Sequence[str], how: Degradation) -> Evidence:
-        """Lose a share of the packets that arrive for these servers. Verified when the rules have counted one."""
+        """Drop ``how.loss_ppm`` of a million packets that arrive for these servers; ``Degradation()`` ends the loss.
+
+        Other fields of ``how`` are ignored. The loss is verified when each node's rules have dropped a packet.
+        """
         if how == Degradation():
             return Evidence(verified=True, measured=await self._end())
         drop = f"-m statistic --mode random --probability {how.loss_ppm / 1e6:.6f} -j DROP"
@@ -155,12 +158,12 @@ class PortNetworks:
 
 
 async def has_rules(host: InventoryHost) -> bool:
-    """Return whether our chain is on a node."""
+    """Return whether the harness's iptables chain exists on a node."""
     return not (await host.run(["iptables", "-w", "-S", CHAIN])).status
 
 
 async def remove_rules(host: InventoryHost) -> None:
-    """Remove our chain if it is still there: a helper container that is killed cannot undo it."""
+    """Remove the harness's iptables chain if it still exists: a killed helper container cannot remove it."""
     if await has_rules(host) and (result := await host.run(["sh", "-c", _UNDO])).status:
         raise EnvironmentFailure(f"the chain {CHAIN} cannot be removed from {host.name}: {result.complaint}")
 

@@ -121,7 +121,10 @@ class InventoryHost(RunsJobs):
                     shutil.copyfileobj(self._log, file)
 
     async def order(self, order: Order) -> None:
-        """Begin a job that holds the server down, or end it. A server that ended by itself is left to its own host."""
+        """Start a leased job that kills, stops or pauses the server; for ``start`` and ``resume``, end that job.
+
+        This does not restart a server that ended by itself.
+        """
         if order in ("start", "resume"):
             await self._end_order()
             return
@@ -155,11 +158,11 @@ class InventoryHost(RunsJobs):
 
     @abstractmethod
     async def _new_log(self, *, skip: bool) -> bytes:
-        """Return the lines that were logged since the last call, each after its time; with ``skip`` none."""
+        """Return the lines logged since the last call, each prefixed by its time; with ``skip``, discard them."""
 
     @abstractmethod
     async def _earlier_exit_code(self, log: bytes) -> int:
-        """Return how the server had ended before it started again; ``log`` is that of ``_new_log``."""
+        """Return the exit code of the server's previous process. ``log`` is the result of ``_new_log``."""
 
     @abstractmethod
     def job_for(self, order: Order) -> LeasedJob:

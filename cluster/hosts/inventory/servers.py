@@ -62,7 +62,7 @@ class InventoryServers(Servers):
         return await self._released(node, "dead", super().start)
 
     async def resume(self, node: str) -> Evidence:
-        """End the job that has frozen the server."""
+        """Resume the server by ending the job that has frozen it; return the evidence."""
         return await self._released(node, "paused", super().resume)
 
     async def _released(self, node: str, held: str, undo: Callable[[str], Awaitable[Evidence]]) -> Evidence:
@@ -110,7 +110,10 @@ class InventoryServers(Servers):
         return Evidence(verified=True, measured={"stop_exit_code": 0} | ({ERROR_IN_FORCE: lapse} if lapse else {}))
 
     async def run_own(self, name: str, key: str) -> None:
-        """Run ``start`` or ``stop`` of an own fault without a lease; raise an EnvironmentFailure if it fails."""
+        """Run a command of the user-defined fault ``name`` without a lease; raise an EnvironmentFailure if it fails.
+
+        ``key`` selects the command: ``start`` or ``stop``.
+        """
         fault = self._file.faults[name]
         if (result := await self._run(fault.on, getattr(fault, key))).status:
             raise EnvironmentFailure(f"{key} of the fault {name} fails: {result.complaint}")

@@ -81,7 +81,10 @@ def _place(parts: re.Match[str]) -> dict[str, Any]:
 
 
 def _accepts_any_key(url: str, jumps: int = 5) -> bool:
-    """Whether the configuration lets asyncssh trust this host, or one of its jump hosts, whatever key it shows."""
+    """Whether the configuration lets asyncssh trust this host, or one of its jump hosts, whatever key it shows.
+
+    ``jumps`` limits the depth of the search through jump hosts.
+    """
     import asyncssh  # noqa: PLC0415 (optional)
 
     if not jumps or (parts := SSH_URL.fullmatch(url)) is None:

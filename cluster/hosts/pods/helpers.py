@@ -42,7 +42,7 @@ class Helper(NamedTuple):
         return await self.space.execute(self.pod, self.container, command)
 
     async def script(self, script: str, *words: str) -> str:
-        """Run commands for ``sh``; return their output, or raise an EnvironmentFailure."""
+        """Run ``sh -c script`` with ``words`` as ``$0``, ``$1``...; return its output or raise EnvironmentFailure."""
         result = await self.run(["sh", "-c", script, *words])
         if result.status:
             failure = JobExists if result.status == _EXISTS else EnvironmentFailure
@@ -103,7 +103,10 @@ class Helpers:
         return {"name": name, "image": self._image, "command": ["sh", "-c", _MAIN], "securityContext": rights}
 
     async def in_network(self, pod: Pod) -> Helper:
-        """Return the ephemeral container of a pod. None can be removed, so a new one only follows one that ended."""
+        """Return a helper in the pod's network: our ephemeral container, which is started first if none runs.
+
+        Kubernetes cannot remove such a container, so a new one only follows one that has ended.
+        """
         names = (f"{NAME}-{number}" for number in itertools.count(1))
         name = next(each for each in names if "terminated" not in pod.status_of(each)["state"])
         if name not in own_containers(pod):

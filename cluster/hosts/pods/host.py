@@ -92,7 +92,10 @@ class PodHost(InventoryHost):
         return self._end_of(self._last.began if self._last else "").get("exitCode", UNKNOWN_EXIT)
 
     async def _note_exit(self, at: int, ended: ProcessState | None) -> None:
-        """Record an exit of the server, unless the kubelet ended it because our fault failed its liveness probe."""
+        """Record an exit of the server, unless the kubelet ended it because our fault failed its liveness probe.
+
+        ``at`` is the time of the exit. ``ended`` is the state of the ended process; None uses the last known state.
+        """
         process = ended or self._last
         end = self._end_of(process.began if process else "")
         is_oom = end.get("reason") == "OOMKilled"
@@ -162,7 +165,10 @@ class PodHost(InventoryHost):
         await self.space.call("DELETE", f"pods/{self.name}", options)
 
     def job_for(self, order: Order) -> LeasedJob:
-        """Return the job that pauses and resumes the server. Kubernetes itself undoes a kill and a deletion."""
+        """Return the job that pauses and resumes the server. Kubernetes itself undoes a kill and a deletion.
+
+        ``order`` must be ``pause``.
+        """
         assert order == "pause"
         if reason := self.pod.why_no_pause:
             raise EnvironmentFailure(f"{self.name} is not paused: {reason}")
@@ -186,7 +192,7 @@ class PodHost(InventoryHost):
             return await self._helpers.in_network(self.pod)
 
     async def run(self, command: Sequence[str], stdin: str = "") -> CommandResult:
-        """Run a program of the ephemeral container."""
+        """Run a program in the pod's ephemeral helper container, for at most 15 s. ``stdin`` must be empty."""
         assert not stdin
         if self.pod.raw["spec"].get("hostNetwork"):
             return CommandResult(1, "", "its pod has hostNetwork, so the rules would be those of the whole node")

@@ -95,7 +95,7 @@ class PodServers(InventoryServers):
         return Evidence(verified=False, measured={"state": "it stays down"})
 
     async def pause(self, node: str) -> Evidence:
-        """Freeze the server."""
+        """Freeze the server, after resetting the count of restarts by its liveness probe."""
         self._pod_host(node).probe_restarts = 0
         return await super().pause(node)
 
@@ -125,7 +125,7 @@ class PodInventory(Inventory):
         self.pods = hosts
 
     async def reserve(self) -> None:
-        """Do nothing."""
+        """Do nothing: only one Job can exist for a cluster, so its pods need no other reservation."""
 
     async def residue(self, name: str) -> str:
         """Remove the jobs and rules that an earlier run has left in a pod, and return an empty string.

@@ -93,7 +93,7 @@ class Observation(msgspec.Struct, frozen=True):
 
     @property
     def consistent(self) -> bool:
-        """Whether each reading lies between those that the patch gives just before and just after it, exactly."""
+        """Whether each clock reading lies between the values that the settings predict just before and after it."""
         return all(
             self.clocks.rows[clock].reading(sample.before_ns)
             <= sample.reading_ns
@@ -190,12 +190,15 @@ class _VdsoPage:
         return clocks
 
     def prepare(self, clocks: ClockSettings) -> None:
-        """Write the patch without the jumps to it, so that ``samples`` can use its code."""
+        """If ``clocks`` are all true, write our clock code into the vDSO without activating it; else do nothing.
+
+        ``samples`` needs that code.
+        """
         if clocks == TRUE:
             self._write(self._vdso.free, patch(clocks))
 
     def write(self, clocks: ClockSettings) -> None:
-        """Write the patch, then the jumps to it; for true clocks only remove the jumps."""
+        """Write our clock code into the vDSO and redirect its functions there; for true clocks, stop redirecting."""
         if clocks == TRUE:
             for entry in jumps(self._vdso):
                 self._write(entry, self._vdso.image[entry : entry + JUMP_SIZE])
@@ -216,7 +219,7 @@ class _VdsoPage:
             self._write(self._vdso.free, self._image[self._vdso.free : self._vdso.free + PATCH_SIZE])
 
     def samples(self) -> dict[int, Sample]:
-        """Make the process read all its clocks, by the function that its own code calls."""
+        """Make the process read all its clocks through its vDSO; return the readings by clock id."""
         arguments = {
             "r12": self._low + self._vdso.entries[CLOCK_GETTIME],
             "r13": int.from_bytes(bytes(CLOCKS), "little"),

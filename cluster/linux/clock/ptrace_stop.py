@@ -212,7 +212,10 @@ class StoppedProcess:
         raise EnvironmentFailure(f"thread {tid} of process {self.pid} does not leave its vDSO")
 
     def _await_signal(self, tid: int, go_on: Callable[[int], None]) -> int:
-        """Wait until the processor raises a signal in a thread; return the signal."""
+        """Wait until the processor raises a signal in a thread; return the signal.
+
+        ``go_on(tid)`` continues the thread whenever it stops for another reason.
+        """
         since = time.monotonic()
         while (state := ptrace.state(tid, self.pid)).what != "signal":
             if state.what == "ended":
@@ -293,7 +296,9 @@ def _word(stack: bytes, at: int) -> int:
 
 
 def _is_frame(stack: bytes, start: int, pointer: int) -> bool:
-    """Whether the frame of a signal handler starts there, and the thread is in that handler.
+    """Whether a signal handler's frame is at the offset ``start`` of ``stack``, and the thread is in that handler.
+
+    ``stack`` is the memory from the thread's stack ``pointer`` on.
 
     The search may reach another thread's alternative stack, which can contain the frame of a handler that has ended.
     """

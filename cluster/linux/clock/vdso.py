@@ -215,17 +215,20 @@ class ClockSettings(msgspec.Struct, frozen=True):
         return self._replaced({clock: self.rows[clock].simplified(_at(true_ns, clock)) for clock in CLOCKS})
 
     def with_wall(self, offset_ns: int) -> ClockSettings:
-        """Set the offset of the wall clocks. Their drift stays."""
+        """Return a copy whose wall clocks have the offset ``offset_ns``. Their drift stays."""
         moved = {clock: self.rows[clock].moved(offset_ns - self.wall_ns) for clock in WALL_CLOCKS}
         return msgspec.structs.replace(self._replaced(moved), wall_ns=offset_ns)
 
     def with_step(self, offset_ns: int) -> ClockSettings:
-        """Step the monotonic clocks."""
+        """Return a copy whose monotonic clocks are stepped by a further ``offset_ns``."""
         moved = {clock: self.rows[clock].moved(offset_ns) for clock in MONOTONIC_CLOCKS}
         return msgspec.structs.replace(self._replaced(moved), monotonic_ns=self.monotonic_ns + offset_ns)
 
     def with_rate(self, ppm: int, true_ns: Mapping[int, int]) -> ClockSettings:
-        """Make all clocks run fast by ``ppm`` from now on; 0 ends a drift as described above."""
+        """Return a copy whose clocks run fast by ``ppm`` from ``true_ns`` on, the true time by clock id.
+
+        0 ends a drift: the wall clocks lose its error at once, and the monotonic clocks gradually.
+        """
         changed: dict[int, ClockRow] = {}
         for clock in CLOCKS:
             now = _at(true_ns, clock)
@@ -391,7 +394,7 @@ PATCH_SIZE: Final = OFFSETS["end"]
 
 
 def patch(clocks: ClockSettings) -> bytes:
-    """The patch for these clocks."""
+    """Return the data and the machine code that, written into a vDSO, give a process these clocks."""
     head = _HEAD.pack(_MARK, clocks.wall_ns, clocks.monotonic_ns, 0)
     rows = (_ROW.pack(row.offset_ns, row.since_ns, row.ppm, row.limit_ns) for row in clocks.rows)
     return head + b"".join(rows) + _CODE

@@ -27,7 +27,10 @@ _STATEMENT_NS: Final = 100 * MILLISECOND
 
 
 def shorten_locks(right: Callable[[PessimisticLocks], int], locks: PessimisticLocks) -> int:
-    """Let pessimistic locks expire as soon as those of a commit: an operation ends before they would."""
+    """Return the short TTL of a commit's locks, in ms, for pessimistic locks. Ignores both arguments.
+
+    With the usual TTL, an operation ends before they expire.
+    """
     del right, locks
     return COMMIT_TTL_MS
 
@@ -38,7 +41,10 @@ async def _let_locks_expire(committer: Committer) -> None:
 
 
 async def lose_prewrite_answers(right: Prewrite, committer: Committer, keys: list[bytes], budget: Budget) -> None:
-    """Prewrite all keys twice. In between the locks expire, so that others can decide about the transaction."""
+    """Prewrite the keys by ``right``; now and then twice, as if the first answers were lost.
+
+    In between the locks expire, so that others can decide about the transaction.
+    """
     if committer._connection.stream.chance(*_RARE):
         state = committer._mode, committer._lowest_ts
         await right(committer, keys, budget)
@@ -50,7 +56,7 @@ async def lose_prewrite_answers(right: Prewrite, committer: Committer, keys: lis
 
 
 async def lose_fallback(right: Prewrite, committer: Committer, keys: list[bytes], budget: Budget) -> None:
-    """Lose the answer that an async commit fell back to two phases, because its prewrite took seconds."""
+    """Prewrite the keys; now and then, lose the answer that an async commit fell back to two phases, and retry."""
     if committer._mode == "async" and committer._connection.stream.chance(*_RARE):
         state = committer._began, committer._lowest_ts
         committer._began += 2 * SAFE_WINDOW_MS * MILLISECOND  # so the highest commit_ts is in the past
@@ -62,7 +68,7 @@ async def lose_fallback(right: Prewrite, committer: Committer, keys: list[bytes]
 
 
 async def delay_secondaries(right: Prewrite, committer: Committer, keys: list[bytes], budget: Budget) -> None:
-    """Prewrite the other keys after the lock of the first one has expired."""
+    """Prewrite the keys by ``right``; now and then, let the first key's lock expire before prewriting the others."""
     if len(keys) > 1 and committer._connection.stream.chance(*_RARE):
         await right(committer, keys[:1], budget)
         await _let_locks_expire(committer)
@@ -71,7 +77,7 @@ async def delay_secondaries(right: Prewrite, committer: Committer, keys: list[by
 
 
 async def lock_primary_again(right: Prewrite, committer: Committer, keys: list[bytes], budget: Budget) -> None:
-    """Prewrite the primary key last, after its lock has expired, and repeat the request for that lock before."""
+    """Prewrite the keys; now and then, let the primary key's pessimistic lock expire, relock and prewrite it last."""
     connection = committer._connection
     if len(keys) > 1 and committer._for_update_ts and connection.stream.chance(*_RARE):
         await right(committer, keys[1:], budget)
@@ -85,14 +91,14 @@ async def lock_primary_again(right: Prewrite, committer: Committer, keys: list[b
 
 
 async def stop_heartbeat(right: Callable[[SimTxn], Awaitable[int | None]], txn: SimTxn) -> int | None:
-    """Extend no lock during the commit, so that pessimistic locks can expire too."""
+    """Stop extending the pessimistic locks, so that they can expire; then commit and return the commit_ts."""
     if txn._locks is not None:
         txn._locks.stop_heartbeat()
     return await right(txn)
 
 
 async def switch_primary(right: Callable[[SimTxn], Awaitable[int | None]], txn: SimTxn) -> int | None:
-    """Commit with another primary key than the pessimistic locks name, as after a statement that was repeated."""
+    """Make the last locked key the primary, as after a retried statement; then commit and return the commit_ts."""
     locks = txn._locks
     if locks is not None and locks.values:
         primary = next(reversed(locks.values))
@@ -106,7 +112,10 @@ async def switch_primary(right: Callable[[SimTxn], Awaitable[int | None]], txn: 
 async def stall_before_commit(
     right: CommitPrimary, committer: Committer, commit_ts: int, budget: Budget
 ) -> list[bytes]:
-    """Let all locks expire but the primary one, which a heartbeat extends."""
+    """Commit the primary key by ``right``, and return the keys that remain to commit.
+
+    A pessimistic transaction often stalls first, until all locks expire but the primary one, which a heartbeat extends.
+    """
     if committer._for_update_ts and committer._connection.stream.chance(*_OFTEN):
         await _let_locks_expire(committer)
     return await right(committer, commit_ts, budget)
@@ -119,7 +128,7 @@ async def check_late(
     now: int,
     budget: Budget,
 ) -> wire.TxnStatus:
-    """Ask for the outcome of a transaction only when the pessimistic lock that was met has expired."""
+    """Return the status of the lock's transaction from ``right``; often wait first until a pessimistic lock expires."""
     if lock.kind == "pessimistic" and connection.stream.chance(*_OFTEN):
         await connection.loop.sleep_until(connection.loop.now() + COMMIT_TTL_MS * MILLISECOND + SECOND // 2)
         now = await connection.pd.timestamp(budget)
@@ -127,7 +136,10 @@ async def check_late(
 
 
 async def lose_commit_answer(right: CommitPrimary, committer: Committer, commit_ts: int, budget: Budget) -> list[bytes]:
-    """Lose the answer to the commit of the primary key, so that the outcome is unknown."""
+    """Commit the primary key by ``right``, and return the keys that remain to commit.
+
+    Now and then raise Undetermined afterwards, as if the answer was lost.
+    """
     left = await right(committer, commit_ts, budget)
     if committer._connection.stream.chance(*_RARE):
         raise Undetermined("no response to the commit of the primary key")
@@ -135,13 +147,16 @@ async def lose_commit_answer(right: CommitPrimary, committer: Committer, commit_
 
 
 async def die_after_commit(right: CommitSecondaries, committer: Committer, keys: list[bytes], commit_ts: int) -> None:
-    """Leave all remaining locks to other clients."""
+    """Commit the secondary keys by ``right``; now and then leave their locks behind instead, as a dead client does."""
     if not committer._connection.stream.chance(*_RARE):
         await right(committer, keys, commit_ts)
 
 
 async def lock_late(right: CommitSecondaries, committer: Committer, keys: list[bytes], commit_ts: int) -> None:
-    """Die after the commit, while a copy of the first request for a lock is still on its way."""
+    """Commit the secondary keys by ``right``; now and then send a late copy of the first lock request instead.
+
+    This imitates a pessimistic client that dies after its commit, while that copy is still on its way.
+    """
     connection = committer._connection
     primary = committer._primary
     start_ts = committer._start_ts

@@ -204,7 +204,7 @@ class TikvStore:
 
     @replaces(mode="locks")
     async def begin(self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader") -> TikvTxn:
-        """Start a transaction at a new timestamp. The client knows no other ways to commit and to read."""
+        """Start a transaction at a new timestamp. Raise UsageError unless ``commit`` and ``read_from`` are defaults."""
         if (commit, read_from) != ("two-phase", "leader"):
             raise UsageError(f"tikv-client cannot commit by {commit} or read from a {read_from}: use client-go")
         connection = self._connection or await self.connect()

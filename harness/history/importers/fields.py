@@ -91,7 +91,7 @@ class Fields:
         self._has_results = False
 
     def layout(self, names: tuple[str, ...]) -> FieldRoles:
-        """Return the meaning of the fields of an entry."""
+        """Return which of an entry's field ``names`` has which role, such as process or value. The result is cached."""
         if (layout := self._layouts.get(names)) is None:
             if len(self._layouts) > _SHAPES:
                 self._layouts.clear()

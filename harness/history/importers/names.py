@@ -131,10 +131,11 @@ def role_of(name: str) -> str:
 
 
 def doubted_by_key(name: str, values: Collection[object], count: int) -> tuple[bool, ...]:
-    """Return the verdicts that a field calls into question if it may be a part of the key, and is not read.
+    """Return the verdicts (True: valid, False: invalid) that are in doubt if an unread field is a part of the key.
 
-    ``count`` operations have these different values. If none repeats, no two operations would meet. That may excuse an
-    anomaly, but it accuses every history with an id for each request, so a valid verdict stands.
+    The result is empty if the field ``name`` cannot be one. ``count`` operations have these different ``values``. If
+    none repeats, no two operations would share a key. That may excuse an anomaly, but it would put every history with
+    an id for each request in doubt, so a valid verdict stands.
     """
     role = role_of(name)
     is_open = role in ("", "from", "to") and not all(_REMARK.fullmatch(str(value)) for value in values)

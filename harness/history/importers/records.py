@@ -86,7 +86,7 @@ class Syntax(Protocol):
         ...
 
     def lead(self, text: bytes) -> int:
-        """Return the number of bytes in a span before the record itself."""
+        """Return how many bytes of ``text``, such as blanks, precede the record in it."""
         ...
 
 

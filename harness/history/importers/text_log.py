@@ -170,7 +170,10 @@ class _Lines:
 
 @functools.lru_cache(maxsize=4096)
 def _head(text: bytes) -> tuple[int, OpType, str, bool]:
-    """Return the process, the type, f, and whether a tab follows. The process is -1 if the head is unusual."""
+    """Parse the start of a log line into process, type, operation name, and whether a tab follows.
+
+    The process is -1 if the text does not parse, or its process is not a number.
+    """
     with contextlib.suppress(ValueError):
         if (match := _ENTRY.match(text)) and _NUMBER.fullmatch(match[1]):
             return int(match[1]), only_value(match[2]), only_value(match[3]), match[4] == b"\t"
@@ -187,7 +190,10 @@ def _with_stamps(lines: _Lines, kept: Sequence[int]) -> list[Any]:
 
 
 def _split(text: bytes, *, tabs: bool, may_fail: bool) -> tuple[bytes, bytes]:
-    """Return the value and the error. Where blanks have replaced the tabs, the error follows the first value."""
+    """Split the end of a log line into the value and the error, which may be empty.
+
+    A tab separates them. If the line has no ``tabs`` and the entry ``may_fail``, the error follows the first EDN value.
+    """
     if tabs or not may_fail:
         value, _, error = text.partition(b"\t")
         return value, error.strip()

@@ -55,7 +55,7 @@ class Interpreters:
         self._log = log
 
     async def run(self, programs: Sequence[Program], must_stop: Callable[[], bool]) -> list[Trace | None]:
-        """Run the programs on all lanes; return the trace of each, or None for one that did not run to its end."""
+        """Run the fuzz programs concurrently until ``must_stop()``; return each one's trace, or None if unfinished."""
         traces: list[Trace | None] = [None] * len(programs)
         waiting = iter(enumerate(programs))
 

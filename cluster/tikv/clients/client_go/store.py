@@ -134,7 +134,10 @@ class GoStore:
         return (await self.ask(process.TIMESTAMP)).commit_ts
 
     async def collect_garbage(self, safe_point: int) -> int:
-        """Forbid older reads, resolve all old locks and raise the safe point, as TiDB does."""
+        """Forbid older reads, resolve all old locks and raise the safe point, as TiDB does.
+
+        Return the safe point in force.
+        """
         return (await self.ask(process.COLLECT_GARBAGE, ts=safe_point)).commit_ts
 
     async def count_old_versions(self, keys: Sequence[bytes], safe_point: int) -> int:
@@ -154,7 +157,7 @@ class GoStore:
     # The faults of single requests, for all clients of the process. See ``cluster.api.requests.ClientRequests``.
 
     async def disturb_requests(self, seed: int) -> None:
-        """Start the faults of single requests."""
+        """Make client-go start injecting faults into single requests, drawn from ``seed``."""
         await self.ask(process.DISTURB, ts=seed)
 
     async def drain_requests(self) -> Disturbed:
@@ -214,7 +217,7 @@ class GoRawStore(GoStore):
     """A client of RawKV, see ``cluster.api.raw.RawStore``. The program refuses its transactional calls."""
 
     async def raw(self, call: str, pairs: Sequence[RawPair]) -> RawAnswer:
-        """Make a call of rawkv."""
+        """Make the RawKV call named ``call``; return the resulting pairs, and the write attempts for each key."""
         writes = [(process.DELETE if value is None else process.PUT, key, value or b"") for key, value in pairs]
         if call not in RAW_READS:
             self.before_commit()

@@ -30,7 +30,7 @@ def pick(values: Sequence[_T], places: Iterable[int]) -> list[_T]:
 
 
 def part(values: Sequence[_T], places: Longs) -> Sequence[_T]:
-    """Return the values at some positions that increase."""
+    """Return the values at ``places``, which must increase; as a slice if they are consecutive."""
     first, last = int(places[0]), int(places[-1])
     return values[first : last + 1] if last - first + 1 == len(places) else pick(values, places.tolist())
 

@@ -34,7 +34,7 @@ class TableOps(NamedTuple):
 
     @staticmethod
     def empty(rows: Longs) -> TableOps:
-        """Return the operations of these rows, with None for everything else."""
+        """Create one blank operation for each of these table row numbers: all other fields are None."""
         return TableOps(rows, *(np.empty(len(rows), object) for _ in TableOps._fields[1:]))
 
 

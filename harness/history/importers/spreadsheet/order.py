@@ -31,7 +31,7 @@ class Spans(NamedTuple):
 
     @staticmethod
     def of(process: Longs, starts: ColumnTimes, ends: ColumnTimes) -> Spans:
-        """Create spans. An operation without an end is open."""
+        """Build the time intervals of operations from their processes, starts and ends. One without an end is open."""
         is_open = ~ends.known
         ends = starts._replace(step=ends.step) if is_open.all() else ends
         bounds = [*starts.bounds(), *ends.bounds()]
@@ -109,7 +109,10 @@ class EventOrder:
         self.events: Longs = np.where(events < count, events, events - 2 * count)
 
     def _overlapping(self, spans: Spans, known: Longs) -> set[int]:
-        """Return the processes in which an operation certainly began before another one had ended."""
+        """Return the processes in which an operation certainly began before another one had ended.
+
+        ``known`` has the positions of the operations to compare; each is compared with the next one.
+        """
         one, other = known[:-1], known[1:]
         began = (spans.start[other] + self._step <= spans.end[one]) & ~spans.is_open[one]
         began |= (spans.start[other] + self._step <= 0) & spans.is_open[one]

@@ -145,7 +145,10 @@ class Outcomes:
         return OK
 
     def _of_read(self, at: int, *, stated: bool) -> OpType:
-        """Return the outcome of a read, whose result is a value unless the table shows that it may be an error."""
+        """Return the outcome of the read in row ``at``: ``ok``, unless its result cell shows an error.
+
+        ``stated`` says that an outcome column has given its outcome. Ambiguous cells are noted, and count as ``ok``.
+        """
         text = self._results.cells[at]
         if (outcome := outcome_of(text)) in (OK, None) or plain(text) in ("false", "no"):
             return OK
@@ -163,7 +166,10 @@ class Outcomes:
         return OK
 
     def _of_change(self, at: int, name: str, text: str) -> OpType:
-        """Return the outcome of a change, which may have returned an outcome, a value, a count or a version."""
+        """Return ok, fail or info for the writing operation ``name`` in row ``at``, judged by its output ``text``.
+
+        The output may be an outcome, a value, a count or a version. Ambiguous ones are noted, and count as ``ok``.
+        """
         outcome = None if text in self._written or (text.isdecimal() and name in _COUNTING) else outcome_of(text)
         is_no = text not in self._written and plain(text) in words.NO
         if is_no and (text != "0" or name in ("cas", "acquire")):

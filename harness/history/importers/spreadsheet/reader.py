@@ -51,7 +51,7 @@ class Spreadsheet(Translation):
 
 
 def _convert(sheet: Sheet, file: BinaryIO) -> Lines:
-    """Write the history as JSON lines."""
+    """Write the sheet's operations to ``file`` as a history in JSON lines; return the columns of these lines."""
     try:
         spans, step = _read_spans(sheet)
         entries = Values(sheet, spans.is_open).entries()
@@ -104,7 +104,7 @@ def _read_sheet(source: Source, header: list[str], body: Body, given: Given) -> 
 
 
 def _read_spans(sheet: Sheet) -> tuple[Spans, int]:
-    """Return when the operations took place, and the resolution of their start."""
+    """Return the time interval of each row's operation, and the resolution of the start times in picoseconds."""
     processes = _processes(sheet)
     starts, ends = read_clock(sheet, processes)
     spans = Spans.of(np.array(processes, np.int64), starts, ends)

@@ -139,7 +139,7 @@ class Body:
         return cells
 
     def label(self, at: int) -> str:
-        """Return the first text in the row at this position."""
+        """Return the first cell that is not empty in the row at this position."""
         number = bisect.bisect_right(self._starts, at) - 1
         (has_columns, part) = self._parts[number]
         place = at - self._starts[number]

@@ -82,7 +82,10 @@ def read_clock(sheet: Sheet, processes: Sequence[int]) -> tuple[ColumnTimes, Col
 
 
 def _shaped(sheet: Sheet, role: str) -> Shaped:
-    """Return a column of times, with empty cells for words such as null, and with the dates of another column."""
+    """Return the time column for ``role`` (start, end or duration), with its cells grouped by their format.
+
+    Words such as null become empty cells. If the sheet has a date column, its date precedes each start or end.
+    """
     column = sheet[role]
     shaped = Shaped(column)
     cells = column.cells
@@ -184,7 +187,11 @@ def _scaled(shaped: Shaped, sign: str, unit: str, what: str = "time") -> ColumnT
 
 
 def _number(column: Column, place: int, sign: str, unit: str, what: str) -> tuple[int, int]:
-    """Return the time in a cell and its resolution. A cell such as ``12.5 ms`` has a unit of its own."""
+    """Parse the cell at ``place`` as a number of ``unit``; return its value and its resolution, in picoseconds.
+
+    A cell such as ``12.5 ms`` has its own unit. ``sign`` is the decimal sign, and ``what`` is ``time`` or ``duration``.
+    Raise a CellError if the cell is no such number.
+    """
     text = column.cells[place]
     if unit and text.isdecimal() and len(text) <= _MOST_DIGITS:
         return int(text) * _SIZES[unit], _SIZES[unit]

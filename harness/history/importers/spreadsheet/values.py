@@ -201,7 +201,7 @@ class Values:
         return self._lists(rows, texts) if name == "drain" else self._spellings.values(self._results, rows, texts)
 
     def _writes(self, name: str, rows: _Places) -> tuple[str, list[Any]]:
-        """Return the name and the arguments of operations that change something."""
+        """Return the checkers' name for the writing operation ``name``, and its argument in each of these rows."""
         if name == "cas":
             return "cas", self._changes(rows)
         if name in ("acquire", "release", *words.BOUNDS) or (name == "delete" and not self._of_lists):
