@@ -38,3 +38,19 @@ def test_a_restarted_store_has_its_locks(standin, tmp_path):
         restarted.touch()
 
     assert standin.in_client(work, restart, client="client-go")
+
+
+def test_a_store_applies_a_backlog_without_waiting_for_messages(standin):
+    """At one entry for each tick, these commits would take a minute, and so run into their time limit."""
+
+    async def write(store, number):
+        txn = await store.begin("optimistic")
+        await txn.put(b"backlog/%d" % number, b"1")
+        return await txn.commit()
+
+    async def work(cluster):
+        store = cluster.store("a")
+        await write(store, 0)
+        return await asyncio.gather(*(write(store, number) for number in range(1, 151)))
+
+    assert all(standin.in_client(work, client="client-go"))

@@ -45,6 +45,7 @@ sed -i 's|:= deleteKeysInBatch(db, keys,|:= deleteKeysInBatch(db, nil,|' "$rafts
 sed -i 's|if cnt >= n {|if cnt > n {|' "$raftstore/worker.go"
 sed -i 's|peerState := rw.getPeerState(|if rw.pr.get(msg.RegionID) == nil { continue }; &|' "$raftstore/peer_worker.go"
 sed -i 's|y.Assert(res.destroyPeerID == d.peerID())|if res.destroyPeerID != d.peerID() { return }|' "$raftstore/fsm_peer.go"
+sed -i 's|if d.peer.PostApply(|d.hasReady = true; &|' "$raftstore/fsm_peer.go"
 sed -i 's|iter := r.getReverseIter()|r.txn.SetReadTS(startTS); &|' "$out/library/tikv/dbreader/db_reader.go"
 echo "module $library" >"$out/library/go.mod" # it has none
 cp go.mod "$out/store.mod"
