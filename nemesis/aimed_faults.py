@@ -138,11 +138,10 @@ async def _places(aims: Aims, keys: Sequence[bytes]) -> AsyncIterator[tuple[byte
 async def _inject_during_change(
     trap: Trap, place: Place, situation: Situation, requests: ClientRequests, order: _Order
 ) -> Evidence | None:
-    """Delay the trap's links and hold its requests, call ``order`` to change the region, and lift the trap.
+    """Delay the links and hold the requests that ``trap`` lists, change the region by ``order``, then release them.
 
-    Returns:
-        Evidence that is verified if PD reported the change inside the trap. None if the trap waited in vain for a
-            request to hold; the region is then unchanged.
+    Return evidence that is verified if PD reported the change while they were delayed or held. Return None if no
+    request came to be held; the region is then unchanged.
     """
     clock = asyncio.get_running_loop()
     caught = [f"{kind} in {place.region}" for kind in trap.caught]
@@ -170,7 +169,7 @@ async def _inject_during_change(
 
 
 def _choose_change(change: str, place: Place, number: int) -> tuple[str, str]:
-    """Return the change to make, and the store that will lead the region's keys after it.
+    """Return how to change a region (split, merge, snapshot or transfer), and the store that then leads its keys.
 
     A change that the region cannot have now becomes a leader transfer. ``number`` picks among the possible stores.
     """
@@ -186,7 +185,7 @@ def _choose_change(change: str, place: Place, number: int) -> tuple[str, str]:
 async def _order_change(change: str, key: bytes, next_leader: str, faults: Faults, began: float) -> Evidence:
     """Split or merge the region of ``key``, or make ``next_leader`` its leader. An error gives unverified evidence.
 
-    The evidence says how long after ``began``, the start of the trap, PD reported the change.
+    The evidence says how long after ``began``, a time on the event loop's clock, PD reported the change.
     """
     try:
         if change in ("split", "merge"):

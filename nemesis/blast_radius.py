@@ -34,7 +34,8 @@ _ROLE_OF: Final = {"pd-leader": PD, "region-leader": TIKV, "isolated": TIKV}
 def narrow(schedule: Schedule, file: HostsFile, rest_ns: int) -> Schedule:
     """Return a drawn schedule with its lasting faults one after another, and with targets that the file allows.
 
-    Each kind has its turn before any comes again. An own fault without ``stop`` comes once, and last.
+    Each kind has its turn before any comes again, with a pause of up to ``rest_ns`` before it. A user-defined fault
+    without a ``stop`` command comes once, and last.
 
     Raises:
         UsageError: the file allows one of the kinds on no node, or the run is too short for all of them.

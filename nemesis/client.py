@@ -199,7 +199,7 @@ class NemesisClient:
         return HealResult(healed, list(failures.values()), merged)
 
     async def _settle(self) -> dict[str, Any]:
-        """Drain the late requests, and resolve the locks that faults of single requests have left.
+        """Wait for delayed client requests, and resolve the transaction locks that disturbed requests have left.
 
         Return ``{"locks": ...}`` with the number ``resolved`` or an ``error``; empty if no locks can be left.
         """
@@ -224,7 +224,10 @@ class NemesisClient:
         await self.heal_all()
 
     async def _begin(self, fault: Fault, fault_id: int) -> ActiveFault:
-        """Undo the leftovers of a fault's last attempt, require a majority if it needs one, and return a new record."""
+        """Prepare an attempt at a fault, and return an empty record for tracking what it injects.
+
+        First undo what the last attempt has left. Raise NotApplicable if the fault needs a majority and there is none.
+        """
         if fault_id in self._active.by_id:
             await self._undo(self._active.by_id[fault_id])
         self._require_majority(fault)

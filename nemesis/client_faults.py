@@ -33,7 +33,10 @@ class HurriedClients(Protocol):
     """Client processes that can give a commit a deadline."""
 
     async def hurry(self, percent: int) -> Op:
-        """Give the next operation that may write a deadline for its commit; return its completion."""
+        """Set a deadline for the commit of the next writing operation; wait for its completion, and return that.
+
+        The deadline is ``percent`` of the usual duration of a commit.
+        """
         ...
 
 

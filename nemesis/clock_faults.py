@@ -71,7 +71,10 @@ class ClockSkew(LastingFault):
 
 
 def _value_per_node(plan: FaultParams, situation: Situation, values: Sequence[int]) -> dict[str, int]:
-    """The drawn value of each target. A node that replaces the targets gets the first value."""
+    """Map each node whose clock the fault will change to its entry of ``values``, which has one per planned target.
+
+    A node that replaces unavailable targets gets the first value.
+    """
     drawn = dict(zip(find_targets(plan, situation), values, strict=True))
     return {node: drawn.get(node, values[0]) for node in find_clock_targets(plan, situation)}
 

@@ -115,11 +115,11 @@ class DiskFull(_DiskFault):
     parameters = (Parameter("reserve_ms", whole_number(0, 30_000), RESERVE_MS[0]),)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the targets, and for how long a part of the reserve is left."""
+        """Draw the target nodes, and ``reserve_ms``: how long their disks are nearly full before they fill up."""
         return {**super().draw(stream, topology), "reserve_ms": stream.choice(RESERVE_MS)}
 
     def draw_duration_ns(self, stream: Stream, plan: FaultParams) -> int:
-        """Draw how long the disk is full, and add the time before that, in which some of the reserve is left."""
+        """Draw how long the disk is completely full, and add the time before that, in which it is nearly full."""
         return plan["reserve_ms"] * MILLISECOND + super().draw_duration_ns(stream, plan)
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:

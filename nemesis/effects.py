@@ -201,7 +201,7 @@ def timeout_s(resource: Resource) -> float:
 
 
 def label(effect: Effect) -> str:
-    """A short name of an effect, as the evidence uses it."""
+    """Return a short name for a fault's effect, mostly its type and its nodes: ``dead kv1``."""
     word = type(effect).__name__.lower()
     match effect:
         case Severed():

@@ -105,7 +105,10 @@ class FailpointDelay(_AtFailpoints):
     allowed = (*BUSY, *RARE, *POSTPONING)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw the targets, some points of each group, and the length of a sleep."""
+        """Draw the target stores, the failpoints to delay, and the length of a sleep.
+
+        The failpoints are some frequently reached ones, some rarely reached ones, and one that postpones work.
+        """
         points = [*stream.sample(BUSY, BUSY_SLEEPS), *stream.sample(RARE, RARE_POINTS), stream.choice(POSTPONING)]
         return {**super().draw(stream, topology), "points": points, "sleep_ms": stream.choice(SLEEP_MS)}
 
@@ -132,7 +135,10 @@ class FailpointPanic(_AtFailpoints):
     allowed = (*BUSY, *RARE)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:
-        """Draw either busy points or rare ones, because a busy one would always fire first."""
+        """Draw the target stores and the failpoints that panic: either frequently or rarely reached ones.
+
+        The two are never mixed, because a frequently reached one would always fire first.
+        """
         points = stream.sample(BUSY, BUSY_PANICS) if stream.chance(1, 2) else stream.sample(RARE, RARE_POINTS)
         return {**super().draw(stream, topology), "points": points}
 

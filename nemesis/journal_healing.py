@@ -52,7 +52,9 @@ def stopped_by(entry: JournalEntry) -> list[str]:
 async def heal_from_journal(
     entries: Sequence[JournalEntry], faults: Faults, mark_undone: Callable[[int], None]
 ) -> JournalHealing:
-    """Bring all resources in the journal back to normal. Raises nothing but a cancellation.
+    """Undo the faults in a run's journal; return what is normal again, and a message for each failure.
+
+    A resource is what a fault acts on, such as a process or a clock. Raises nothing but a cancellation.
 
     Args:
         entries: the open entries of the journal, the latest first (``harness.history.run_folder.open_entries``).
@@ -84,7 +86,10 @@ async def heal_from_journal(
 async def _reset_all(
     effects_on: dict[Resource, list[Effect]], faults: Faults, healing: JournalHealing
 ) -> set[Resource]:
-    """Reset all resources in their order; return those that are not verified to be normal."""
+    """Undo the faults on each resource, such as a process or a clock; return those not verified to be normal.
+
+    Retry after failures, and record the outcomes in ``healing``.
+    """
     problems = dict.fromkeys(sorted(effects_on, key=lambda resource: _ORDER.index(resource[0])), "")
     for _ in range(ROUNDS):
         for resource in list(problems):

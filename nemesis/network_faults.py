@@ -102,7 +102,7 @@ class Partition(LastingFault):
 
 
 def _cuts_a_link(shape: str, topology: Topology) -> bool:
-    """Whether there are enough servers for this shape."""
+    """Return whether the cluster has enough servers for a network partition of this shape, such as ``ring``."""
     if shape == "from-stores":
         return len(topology.stores) > 1
     if shape == "minority" and not topology.pds:

@@ -30,7 +30,10 @@ class _ProcessFault(LastingFault):
         return self.single if plan["on"] in AT_ONE_NODE else self.several
 
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
-        """Return this fault's effect for each target whose process is not in an ``immune`` state."""
+        """Return the target nodes and the effect on each one's process, except nodes that the fault cannot affect.
+
+        ``immune`` lists the process states of such nodes, for example ``dead``.
+        """
         immune = [node for node, state in situation.down.items() if state in self.immune]
         targets = find_available_targets(plan, situation, immune)
         return Injection(targets, [self.effect(node) for node in targets])

@@ -34,7 +34,7 @@ class Requests(InstantFault):
     )
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:  # noqa: ARG002
-        """Draw a plan for a full round, with the seed from which the clients draw their request faults."""
+        """Return a plan for one period of disturbed client requests: its length, and a random seed for the clients."""
         return {"for_ms": ROUND_MS, "seed": stream.between(1, 1 << 30)}
 
     def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
@@ -45,7 +45,7 @@ class Requests(InstantFault):
         return [(start, 0) for start in range(min(FIRST_NS, limit_ns // 4), limit_ns, EVERY_NS)]
 
     def timeout_s(self, topology: Topology) -> float:  # noqa: ARG002
-        """Return a time limit that covers a round and the arrival of its last late request."""
+        """Return a time limit that covers one period of disturbed requests, and the arrival of the last delayed one."""
         return ROUND_MS / 1000 + DRAIN_S
 
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:

@@ -142,7 +142,10 @@ def _seconds(ns: int) -> str:
 
 
 def shortest_limit_ns(kinds: Sequence[str], topology: Topology) -> int:
-    """The shortest main phase in which a schedule with a calm start has a fault of each of these kinds."""
+    """Return the shortest time limit of a run that has room for one fault of each of these kinds.
+
+    It assumes that the faults that need region leaders come first, one after the other.
+    """
     possible = [kind for kind in kinds if FAULTS[kind].max_count(topology) != 0]
     return (len(possible) + 1) * PROOF_NS + sum(FAULTS[kind].calm_ms for kind in possible) * MILLISECOND
 

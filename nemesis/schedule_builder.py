@@ -69,7 +69,7 @@ class ScheduleBuilder:
 
     @property
     def calm_start_ns(self) -> int:
-        """How long the faults of ``add_calm_start`` take."""
+        """Return the time needed at the start of a run for one fault of each kind that needs leaders."""
         return sum(FAULTS[kind].calm_ms for kind in self._kinds if not self._is_exhausted(kind)) * MILLISECOND
 
     def add_calm_start(self, start: int) -> None:
@@ -111,7 +111,10 @@ class ScheduleBuilder:
         return kind
 
     def _start_round(self, possible: Sequence[str]) -> None:
-        """Queue all kinds in a random order: disruptive ones spread evenly among the others, exclusive ones last."""
+        """Queue each ``possible`` kind of fault once, in a random order.
+
+        Kinds that disrupt the cluster are spread evenly among the others. Kinds that must run alone come last.
+        """
         order = self._streams("nemesis", "round", self._rounds).shuffle(self._kinds)
         self._rounds += 1
         places: list[tuple[int, bool, str]] = []

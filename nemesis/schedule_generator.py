@@ -71,7 +71,10 @@ class ScheduleGenerator:
         self._patience = min(PATIENCE_NS, self._limit / 2 / max(len(disruptive), 1))
 
     def _queue_of(self, op: Op) -> object:
-        """Return the key of a start's queue in the agenda. Starts with equal keys wait and expire for equal reasons."""
+        """Return the key of the queue in which ``op``, the start of a fault, waits until it may run.
+
+        Starts with equal keys wait and expire for equal reasons.
+        """
         fault = self._faults[op.value["id"]]
         return op.f, min(fault.duration, SHORTEST_NS), self._real and _takes_majority(fault)
 
@@ -213,7 +216,7 @@ class ScheduleGenerator:
                 self._agenda.add(split.start, split.start_op())
 
     def _stop_of(self, fault: PlannedFault, began: int, done: Op) -> int:
-        """Return when to undo a fault. Its start began at ``began``, and ``done`` is the completion."""
+        """Return when to undo a fault, in ns. Its injection began at ``began``, and completed with ``done``."""
         now = done.time
         if done.error:
             return max(fault.stop, now)

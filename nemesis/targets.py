@@ -76,7 +76,7 @@ def _draw_nodes(stream: Stream, topology: Topology, on: Aim) -> list[str]:
 
 
 def _usual_nodes(topology: Topology, on: str) -> list[str]:
-    """Return the default nodes for the aim or role ``on``, for a scenario that names no nodes."""
+    """Return the default target nodes for ``on``, a role or a selector such as ``majority``."""
     if on in {"minority", "majority"}:
         group = max(_quorum_groups(topology), key=len)
         return list(group[: _size(on, group)])
@@ -89,9 +89,9 @@ def _candidates(topology: Topology, on: str) -> tuple[str, ...]:
 
 
 def _quorum_groups(topology: Topology) -> list[tuple[str, ...]]:
-    """The nodes of each role within which a minority or a majority counts.
+    """Return the groups of nodes, one per role, of which a fault can target a minority or a majority.
 
-    PD has aims of its own. Roles with one or two nodes have no minority, so they count only if there is no larger one.
+    PD counts only if there is no other role. Roles with one or two nodes count only if there is no larger one.
     """
     groups = [nodes for role, nodes in topology.roles.items() if role != PD] or [topology.pds]
     return [nodes for nodes in groups if len(nodes) > 2] or groups

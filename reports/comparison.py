@@ -91,7 +91,7 @@ class Difference(msgspec.Struct):
 
     @property
     def percent(self) -> str:
-        """The change that follows from the rounded values; empty if there are too few seeds to speak of one."""
+        """The change from side A's rounded value to B's, such as ``+4 %``; empty if there are too few seeds."""
         return "" if self.state == TOO_FEW else percent(rounded(self.b) / rounded(self.a))
 
 

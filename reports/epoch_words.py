@@ -20,7 +20,10 @@ def invalid_epochs(results: Results) -> list[int]:
 
 
 def epoch_lines(results: Results) -> list[str]:
-    """Say how many epochs were judged, and what was read again; nothing if the run has no epochs."""
+    """Return two lines: how many epochs of a long run were checked, and how much of their data was reread later.
+
+    An epoch is a part of the run with keys of its own. The list is empty if the run has no epochs.
+    """
     chain = results.details_of(EPOCHS)
     old = results.details_of(old_data.NAME)
     if not chain or not old:

@@ -70,7 +70,7 @@ def plan_words(fault: InjectedFault) -> str:
 
 
 def measurement_words(fault: InjectedFault) -> list[tuple[str, str]]:
-    """The measurements in words, each with the phase in which they were made."""
+    """Return what was measured to verify a fault, as (phase, text) pairs with phases such as ``before``."""
     found = _by_phase(fault.measured)
     if not fault.lasting:
         parts = [("before", found["before"]), ("done", _joined(found[""], found["during"])), ("after", found["after"])]

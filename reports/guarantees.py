@@ -87,7 +87,7 @@ class LiveTable(LiveDisplay):
         self._said: dict[str, str] = {}  # the verdict of each promise that has its line
 
     def update(self, row: GuaranteeRow) -> None:
-        """Show the row, which has changed."""
+        """Show a guarantee's changed row: redraw the table on a terminal, or print a line if the verdict is new."""
         is_said = row.verdict == self._said.get(row.name, WAITING)
         self._said[row.name] = row.verdict
         verdict = (
@@ -118,7 +118,7 @@ def render_guarantees(
 
 
 def headline(rows: Sequence[GuaranteeRow]) -> str:
-    """Return the first broken promise, or else how many hold."""
+    """Return a headline for the tested guarantees: the first broken one, or else how many hold."""
     if broken := [row for row in rows if row.verdict == "broken"]:
         more = f" (and {count(len(broken) - 1, 'more promise')})" if broken[1:] else ""
         return f"Broken: {broken[0].promise.removesuffix('.')}{more}"

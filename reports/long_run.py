@@ -77,7 +77,7 @@ def _cells(row: EpochRow) -> list[str]:
 
 
 def anomalies_of(results: Results) -> list[ShownAnomaly]:
-    """Return the anomalies with their explanations, the leading one first."""
+    """Return the anomalies with their explanations for the report, beginning with the one for the headline."""
     return [
         ShownAnomaly(
             *wording.describe_anomaly(each.name),

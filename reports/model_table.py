@@ -51,7 +51,10 @@ def promised(results: Results) -> list[str]:
 
 
 def _beyond(models: Mapping[str, Validity], promises: Sequence[str]) -> list[str]:
-    """Return the models that do not hold, although that breaks none of the promises."""
+    """Return the violated consistency models whose violation breaks none of the models in ``promises``.
+
+    The list is empty without promises.
+    """
     broken = [model for model, valid in models.items() if valid is False and promises and model in ALL_MODELS]
     owed = [model for model in broken if is_below(model, promises)]
     return [model for model in broken if not any(model in stronger(each) for each in owed)]

@@ -127,7 +127,7 @@ def _view(
 
 
 def title_of(op: Op) -> str:
-    """Say what an invocation was to do."""
+    """Return a short label for an invocation: its operation name and main arguments, such as ``write 3``."""
     value = op.value if isinstance(op.value, dict) else {}
     if type(value.get("amount")) is int and all(isinstance(value.get(key), int | str) for key in ("from", "to")):
         return printable(f"{op.f} {value['amount']}: {value['from']} {_ARROW} {value['to']}", 60)

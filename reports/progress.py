@@ -74,7 +74,10 @@ class LiveLine(Watcher):
         self.tick()
 
     def _observe_nemesis(self, op: Op) -> None:
-        """Keep the active faults. The first entry of an ``f`` and id is the invocation, the second the completion."""
+        """Update the counts of active and injected faults from a nemesis operation, once it completes.
+
+        The first entry with an operation name and id is the invocation, the second the completion.
+        """
         identity = op.value.get("id") if isinstance(op.value, dict) else None
         key = f"{op.f} {identity}"
         if key not in self._pending:

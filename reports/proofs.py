@@ -54,12 +54,12 @@ class ShownAnomaly(msgspec.Struct):
 
 
 def show_incidents(history: History, results: Results, traces: Traces) -> list[tuple[Incident, list[OpView]]]:
-    """Return the incidents, each with its first operations."""
+    """Return each incident (a problem as clients saw it, such as lost writes) with its first few operations."""
     return [(each, list(views(history, each.ops[:_LINKED], traces).values())) for each in results.incidents]
 
 
 def show_anomalies(history: History, results: Results, logs: LogWindows, traces: Traces) -> list[ShownAnomaly]:
-    """Return all anomalies. The first one proves the first incident."""
+    """Return all anomalies for the report, with explanations and log lines; first the one for the headline."""
     found = wording.leading_first(results)
     return [_show_anomaly(history, each, logs, results, traces, number=number) for number, each in enumerate(found)]
 

@@ -31,9 +31,9 @@ def row_name(row: str) -> str:
 
 
 def missed_words(reach: Reach, where: str = "") -> str:
-    """Name the server events that a run missed: ``Not seen: merges.
+    """Name the kinds of server events that a run did not see or could not measure; empty if there are none.
 
-    Not measured: flushes.``; else empty. ``where`` follows the words "Not seen".
+    Example: ``Not seen: merges. Not measured: flushes.`` The text ``where`` follows the words "Not seen".
     """
     parts = ((f"Not seen{where}", reach.not_seen()), ("Not measured", reach.not_measured()))
     return " ".join(f"{title}: {', '.join(map(row_name, found))}." for title, found in parts if found)

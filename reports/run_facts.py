@@ -46,7 +46,7 @@ def run_facts(folder: RunFolder) -> dict[str, str]:
 
 
 def merged_facts(runs: Iterable[Mapping[str, str]]) -> dict[str, str]:
-    """Return the facts about several runs: the first and the last date, and each other fact that occurs."""
+    """Merge the report headers of several runs: the dates into a range, other distinct values joined by ``;``."""
     found: dict[str, dict[str, None]] = {}
     for facts in runs:
         for name, fact in facts.items():
@@ -82,7 +82,7 @@ def _real_cluster(about: Mapping[str, Any], stores: int) -> str:
 
 
 def _library(about: Mapping[str, Any], spec: Mapping[str, Any]) -> str:
-    """Return the client library, with the reason if the harness had to choose the weaker one."""
+    """Return the name of the run's client library, and in brackets why it was chosen, if ``spec`` records that."""
     name = about.get("client", "")
     reason = spec.get("client_reason")
     return f"{name} ({reason})" if reason else str(name)

@@ -132,7 +132,7 @@ def _operation(op: OpView, faults: Sequence[InjectedFault]) -> Step:
 
 
 def _fault(fault: InjectedFault, faults: Sequence[InjectedFault]) -> list[Step]:
-    """Return the begin and the end of a fault, or the one moment of a fault that is over at once."""
+    """Return (time, actor, event, active faults) for a fault's start and end; one row if it was instant or failed."""
     name = fault_names([fault])
     if fault.error is not None or not fault.lasting:
         what = f"{name} failed" if fault.error is not None else name

@@ -60,7 +60,7 @@ class PlantedBugRow(msgspec.Struct):
         return words if self.operations is None else f"{words}, {count(self.operations, 'operation')}"
 
     def markdown(self) -> str:
-        """Return the row of the table in the documentation."""
+        """Return this planted bug as a Markdown table row: what it is, and how and at what cost it was found."""
         cells = (
             code_cell(self.name),
             text_cell(self.summary),

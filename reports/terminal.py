@@ -292,7 +292,7 @@ def _add_explanation(page: Page, anomaly: Anomaly) -> None:
 
 
 def _add_known(page: Page, results: Results) -> None:
-    """Add the anomalies that are accepted, each with an example, and the entries that need attention."""
+    """Add the anomalies that ``--known`` accepts to the page, with examples, and warnings about its entries."""
     entries = entries_of([results.known])
     for entry in entries:
         if entry.covers:

@@ -133,7 +133,7 @@ def _leaders(number: int | None) -> str:
 
 
 def _errors(steps: Sequence[UpgradeStep]) -> list[str]:
-    """Say why steps failed or did not begin, and what they waited for in vain."""
+    """Return a line ``node: problem`` for each upgrade step that failed, did not begin, or waited in vain."""
     return [f"{printable(step.node, _NAME)}: {printable(each, _ERROR)}" for step in steps for each in _left(step)]
 
 
@@ -173,7 +173,7 @@ def _cells(step: UpgradeStep) -> tuple[str, ...]:
 
 
 def anomaly_words(anomaly: Anomaly, results: Results) -> str:
-    """Say between which steps the operations of an anomaly lie; empty if the run had no upgrade."""
+    """Return a sentence on when an anomaly occurred relative to the steps of a rolling upgrade; empty if unknown."""
     steps = _begun(results)
     if not steps or anomaly.start_ns is None or anomaly.end_ns is None:
         return ""

@@ -109,7 +109,10 @@ def _verdict_words(results: Results) -> str:
 
 
 def incident_words(results: Results) -> str:
-    """Return the sentence of the first incident for a headline; empty if it only describes an anomaly."""
+    """Return a headline phrase on the first problem that clients saw, such as how many writes were lost.
+
+    It is empty if there is no such problem, or if it has no count of the affected operations.
+    """
     first = next(iter(results.incidents), None)
     if first is None or first.count is None:
         return ""
@@ -117,14 +120,17 @@ def incident_words(results: Results) -> str:
 
 
 def leading_anomaly(results: Results) -> Anomaly:
-    """Return the anomaly that proves the first incident, or else the first one. There must be one."""
+    """Return the anomaly to report first. The results must have at least one.
+
+    This is the one that proves the first problem that clients saw, such as lost writes, or else simply the first.
+    """
     anomalies = results.anomalies()
     proof = results.incidents[0].proof if results.incidents else []
     return anomalies[next((at for at in proof if 0 <= at < len(anomalies)), 0)]
 
 
 def leading_first(results: Results) -> list[Anomaly]:
-    """Return all anomalies, beginning with the leading one."""
+    """Return all anomalies, with the one that proves the first problem that clients saw moved to the front."""
     found = results.anomalies()
     if found:
         found.insert(0, found.pop(found.index(leading_anomaly(results))))
@@ -132,7 +138,10 @@ def leading_first(results: Results) -> list[Anomaly]:
 
 
 def incident_summary(results: Results) -> str:
-    """Return what the first incident adds to the headline, and what coincides with it; empty without incidents."""
+    """Describe the first problem that clients saw, such as lost writes, and the faults at that time; empty if none.
+
+    The text omits the sentence that the report's headline already has.
+    """
     if not results.incidents:
         return ""
     first = results.incidents[0]
@@ -141,7 +150,7 @@ def incident_summary(results: Results) -> str:
 
 
 def coincidence_words(incident: Incident) -> str:
-    """Return the faults at the time of an incident, marked as no proof; empty if there were none."""
+    """Return text that names the faults at the time of a problem, and warns that this proves no cause; or empty."""
     faults = " ".join(printable(each, _SENTENCE) for each in incident.coincides)
     return faults and f"At the same time, which proves no cause: {faults}"
 
@@ -201,13 +210,13 @@ def reading_words(results: Results) -> str:
 
 
 def _client_error(results: Results) -> str:
-    """The anomaly of the client library in words, if it is one that leaves no doubt about TiKV; else empty."""
+    """Name the client library's bug: ``failed commits that took effect`` or ``repeated writes``; empty if neither."""
     words = {FALSE_FAILURE: "failed commits that took effect", REPEATED_WRITE: "repeated writes"}
     return next((text for name, text in words.items() if name in results.counts()), "")
 
 
 def _client_note(results: Results) -> str:
-    """What the checkers of the client library found, without a full stop."""
+    """Return the remarks of the checkers of the client library, joined by semicolons; empty if there are none."""
     notes = [each.note.rstrip(".") for each in results.verdicts if each.checker in CLIENT_CHECKERS]
     return "; ".join(note for note in notes if note and note != NOT_READ_BACK)
 
@@ -235,7 +244,10 @@ def fault_counts(faults: Sequence[InjectedFault]) -> str:
 
 
 def modes_used(results: Results) -> str:
-    """Say how many transactions committed and read in each way; empty if only the usual ways were requested."""
+    """Count the transactions by commit protocol and read source: ``commits: 5 two-phase; reads: 3 follower``.
+
+    The text is empty if the run asked only for two-phase commits and reads from the leader.
+    """
     used = results.details_of(Coverage.name).get("modes", {})
     commits = [f"{used[mode]:,} {mode}" for mode in get_args(CommitMode) if mode in used]
     reads = [f"{used[mode]:,} {mode}" for mode in get_args(ReadFrom) if mode in used]
@@ -262,7 +274,7 @@ def anomaly_counts(counts: Mapping[str, int]) -> str:
 
 
 def first_finding(results: Results, name: str = "") -> str:
-    """Return the leading anomaly, or the first of this name, in a sentence: its heading, and what happened."""
+    """Return ``heading: explanation.`` for the first anomaly called ``name``, or else for the one in the headline."""
     anomalies = results.anomalies()
     found = next((anomaly for anomaly in anomalies if anomaly.name == name), None) or leading_anomaly(results)
     heading, _ = describe_anomaly(found.name)
@@ -270,7 +282,10 @@ def first_finding(results: Results, name: str = "") -> str:
 
 
 def split_explanation(anomaly: Anomaly) -> tuple[str, str]:
-    """Return what the explanation says before and after the sentences of the edges, which are shown one by one."""
+    """Return the text of an anomaly's explanation before and after the sentences on its dependency cycle's edges.
+
+    Without such sentences, return the whole text and an empty string.
+    """
     text = upper_first(anomaly.explanation.removeprefix(f"{anomaly.name}: "))
     whys = [edge.why for edge in anomaly.cycle]
     first, last = (text.find(whys[0]), text.rfind(whys[-1])) if whys else (-1, -1)

@@ -112,7 +112,10 @@ class Append(InEpochs):
         return "read", [["r", draw.choice(keys), None] for _ in range(count)]
 
     def _older_keys(self, draw: Stream) -> list[int]:
-        """Return keys that were in use together, a moment or long ago. A replica that is far behind has no others."""
+        """Draw a range of consecutive keys, as many as are in use at a time, from a recent or old part of the run.
+
+        A replica that is far behind has only old keys.
+        """
         newest = len(self._keys) - len(self._in_use)
         first = self._keys.start + max(newest - draw.below(2 ** draw.below(newest.bit_length() + 1)), 0)
         return list(range(first, first + len(self._in_use)))
@@ -145,9 +148,9 @@ class Append(InEpochs):
         return Varied(steady, self) if self.modes.varies else steady
 
     def final_generator(self) -> Generator:
-        """Return the generator of the final reads.
+        """Return the generator that reads every list after all faults, with retries, within a time limit.
 
-        A varied run has many keys, so it waits only between attempts at the same read.
+        A run whose load varies has many keys, so it waits only between attempts at the same read.
         """
         if not self.modes.varies:
             return super().final_generator()
@@ -163,7 +166,7 @@ class Append(InEpochs):
         return [("read", value) for value in self.closing_reads()]
 
     def closing_reads(self) -> list[Any]:
-        """Return the values of read transactions that together cover every key of this epoch."""
+        """Return read-only transactions, as lists of ``["r", key, None]``, for all keys of this part of the run."""
         chunks = (self._keys[start : start + FINAL_KEYS] for start in range(0, len(self._keys), FINAL_KEYS))
         return [[["r", key, None] for key in chunk] for chunk in chunks]
 

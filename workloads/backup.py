@@ -45,7 +45,10 @@ class Backup(Transfers):
     )
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out a backup with its restore, or any other operation as one transaction."""
+        """Back up and restore the accounts for ``backup``, and return summaries of both copies.
+
+        Run any other operation as one transaction, and return its result.
+        """
         return await (self._back_up(client, value) if f == "backup" else self.transact(client, f, value))
 
     async def _back_up(self, client: TxnClient, number: int) -> dict[str, Any]:

@@ -89,11 +89,11 @@ class Bank(InEpochs):
         return [share + (account < rest) for account in range(self.options["accounts"])]
 
     def closing_reads(self) -> list[Any]:
-        """Return the value of the one read that closes an epoch: a batch get of all accounts."""
+        """Return the arguments of the read that ends an epoch (a part of a long run): a batch get of all accounts."""
         return [{"via": "batch_get", "final": True}]
 
     def attempt(self, value: Any) -> Any:
-        """Return the value of a closing read with a new id, for one attempt."""
+        """Return a copy of a read's arguments with a new unique ``id``, so that each attempt has its own."""
         return {"id": next(self.unique), **value}
 
     def weight(self) -> int:
@@ -121,7 +121,7 @@ class Bank(InEpochs):
         return "transfer", {"id": number, "from": source, "to": target, "amount": amount}
 
     def observe(self, op: Op) -> None:
-        """Update the temporary accounts when a transfer completes."""
+        """When a transfer completes, update the tracked state of the accounts that are opened and closed in the run."""
         if op.f == "transfer" and op.type != INVOKE:
             self._temporary.observe(op)
 
@@ -144,7 +144,10 @@ class Bank(InEpochs):
         return FinalBankReads(self.unique)
 
     def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
-        """Return the generator that reads a ``share`` of the committed transfers back; with anomalies, all."""
+        """Return a generator of reads that verify that acknowledged transfers are stored at their commit timestamps.
+
+        It checks the fraction ``share`` of them, or all if there are anomalies.
+        """
         committed = acknowledged_transfers(history).tolist()
         return ReadbackGenerator(history, committed, self._describe_readback, share, anomalies)
 
@@ -156,7 +159,7 @@ class Bank(InEpochs):
         return {"id": next(self.unique), "of": value["id"], "ts": value["commit_ts"], "accounts": accounts}
 
     def streaming(self) -> StreamingBank:
-        """Make a checker that follows a run: in small blocks, so that the run ends soon after an anomaly."""
+        """Return a checker that checks the history during the run, in small blocks, to detect an anomaly early."""
         return StreamingBank(block=256, keep=4096)
 
     def checkers(self) -> Sequence[Checker]:

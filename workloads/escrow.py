@@ -58,7 +58,11 @@ class Escrow(TxnWorkload):
         return {account: [BALANCE, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation; a payment and a recovery have several transactions."""
+        """Run the operation ``f``, and return its result.
+
+        ``pay`` freezes the amount, confirms or cancels the payment in a second transaction, and returns the payment. It
+        may pause or simulate a crash in between. ``recover`` cancels the expired payments, and returns them.
+        """
         if f == "pay":
             value["expires_ms"] = await _now_ms(client) + EXPIRES_MS
             await self.transact(client, "freeze", value)

@@ -66,7 +66,7 @@ class Http(TxnWorkload):
         return self.keys()[::2] if self.service.keys else []
 
     async def setup(self, store: Any) -> None:
-        """Open the accounts, and try each request of the mapping once."""
+        """Open the accounts, then try a transfer and a read; raise UsageError if the configured requests are wrong."""
         client = self.client(store)
         service = self.service
         if service.setup:
@@ -89,7 +89,7 @@ class Http(TxnWorkload):
         return HttpClient(store, self.service, self._pending, self.trace_seed)
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, Any]]:
-        """Draw a transfer; seldom one with forged credentials, or a change of the limit."""
+        """Draw a transfer; seldom one with forged credentials, or a change of the service's rate limit."""
         service = self.service
         if service.limit and service.limit.change:
             if not self._limits and draw.chance(*LIMIT_SERIES_CHANCE):
@@ -104,7 +104,7 @@ class Http(TxnWorkload):
         return "transfer", value
 
     def observe(self, op: Op) -> None:
-        """Repeat the last change of the limit if the service refused it, so that the limit does not stay low."""
+        """If ``op`` may have failed to restore the service's full rate limit, queue that change again."""
         if op.f == "limit" and op.type in (FAIL, INFO) and op.value["limit"] == _percent(self.service, LIMITS[-1]):
             self._limits.append(op.value["limit"])
 

@@ -51,7 +51,10 @@ class Idempotent(TxnWorkload):
         return {account: [0, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> Any:
-        """Carry out an operation; a payment may take more than one transaction."""
+        """Run the operation ``f`` in a transaction, and return its result.
+
+        Depending on the options, a payment also locks, looks up and unlocks its order in separate transactions.
+        """
         if f != "pay":
             return await self.transact(client, f, value)
         locks = self.options["lock"] == "ttl" or self.mistake == "trust-the-lock"
@@ -120,7 +123,7 @@ class Idempotent(TxnWorkload):
 
 
 def find_wrong_payments(history: History) -> Iterator[Finding]:
-    """Find orders with several answers, failed orders that were paid, and accounts that do not fit the orders."""
+    """Find orders that were paid twice, lost, or paid although they failed, and accounts that do not fit them."""
     yield from find_lost_keys(history)
     failed = _failed_orders(history)
     answers: dict[int, tuple[int, list[int]]] = {}  # the first answer to each order, and the index of its completion

@@ -96,7 +96,7 @@ class Ingest(TxnWorkload):
 
 
 def _transactions(op: Op) -> list[dict[str, Any]]:
-    """Return the notes of each transaction of an operation."""
+    """Return a dict per transaction of an operation, oldest first, with its reads, written keys and timestamps."""
     last = dict(op.ext or {})
     return [*last.pop("earlier", ()), last]
 
@@ -125,7 +125,7 @@ def find_wrong_rows(history: History) -> Iterator[Finding]:
 
 
 def measure_speed(history: History) -> str:
-    """Say how many rows a client writes in a second in each way."""
+    """Return a line on the rows per second that a client wrote one by one, in batches and in concurrent batches."""
     rows: Counter[str] = Counter()
     took: Counter[str] = Counter()
     for op in history.ops(OK_CODE):

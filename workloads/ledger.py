@@ -40,7 +40,10 @@ class Ledger(TxnWorkload):
         return {account: [0, 0] for account in range(self.options["accounts"])}
 
     async def perform(self, client: Any, f: str, value: Any) -> Any:
-        """Carry out an operation; with the planted mistake, an order takes two transactions."""
+        """Run the operation ``f`` in a transaction, and return its result.
+
+        With the planted bug ``log-after-commit``, a transfer writes its log records in a second transaction.
+        """
         result = await self.transact(client, f, value)
         if f == "post" and self.mistake == "log-after-commit":
             await self.transact(client, "log", result)
@@ -61,7 +64,7 @@ class Ledger(TxnWorkload):
         return order
 
     async def log(self, txn: Transaction, order: dict[str, Any]) -> None:
-        """Write the records of an order."""
+        """Write a transfer's log records, ``order["records"]``, each under its account and sequence number."""
         for account, number, *record in order["records"]:
             await txn.put(f"{account} {number}", record)
 
@@ -83,7 +86,7 @@ class Ledger(TxnWorkload):
 
 
 def find_differences(history: History) -> Iterator[Finding]:
-    """Find logs that differ from the balances of the same snapshot, or from the outcomes of the orders."""
+    """Find reads whose transfer log contradicts the balances, has a failed transfer, or lacks an acknowledged one."""
     yield from find_lost_keys(history)
     acknowledged: dict[int, int] = {}  # the index of the completion, by order
     failed: set[int] = set()

@@ -94,7 +94,7 @@ class Levels(TxnWorkload):
     OPTIONS = (KEYS, read_share(70))
 
     def client(self, store: Store) -> TxnClient:
-        """Make the client of one process, with a copy of its own."""
+        """Make the client of one process, with its own local cache of the registers."""
 
         async def fetch(register: int) -> RegisterVersion:
             return await self._fetch(client, register)
@@ -153,7 +153,7 @@ class Levels(TxnWorkload):
         return [(f, [register, None]) for f in (LEADER, FOLLOWER) for register in range(self.options["keys"])]
 
     def encoder(self) -> RegisterEncoder:
-        """Make the encoder of a history."""
+        """Return the encoder that turns operations into numbers for the checkers; all ways to read count as reads."""
         return RegisterEncoder(REGISTER_F | dict.fromkeys((*CLAIMS, REFRESH), READ))
 
     def checkers(self) -> list[Checker]:

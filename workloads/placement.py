@@ -95,8 +95,8 @@ async def _pd(store: Store) -> AsyncIterator[PdApi]:
 def find_misplaced(history: History) -> Iterator[Finding]:
     """Find regions that lacked a replica in a zone after PD had satisfied the rules for the first time.
 
-    While a replica moves within its zone, the zone has two. After a change of its leader, PD may return what it knew
-    before; then the epoch is not above the first one.
+    While a replica moves within its zone, the zone has two. PD may return outdated data after a change of its leader,
+    so a region counts only if its epoch (version) has grown since. Raise Undecided if the rules were never satisfied.
     """
     first: list[Placed] = []
     reported: set[tuple[int, tuple[int, int]]] = set()

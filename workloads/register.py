@@ -69,7 +69,7 @@ class Register(InEpochs):
             self._latest[key] = value[1] if op.f == "cas" else value
 
     def streaming(self) -> StreamingRegisters:
-        """Make a checker that follows a run."""
+        """Return a checker that checks the registers' history while the run is still going on."""
         return StreamingRegisters(block=256)
 
     def final_operations(self) -> list[tuple[str, Any]]:
@@ -77,5 +77,5 @@ class Register(InEpochs):
         return [("read", value) for value in self.closing_reads()]
 
     def closing_reads(self) -> list[Any]:
-        """Return the value of a read for each register of this epoch."""
+        """Return the read arguments ``[key, None]`` for each register, for the end of a part of a long run."""
         return [[key, None] for key in self._keys]

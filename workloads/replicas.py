@@ -92,7 +92,7 @@ class Replicas(SingleKeys):
         return "change", [keys[deletes:], keys[:deletes], next(self.unique)]
 
     def observe(self, op: Op) -> None:
-        """Remember the timestamp of the first comparison, and which replica was read last."""
+        """After a successful read of a whole replica, remember which, and the timestamp for reading the others."""
         if op.f == "compare" and op.type == OK:
             self._ts = op.value["ts"]
             self._last = op.value["replica"]
@@ -150,7 +150,10 @@ def find_wrong_data(history: History) -> Iterator[Finding]:
 
 
 def _left_by(changes: Iterable[Op], ts: int) -> tuple[dict[int, Any], dict[int, list[Any]]]:
-    """Return the value of each key at ``ts``, and those that changes of unknown outcome may have left instead."""
+    """Return two dicts by key: the last value committed by ``ts``, and the values of writes of unknown outcome.
+
+    None stands for a deletion. A successful write without a commit timestamp counts as unknown.
+    """
     dated: list[tuple[int, dict[int, Any]]] = []
     unknown: dict[int, list[Any]] = {}
     for op in changes:
@@ -195,7 +198,7 @@ def find_differing_replicas(history: History) -> Iterator[Finding]:
 
 
 def _stores_per_key(comparisons: Iterable[Op]) -> list[int]:
-    """Count the stores that have returned each key, as far as the client names them."""
+    """Return for each key how many different stores served it in these reads of replicas, as far as recorded."""
     stores: dict[int, set[str]] = {}
     for op in comparisons:
         for store, keys in op.value.get("stores", {}).items():

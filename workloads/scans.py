@@ -71,7 +71,10 @@ class Scans(TxnWorkload):
         return [self._keyspace.bytes_of(key) for key in self._ordered.borders]
 
     async def perform(self, client: TxnClient, f: str, value: Any) -> None:
-        """Carry out an operation. It adds what it finds to its value, so that an unknown outcome has that too."""
+        """Run a range scan, or a transaction that inserts and deletes keys; put the pairs read in ``value["found"]``.
+
+        So the history has them even if the outcome is unknown.
+        """
         if f in (READ, STALE_READ):
             await client.read(lambda reader: self._scan(client, reader, value))
         else:
@@ -104,7 +107,7 @@ class Scans(TxnWorkload):
             value["got"], _ = self._decode(got.items())
 
     def _decode(self, pairs: Iterable[tuple[bytes, bytes]]) -> tuple[list[list[Any]], list[tuple[Key, str]]]:
-        """Return each key with its value, and each key with its writer."""
+        """Decode stored pairs into two lists: ``[key, value]``, and ``(key, id of the transaction that wrote it)``."""
         rows = [(self._keyspace.key_of(key), *decode(data)) for key, data in pairs]
         return [[key, _plain(value)] for key, value, _ in rows], [(key, writer) for key, _, writer in rows]
 

@@ -128,7 +128,10 @@ class TimeTravel(Transfers):
             self._collected |= op.type == OK
 
     def _collection(self) -> dict[str, int]:
-        """Return the value of a collection: its safe point, which the history must have even if the client dies."""
+        """Return the arguments of a garbage collection: a ``safe_point`` ``KEPT_MS`` before the newest timestamp seen.
+
+        The dict is empty if none was seen. As an argument, the safe point is in the history even if the client dies.
+        """
         return {"safe_point": self._newest - (KEPT_MS << LOGICAL_BITS)} if self._newest else {}
 
     def independent(self, f: str, value: Any) -> Any:

@@ -39,7 +39,10 @@ class Withdraw(TxnWorkload):
         return dict.fromkeys(range(self.options["accounts"]), BALANCE)
 
     async def perform(self, client: Any, f: str, value: Any) -> Any:
-        """Carry out an operation; with the planted mistake, a withdrawal takes two transactions."""
+        """Run the operation ``f`` in a transaction, and return its result.
+
+        With the planted bug ``check-then-deduct``, a withdrawal first checks the balance in a separate transaction.
+        """
         if f == "withdraw" and self.mistake == "check-then-deduct":
             await self.transact(client, "check", value)
         return await self.transact(client, f, value)

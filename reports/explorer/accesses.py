@@ -31,7 +31,7 @@ class AccessCollector:
     """Adds operations to the version histories of their keys."""
 
     def __init__(self, sample: Sequence[Call]) -> None:
-        """Detect the form of the history from a sample of its operations."""
+        """Start collecting each key's reads and writes; detect the workload's data format from ``sample``."""
         self.histories = VersionHistories()
         regular = [call for call in sample if call[0].f != READBACK]
         given = [op for op, _ in regular if op.value is not None]
@@ -44,7 +44,7 @@ class AccessCollector:
         self._records: dict[tuple[int, ...], tuple[int, list[int]]] = {}  # of the bank: the key, and the readers
 
     def add(self, op: int, invocation: Op, completion: Op | None) -> list[int]:
-        """Add the operation with the number ``op``; return the numbers of its keys."""
+        """Record the reads and writes of the operation numbered ``op``; return the numbers of the keys it used."""
         self._op = op
         self._outcome = completion.type if completion else INFO
         self._used = {}
@@ -71,13 +71,13 @@ class AccessCollector:
         return self._balances if "transfer" in names else self._collection
 
     def _use(self, key: Hashable) -> VersionHistory:
-        """Return the versions of the key with this ``identity``, and add the key to those of the operation."""
+        """Return the version history of a key, and record that the current operation uses this key."""
         history = self.histories[key]
         self._used[history.number] = None
         return history
 
     def _name(self, keys: Sequence[Any]) -> None:
-        """Record that the operation named these keys, unless it has read or written them."""
+        """Record that the current operation refers to these keys, except those already recorded for it."""
         known = set(self._used)
         for history in map(self._use, map(identity, keys)):
             if history.number not in known:
@@ -170,7 +170,7 @@ class AccessCollector:
             history.others.append(self._op)
 
     def _noted(self, _: Op, last: Op) -> None:
-        """Record an operation's reads and writes from the client's notes, which name the writer of each version."""
+        """Add the reads and writes that the client recorded in the completion ``last`` to each key's versions."""
         for notes in transactions_of(last):
             txn = SeenTxn.of(last.index, _well_formed(notes), identity)
             for key, writer in txn.reads:
@@ -229,14 +229,20 @@ class AccessCollector:
 
 
 def transactions_of(op: Op) -> list[dict[str, Any]]:
-    """Return what the client noted about each transaction of an operation."""
+    """Return a dict per transaction of an operation, oldest first, with its reads, written keys and timestamps.
+
+    The client records these in ``op.ext``. The list is empty if that is missing.
+    """
     if not op.ext:
         return []
     return [*(notes for notes in _items(op.ext.get("earlier")) if isinstance(notes, dict)), op.ext]
 
 
 def _well_formed(notes: dict[str, Any]) -> dict[str, Any]:
-    """Return the notes without malformed lists: the timeline also shows histories that no checker has accepted."""
+    """Return a copy of a transaction's record without malformed data in ``reads``, ``written`` and ``deleted``.
+
+    The timeline also shows histories that no checker has accepted.
+    """
     reads = filter(_is_pair, _items(notes.get("reads")))
     return {**notes, "reads": reads, "written": _items(notes.get("written")), "deleted": _items(notes.get("deleted"))}
 
@@ -265,7 +271,7 @@ def _has_key(op: Op) -> bool:
 
 
 def is_transaction(value: Any) -> bool:
-    """Return whether the value is a list of micro-operations."""
+    """Return whether the value is a list of read, write or append steps, such as ``["r", key, value]``."""
     return isinstance(value, list) and all(micro_op_name(step) in ("r", "w", "append") for step in value)
 
 

@@ -58,9 +58,9 @@ class OperationBlocks:
     """Packs the details of operations, ``BLOCK_OPS`` in a block, and shortens their values as the room demands."""
 
     def __init__(self, operations: int, room: int, whole: Container[int]) -> None:
-        """Share ``room`` bytes among the operations.
+        """Prepare to compress the details of this many ``operations`` into ``room`` bytes of the HTML timeline.
 
-        An operation invoked at a position in ``whole`` keeps its long values.
+        Long values may be shortened to fit, except for operations invoked at a history position in ``whole``.
         """
         self.blocks: list[str] = []
         self._share = room * 0.95 / max(operations, 1)
@@ -178,7 +178,7 @@ def _as_steps(values: Sequence[int | str]) -> tuple[str, list[int | str]]:
 
 
 def pack_versions(histories: Iterable[VersionHistory]) -> tuple[list[str], list[int]]:
-    """Return blocks of version histories, and the number of the first key in each."""
+    """Compress the keys' version histories into text blocks; return these, and each block's first key number."""
     groups: list[list[msgspec.Raw]] = []
     firsts: list[int] = []
     size = _VERSION_BYTES
@@ -194,7 +194,11 @@ def pack_versions(histories: Iterable[VersionHistory]) -> tuple[list[str], list[
 
 
 def _describe_versions(versions: VersionHistory) -> list[Any]:
-    """Return a ``PackedLife`` of types.d.ts. Differences between operations compress better than their numbers."""
+    """Return a key's versions for the timeline's script, as ``[order, texts, places, writers, readers]``.
+
+    ``order`` says what the versions are sorted by; the other items have an entry per version. Writers and readers are
+    differences between operation numbers, which compress better. See ``PackedLife`` in types.d.ts.
+    """
     order, rows = versions.rows()
     writers: list[int | None] = []
     readers: list[list[int]] = []

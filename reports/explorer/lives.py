@@ -187,5 +187,5 @@ def identity(value: Any) -> Hashable:
 
 
 def describe(token: Hashable, limit: int = 60) -> str:
-    """Return the value with this ``identity`` as short text."""
+    """Return a value as text of at most ``limit`` characters, given its hashable form from ``identity``."""
     return printable(token[1] if isinstance(token, tuple) else token, limit)

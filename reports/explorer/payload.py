@@ -115,7 +115,11 @@ def _describe(
     *,
     extras: Extras,
 ) -> tuple[dict[str, Any], list[str]]:
-    """Return the timeline's index of the ``kept`` operations, and the packed blocks of details and versions."""
+    """Return the data of the HTML timeline for the ``kept`` operations: an index, and compressed text blocks.
+
+    The index has what is needed to draw them, such as times, outcomes and processes. The blocks have the operations'
+    details, followed by the keys' version histories.
+    """
     begins, ends = kept.begins, history.pair[kept.begins]
     named = set(scene.named_positions())
     indices: list[int] = []

@@ -73,11 +73,11 @@ class Scene:
         return {index: other if 0 <= other < at else at for index, (at, other) in pairs.items()}
 
     def named_positions(self) -> list[int]:
-        """Return the invocations that proofs and incidents name, the most important first."""
+        """Return the history positions of the invocations involved in reported anomalies, the most important first."""
         return list(dict.fromkeys(at for _, ops in [*self._proofs, *self._incidents] for at in ops.values()))
 
     def moments(self) -> tuple[list[int], str]:
-        """Return the positions around which the timeline keeps operations, and a phrase that describes them.
+        """Return the history positions around which a shortened timeline keeps operations, and a phrase for them.
 
         They are the incidents and anomalies, or else the start, the end and the first faults.
         """

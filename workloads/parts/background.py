@@ -85,7 +85,10 @@ class PossibleBalances:
         }
 
     def limits(self, account: int, ts: int, read: Op) -> tuple[int, int]:
-        """Return the lowest and the highest balance that a read at ``ts`` may find, given its completion."""
+        """Return the lowest and the highest balance that an account may have at ``ts``.
+
+        Each transfer of unknown outcome that began before the completion ``read`` may or may not have happened.
+        """
         known = self._balances.get(account, [BALANCE])[bisect_right(self._times.get(account, ()), ts)]
         changes = [change for began, change in self._open[account] if began < read.index]
         return known + sum(min(change, 0) for change in changes), known + sum(max(change, 0) for change in changes)

@@ -54,7 +54,10 @@ class BankClient(TxnClient):
         self._remember(value)
 
     def _enter(self, epoch: int) -> None:
-        """Use the keys of an epoch. Timestamps from another one may be older than its set-up."""
+        """Switch to the keys of ``epoch``, a part of a long run, unless they are already in use.
+
+        Also discard the remembered timestamps, because they may be older than the epoch's initial data.
+        """
         if epoch != self._epoch:
             layout, codec = self._of_first_epoch
             self._layout, self._codec = (layout.in_epoch(epoch), codec.in_epoch(epoch)) if epoch else (layout, codec)

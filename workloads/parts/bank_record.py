@@ -125,7 +125,7 @@ class AccountKeys(Keyspace):
         self._account_of = {key: account for account, key in enumerate(self.keys)}
 
     def in_epoch(self, epoch: int) -> AccountKeys:
-        """Return the keys of a later epoch."""
+        """Return the keys of the same accounts for ``epoch``, a part of a long run that has keys of its own."""
         return AccountKeys(self._run_id, len(self.keys), epoch)
 
     def is_of_later_epoch(self, key: bytes) -> bool:

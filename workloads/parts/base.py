@@ -65,7 +65,7 @@ RETRY_NS: Final = 100 * MILLISECOND
 
 
 def read_share(default: int = 30) -> WorkloadOption:
-    """The option for the share of reads."""
+    """Return the definition of the workload option ``read_share``: the percentage of operations that only read."""
     return WorkloadOption("read_share", default, "operations that only read, in percent")
 
 
@@ -181,7 +181,7 @@ class TxnWorkload:
     # The harness calls these.
 
     def encoder(self) -> RowEncoder:
-        """Make the encoder of a history."""
+        """Return the encoder that turns this workload's operations into rows of numbers for the checkers."""
         return self.kind.encoder() if self.kind else PlainEncoder()
 
     def checkers(self) -> Sequence[Checker]:
@@ -208,7 +208,10 @@ class TxnWorkload:
         return self.client_of(store, self.perform)
 
     def client_of(self, store: Store, perform: Perform) -> TxnClient:
-        """Make a client that carries out operations by ``perform``, and reads commits back."""
+        """Make a client that runs operations by ``perform``.
+
+        The exception is ``readback``, which verifies that earlier commits are stored: the workload handles it itself.
+        """
 
         async def answer(client: TxnClient, f: str, value: Any) -> Any:
             if f == READBACK:
@@ -267,7 +270,10 @@ class TxnWorkload:
         return sequence(*[until_ok(repeat(f, value)) for f, value in drawn])
 
     def readback_generator(self, history: History, share: float, anomalies: Sequence[Anomaly]) -> ReadbackGenerator:
-        """Return the generator that reads a ``share`` of the commits back; with anomalies, all of them."""
+        """Return a generator of reads that verify that acknowledged writes are stored at their commit timestamps.
+
+        It checks the fraction ``share`` of them, or all if there are anomalies.
+        """
         first_ts = self.first_readable_ts(history)
 
         def describe(op: Op) -> dict[str, Any] | None:
@@ -315,7 +321,10 @@ class MainOperations:
         self._answered: set[str] = set()  # the kinds of replicas that have answered reads
 
     def next(self, ctx: Context) -> Op | Pending:
-        """Return an operation for a free thread, drawn at random: the first ones would do all the work."""
+        """Draw the next read or write for a free client thread; return PENDING if no thread is free.
+
+        The thread is chosen at random, because otherwise the first ones would do all the work.
+        """
         free = [thread for thread in ctx.free if thread != NEMESIS]
         if not free:
             return PENDING
@@ -330,7 +339,10 @@ class MainOperations:
         return Op(-1, ctx.time, ctx.processes[thread], INVOKE, f, value, ext=modes or None)
 
     def _draw(self, method: str, stream: Stream) -> tuple[str, Any]:
-        """Draw an operation by the workload's ``method``, and validate the first operation of each name."""
+        """Call the workload's ``next_read`` or ``next_write`` (``method``); return the operation's name and value.
+
+        Validate the first operation of each name.
+        """
         drawn = getattr(self._workload, method)(stream)
         if isinstance(drawn, tuple) and len(drawn) == 2 and drawn[0] in self._checked:
             return drawn
@@ -339,7 +351,10 @@ class MainOperations:
         return f, value
 
     def _draw_modes(self, stream: Stream, f: str) -> dict[str, Any]:
-        """Draw the modes of an operation. Half of the reads go to a kind of replica that has not answered yet."""
+        """Draw an operation's transaction options: how it locks and commits, and which replicas it reads from.
+
+        Half of the reads go to a kind of replica that has not answered yet, if there is one.
+        """
         modes = self._workload.modes
         if f != READ:
             return modes.draw_write(stream)
@@ -363,7 +378,7 @@ class MainOperations:
         return [each for each in wanted if each not in self._answered and (each != "stale" or self._may_be_stale())]
 
     def update(self, op: Op) -> None:
-        """Notify the workload, and follow the timestamps of PD and who has answered reads."""
+        """Pass ``op`` to the workload; track start timestamps, and the kinds of replicas that served reads."""
         notes = op.ext or {}
         ts = notes.get("start_ts", 0)
         if op.type == OK:

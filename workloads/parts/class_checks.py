@@ -48,7 +48,7 @@ def _is_name(value: Any) -> bool:
 
 
 def _is_claim(value: Any) -> bool:
-    """Return whether a value is a consistency model, or names a promise that only checkers of the user's own know."""
+    """Return whether a value is a consistency model's name, or a custom name that does not look like a typo of one."""
     if not isinstance(value, str) or not value:
         return False
     return is_model(value) or not similar_name(value, ALL_MODELS, 0.8)

@@ -66,7 +66,7 @@ def _number_of(name: str) -> int:
 def _awaited(
     method: Callable[Concatenate[R, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[R, P], Coroutine[Any, Any, T]]:
-    """Note the calls of a method of ``Reads``, to find those without ``await``."""
+    """Wrap an async method to record each coroutine in its object's ``calls``, so a missing ``await`` is detected."""
 
     @functools.wraps(method)
     def call(reads: R, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
@@ -134,11 +134,11 @@ class Reads:
             start = pairs[-1][0] + b"\0"
 
     def notes(self) -> dict[str, Any]:
-        """Return the entries for the completion's ``ext``: the versions that were read, and whether by a scan."""
+        """Return the metadata for the history: ``reads`` as (key, writer id) pairs, and ``scanned`` after a scan."""
         return {"reads": self.seen} | ({"scanned": True} if self.has_scanned else {})
 
     def _take(self, key: Key, data: bytes | None) -> Any:
-        """Return the value in ``data``, and note which version it is."""
+        """Decode and return the value in ``data``, None if absent; record the key and its writer as read."""
         value, writer = (None, None) if data is None else decode(data)
         self.seen.append((key, writer))
         return value
@@ -210,7 +210,7 @@ class Transaction(Reads):
         return await super().scan()
 
     def notes(self) -> dict[str, Any]:
-        """Return the entries for the completion's ``ext``: the reads, the writer, and the written and deleted keys."""
+        """Return metadata for the history: the versions read, this writer's id, and the written and deleted keys."""
         written = {"writer": self._writer, "written": list(dict.fromkeys(self.written))}
         return super().notes() | written | ({"deleted": self.deleted} if self.deleted else {})
 
@@ -325,7 +325,10 @@ class TxnClient:
         return self.notes.get("locks", PLAIN["locks"])
 
     def _start_notes(self) -> None:
-        """Begin the notes of a transaction, and keep those of the one before."""
+        """Give the next transaction a writer id, and a new dict for its metadata, such as reads and timestamps.
+
+        The metadata of the operation's previous transactions moves to its ``earlier`` list.
+        """
         assert self._op is not None
         self.writer = f"{self._op.process}.{next(self._numbers)}{self.writer_suffix}"
         last = {name: note for name, note in self.notes.items() if name not in self.modes}
@@ -415,7 +418,7 @@ class TxnClient:
         return result
 
     def _note(self, *, read_sources: Sequence[api.ReadSource] = (), **facts: Any) -> None:
-        """Add what the client library reveals to the completion."""
+        """Add ``facts``, such as timestamps, and the stores that served reads to the operation's metadata, if any."""
         facts["read_sources"] = [[source.store, source.served_as] for source in read_sources]
         self.notes |= {name: fact for name, fact in facts.items() if fact not in (None, (), [])}
 

@@ -18,7 +18,7 @@ class InEpochs(TxnWorkload):
 
     @property
     def kind_name(self) -> str:
-        """The name of the kind of this workload's histories."""
+        """The name of the history format that this workload produces, such as ``bank``."""
         assert self.kind is not None
         return self.kind.name
 
@@ -31,11 +31,11 @@ class InEpochs(TxnWorkload):
         return None
 
     def attempt(self, value: Any) -> Any:
-        """Return the value for one attempt at a read that ends an epoch; by default ``value`` unchanged."""
+        """Return the arguments for one attempt at a final read of a part of a long run; by default ``value`` itself."""
         return value
 
     def weight(self) -> int:
-        """Return how many times as long its operations are as with the default options; at least 1."""
+        """Return the size of this workload's operations as a multiple of their size with default options; here 1."""
         return 1
 
     def successor(self) -> Self:

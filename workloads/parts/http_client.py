@@ -183,7 +183,10 @@ class HttpClient:
         return OK, {**value, "outcome": {OK: DONE, FAIL: DECLINED, INFO: PENDING}[kind]}, None
 
     async def _ask(self, value: Mapping[str, Any]) -> Result:
-        """Ask the service once for a transfer's state: ``ok`` if done, ``fail`` if declined, else ``info``."""
+        """Ask the service once for a transfer's state; return the outcome, ``value``, and the error or None.
+
+        The outcome is ``ok`` if the transfer is done, ``fail`` if it was declined, and otherwise ``info``.
+        """
         status = self._service.status
         assert status
         request = status.fill(value, self._service.headers)
@@ -230,7 +233,7 @@ class HttpClient:
         return FAIL if 400 <= answer.status < 500 else INFO, value, f"status-{answer.status}"
 
     def _begin(self, index: int | None = None) -> None:
-        """Reset the trace id, the notes and the start time for the operation ``index``; None is a set-up step."""
+        """Reset the trace id, the request log and the start time for the operation ``index``; None is a set-up step."""
         self._trace = trace_id(self._trace_seed, f"setup {self._sent}" if index is None else index)
         self._notes = {"requests": []}
         self._began = self._connection.clock.now()

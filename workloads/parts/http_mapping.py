@@ -41,7 +41,10 @@ class RequestTemplate(msgspec.Struct, forbid_unknown_fields=True):
             raise ValueError(f"{self.request!r} is not a request such as 'POST /payments'")
 
     def fill(self, values: Mapping[str, Any], headers: Mapping[str, str]) -> Request:
-        """Make a request. ``headers`` are those of all requests."""
+        """Return the HTTP request with ``values`` in place of the placeholders in its path, headers and body.
+
+        ``headers`` are defaults, which the template's own headers override.
+        """
         method, _, path = self.request.partition(" ")
         own = {name.lower() for name in self.headers}
         texts = {name: text for name, text in headers.items() if name.lower() not in own} | self.headers
@@ -78,10 +81,10 @@ class Transfer(RequestTemplate, forbid_unknown_fields=True):
             raise ValueError(f"the status {twice[0]} is twice in done, final and retry")
 
     def outcome(self, status: int) -> Outcome:
-        """Return what an answer says about the transfer.
+        """Classify a transfer's HTTP status as ``done``, ``ok``, ``fail``, ``refused``, ``busy`` or ``unknown``.
 
-        ``ok`` is less than ``done``: the service may report another outcome later. ``refused`` and ``busy`` say nothing
-        about earlier requests with the same key.
+        ``done`` is final, whereas after ``ok`` the service may report another outcome. ``refused`` and ``busy`` say
+        nothing about earlier requests with the same idempotency key.
         """
         listed: dict[Outcome, list[int]] = {"done": self.done, "fail": self.final, "unknown": [*self.retry, TIMED_OUT]}
         usual: dict[Outcome, tuple[int, ...]] = {"refused": REFUSED, "busy": BUSY}
@@ -211,7 +214,7 @@ class PaymentService(msgspec.Struct, forbid_unknown_fields=True):
 
     @property
     def may_decline_later(self) -> bool:
-        """Whether 202 leaves the outcome open, and the mapping does not say how to ask for it."""
+        """Whether HTTP 202 leaves a transfer's outcome open, and no request to ask for the outcome is configured."""
         return self.status is None and self.transfer.outcome(ACCEPTED) == "ok"
 
     def has_header(self, name: str) -> bool:
@@ -222,7 +225,7 @@ class PaymentService(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def read_mapping(text: str) -> PaymentService:
-    """Read the content of a mapping file.
+    """Parse the TOML text that describes a payment service's HTTP API, and return that description.
 
     Raises:
         UsageError: something in it is wrong.

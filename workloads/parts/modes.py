@@ -38,7 +38,10 @@ class Modes(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(spec: RunSpec, usual_locks: str = PLAIN["locks"]) -> Modes:
-        """Return the modes that a run asks for; ``usual_locks`` is how the workload locks otherwise."""
+        """Return the lock modes, commit protocols and read sources that a run's options ask for.
+
+        ``usual_locks`` is the workload's default lock mode.
+        """
         return Modes(
             _chosen(spec.locks or ("optimistic" if spec.commit == "pipelined" else usual_locks), get_args(Locks)),
             _chosen(spec.commit, MIXED_COMMITS),
@@ -50,12 +53,15 @@ class Modes(msgspec.Struct, frozen=True):
         )
 
     def unusual(self) -> tuple[str, ...]:
-        """Return the ways to commit and to read that the run asks for, unless it asks only for the usual ones."""
+        """Return the names of the run's commit protocols and read sources.
+
+        Omit the protocols if there is only ``two-phase``, and the sources if there is only ``leader``.
+        """
         chosen = [each for each in (self.commit, self.read_from) if each not in (("two-phase",), ("leader",))]
         return tuple(mode for modes in chosen for mode in modes)
 
     def draw_write(self, stream: Stream) -> dict[str, Any]:
-        """Draw the modes of a transaction that writes. Stale snapshots are only for reads."""
+        """Draw a writing transaction's options ``locks``, ``commit`` and ``read_from`` (never stale); omit defaults."""
         return _without_defaults(
             locks=stream.choice(self.locks),
             commit=stream.choice(self.commit),
@@ -65,12 +71,15 @@ class Modes(msgspec.Struct, frozen=True):
         )
 
     def draw_read(self, stream: Stream, *, may_be_stale: bool) -> dict[str, Any]:
-        """Draw the modes of a transaction that only reads."""
+        """Draw which replicas a read-only transaction reads from, and return its options; empty for the leader.
+
+        Without ``may_be_stale``, a stale read becomes a read from the leader.
+        """
         read_from = stream.choice(self.read_from)
         return self.reading_from("leader" if read_from == "stale" and not may_be_stale else read_from)
 
     def reading_from(self, read_from: ReadFrom) -> dict[str, Any]:
-        """Return the modes of a transaction that only reads, from these replicas."""
+        """Return the transaction options ``read_from`` and, if stale, ``staleness_ms``; empty for the leader."""
         staleness = {"staleness_ms": self.staleness_ms} if read_from == "stale" else {}
         return _without_defaults(read_from=read_from) | staleness
 

@@ -61,7 +61,10 @@ class ReadbackGenerator:
         self._is_newest_first = False
 
     def next(self, ctx: Context) -> Op | Pending | None:
-        """Return a readback for the thread that has been free the longest."""
+        """Return the next read that verifies that an acknowledged commit is stored; None once all are done.
+
+        It goes to the thread that has been free the longest. Return ``Pending`` if none can begin yet.
+        """
         if self._left is None:
             self._left = deque(_Due(position) for position in self._choose(ctx))
         thread = next((thread for thread in ctx.free if thread != NEMESIS), None)
@@ -79,7 +82,10 @@ class ReadbackGenerator:
         return PENDING if self._open else None
 
     def update(self, op: Op) -> None:
-        """Repeat a readback that failed, after all others, unless it was below the safe point."""
+        """If a read that verifies a commit has failed, queue it again, for up to ``ATTEMPTS`` attempts.
+
+        If it was below the safe point of garbage collection, drop it instead, and prefer newer commits from now on.
+        """
         if op.type == INVOKE or op.process not in self._open or self._left is None:
             return
         due = self._open.pop(op.process)

@@ -230,7 +230,7 @@ def is_built_in(workload: Workload) -> bool:
 
 
 def judges_only_timestamps(workload: Workload) -> bool:
-    """Return whether no checker knows what the operations of a workload promise."""
+    """Return whether a workload has only the default timestamp checks: no history format and no checkers of its own."""
     return (
         isinstance(workload, TxnWorkload) and workload.kind is None and type(workload).checkers is TxnWorkload.checkers
     )
@@ -267,7 +267,10 @@ def source_folder(name: str) -> str:
 
 
 def use_source_folder(folder: str) -> None:
-    """Import modules from this folder, too, if it belongs to the user: anybody can write a run folder."""
+    """Add a folder to Python's import path, but only if the current user owns it.
+
+    The path comes from a run's saved files, which anyone may have written.
+    """
     if Path(folder).is_dir() and Path(folder).stat().st_uid == os.getuid():
         _add_to_path(folder)
 

@@ -17,7 +17,7 @@ def encode(value: Any, writer: str) -> bytes:
 
 
 def encode_appended(element: Any, writer: str) -> bytes:
-    """Return the bytes that append an element if they follow an encoded list, or nothing."""
+    """Encode a list element and its writer as bytes to append to a stored list, which may be empty or absent."""
     return b"," + encode(element, writer)
 
 
