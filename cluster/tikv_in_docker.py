@@ -262,7 +262,7 @@ class DockerCluster(TikvCluster):
         return remote.possible_faults(self._engine, found) if self._remote else found
 
     def facilities(self) -> Facilities:
-        """Return the facilities of any TiKV cluster, plus upgrades and notes on the configuration of new servers."""
+        """Return the cluster's optional parts: metrics reader, proxy, node upgrader and configuration messages."""
         notes = tuple if self._origin == "existing" else self.setup.notes
         return msgspec.structs.replace(super().facilities(), upgrades=self.upgrades, notes=notes)
 
@@ -357,7 +357,10 @@ class DockerCluster(TikvCluster):
         self._engine.close()
 
     async def _disconnect(self) -> None:
-        """Remove the helper containers and the tunnel, which would come back if they were only removed."""
+        """Close the connections to the nodes and to a remote engine, which removes their helper containers.
+
+        The helpers and the tunnel would come back if only their containers were removed.
+        """
         await asyncio.gather(*(host.close() for host in self.hosts.values()))
         if self._remote:
             await asyncio.to_thread(self._remote.disconnect)
@@ -467,7 +470,7 @@ class _Membership:
         self._cluster = cluster
 
     async def add_store(self, node: str) -> Evidence:
-        """Create and start a store, and wait until it serves a region."""
+        """Create and start a store, and wait until it has a replica; return whether it got one in time."""
         cluster = self._cluster
         if node not in cluster.hosts:
             await cluster.add_host(node)
@@ -478,7 +481,7 @@ class _Membership:
         return evidence
 
     async def remove_store(self, node: str) -> Evidence:
-        """Drain a store and remove it, if it exists."""
+        """Move all replicas off a store and remove it, if it exists; return whether it is gone."""
         cluster = self._cluster
         if node not in cluster.hosts:
             return Evidence(verified=True, measured={"state": "gone"})

@@ -78,7 +78,7 @@ class KubernetesCluster(ClusterWithHosts):
         return self._pod_nodes
 
     def facilities(self) -> Facilities:
-        """Return the facilities of a cluster with hosts, plus the place in Kubernetes where the Job must run."""
+        """Return the cluster's optional parts, such as the metrics reader, with ``kubernetes`` set to this cluster."""
         return replace(super().facilities(), kubernetes=self)
 
     def whereabouts(self) -> str:

@@ -33,7 +33,7 @@ class _RestartedByOthers(TikvProfile):
     """PD and TiKV, which systemd or an engine starts again."""
 
     def has_served(self, log: Sequence[str]) -> bool:
-        """Return False: the log of an exit may run into the next start, so it cannot prove that a server served."""
+        """Always return False: the log cannot prove that a server was ready, since it may include the next start."""
         del log
         return False
 
@@ -76,7 +76,7 @@ class ClusterWithHosts:
         return Inventory(file, self._path, profile)
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
-        """Run the coroutine as the cluster does."""
+        """Run the coroutine to its end with the wrapped cluster's ``run``, and return its result."""
         return self._cluster.run(main)
 
     def store(self, client: str) -> Store:
@@ -84,11 +84,14 @@ class ClusterWithHosts:
         return self._cluster.store(client)
 
     def facilities(self) -> Facilities:
-        """Return the wrapped cluster's facilities, plus the hosts and a meter that names stores as the file does."""
+        """Return the wrapped cluster's optional parts, such as its proxy, with ``hosts`` set to this cluster.
+
+        The metrics reader is replaced by one that names the stores as the hosts file does.
+        """
         return replace(self._cluster.facilities(), meter=self.meter, hosts=self)
 
     def expect(self, needs: Collection[str], keys: tuple[bytes, bytes]) -> None:
-        """Before ``start``, say which methods of ``Faults`` the run uses, and where its keys begin and end."""
+        """Record which fault methods the run will call, and its key range. Call this before ``start``."""
         self._needs = needs
         if self._api is not None:
             self._api.keys = keys
@@ -111,7 +114,9 @@ class ClusterWithHosts:
         return found
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
-        """Make sure that the cluster is the one in the file. With PD, nothing changes before ``occupy``.
+        """Connect, and verify that the hosts file describes this cluster.
+
+        Without PD, also reserve the nodes. With PD, nothing changes until the caller does that with ``occupy``.
 
         Raises:
             UsageError: it is another one.

@@ -110,7 +110,10 @@ class SimSnapshot:
     # Who answers.
 
     async def _read(self, route: RegionRoute, command: wire.ReadCommand, budget: Budget, read_from: ReadFrom) -> Any:
-        """Read in one region; return None after a region error of the leader, like ``ClusterConnection.try_once``."""
+        """Send a read to one region, and return the answer; None if the leader reports a region error.
+
+        Unless ``read_from`` is ``leader``, another replica may be asked first.
+        """
         if read_from != "leader" and (replica := self._choose_replica(route, read_from)) is not None:
             request = wire.StoreRequest(route.context, command, read_from)
             answer = self._take(replica, await self._connection.call(replica, request, budget))
@@ -125,7 +128,7 @@ class SimSnapshot:
     async def _read_by_region(
         self, keys: Sequence[bytes], budget: Budget, read_from: ReadFrom
     ) -> list[tuple[list[bytes], Any]]:
-        """Read in all regions at the same time."""
+        """Read the keys from all their regions concurrently; return each region's keys with its answer."""
         connection = self._connection
         answers: list[tuple[list[bytes], Any]] = []
         if read_from != "leader":

@@ -121,7 +121,7 @@ class TikvServer(RaftNode):
         self.after(_REPORT_NS, self._report_all)
 
     def on_kill(self) -> None:
-        """Keep only what is on disk."""
+        """Simulate a crash: discard the state in memory, and the disk writes that were not synced."""
         self.disk.lose_unsynced()
         self.concurrency = Concurrency()
         self.resolver.lose_memory()

@@ -138,7 +138,7 @@ def product_of(server: str) -> str:
 
 
 def claims_of(server: str) -> dict[str, LevelClaim]:
-    """Return the claim of each level that a server has, the weakest level first.
+    """Return what each isolation level of a database such as ``MariaDB 10.11.6`` promises, the weakest level first.
 
     Raises:
         UsageError: the table has no row for this product and version, or for those that it resembles.
@@ -165,7 +165,7 @@ def with_lag(model: str, server: str) -> str:
 
 
 def level_claim(server: str, level: str | None) -> LevelClaim:
-    """Return the claim of one level.
+    """Return what a database promises at one isolation level, including the consistency model.
 
     Raises:
         UsageError: the server is unknown, or has no such level.

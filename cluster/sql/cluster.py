@@ -104,7 +104,7 @@ class SqlCluster(ExternalCluster):
         return {**super().capabilities(), **lacking, api.CUT_CONNECTIONS: cuts}
 
     def facilities(self) -> Facilities:
-        """Return the proxy and the SQL session through which the clients connect."""
+        """Return the cluster's optional parts: the clients' proxy, and their SQL session settings."""
         return Facilities(proxy=self.proxy, session=self.session)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:

@@ -54,7 +54,11 @@ class _PredicateStore(SqlStore):
 
 
 def try_predicates(session: Session, connections: int) -> list[PredicateTrial]:
-    """Try each anomaly in four ways at the level of the session. A failure is recorded in the trials, not raised."""
+    """Try to provoke each predicate anomaly at the session's isolation level; return a record of each trial.
+
+    Each anomaly gets four trials: a search for a value or a range, with an insert or an update. A failure is recorded
+    in the trials, not raised.
+    """
     trials = [
         PredicateTrial(name, each, inserts) for each in PREDICATES for inserts in (True, False) for name in ANOMALIES
     ]
@@ -116,7 +120,7 @@ class _Table:
         return tuple(re.sub(r"bigint\(\d+\)", "bigint", row[0]) for row in rows)  # some versions add a display width
 
     async def _fill(self, numbers: Sequence[int]) -> None:
-        """Insert the first rows of all trials. Raise ``_Unusable`` if the searches would not use the index."""
+        """Insert the initial rows of the trials with these numbers; raise ``_Unusable`` if queries skip the index."""
         for predicate in PREDICATES:
             plan = await self._alone(f"EXPLAIN {self._statement('search', predicate, numbers[0])}")
             cells = [str(cell) for row in plan for cell in row]
@@ -189,7 +193,10 @@ def _add(trial: PredicateTrial, number: int, who: int) -> str:
 
 
 def _contradiction(trial: PredicateTrial) -> str:
-    """Return why a trial proves nothing if T3 missed committed rows, as on a server that lags; else an empty text."""
+    """Return a message if the trial's final query did not find as many rows as were committed; else an empty text.
+
+    Such a trial proves nothing. It can happen on a server that lags.
+    """
     added = len({step.transaction for step in trial.steps if step.action == "add"} & trial.committed())
     found = len(trial.reads(3)[0])
     return "" if found == added else f"the last search found {found} of {added} committed rows"

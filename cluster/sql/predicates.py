@@ -56,7 +56,7 @@ class PredicateTrial(msgspec.Struct):
         return {step.transaction for step in self.steps if step.action == "commit" and not step.error}
 
     def reads(self, transaction: int) -> list[list[tuple[int, int]]]:
-        """Return the rows of each search of a transaction."""
+        """Return the rows that each successful predicate query of this transaction (1 to 3) found."""
         return [step.rows for step in self.steps if step.transaction == transaction and step.rows is not None]
 
 
@@ -122,6 +122,6 @@ def shows_anomaly(trial: PredicateTrial) -> bool:
 
 
 def story_of(trial: PredicateTrial) -> str:
-    """Say what happened in a trial that shows its anomaly."""
+    """Return a text for the user on how the transactions of a trial produced its predicate anomaly."""
     added = "inserted such a row" if trial.inserts else "changed a row to match"
     return ANOMALIES[trial.anomaly].story.format(predicate=trial.predicate, added=added)

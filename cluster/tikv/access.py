@@ -49,7 +49,7 @@ class Access:
         return Access(spec.cacert, spec.cert, spec.key, keyspace, zone, raw=spec.uses_raw)
 
     def knowing(self, names: Iterable[tuple[str, str]]) -> Access:
-        """Return a copy that has the addresses of those names which this machine does not know. It may block."""
+        """Return a copy that keeps the ``(host name, address)`` pairs whose name cannot be resolved. It may block."""
         return replace(self, names=tuple((name.lower(), at) for name, at in names if name and not self.knows(name)))
 
     def knows(self, host: str) -> bool:
@@ -73,7 +73,7 @@ class Access:
         return f"{'https' if self.cacert else 'http'}://{address}{path}"
 
     def http_client(self, timeout_s: float) -> httpx.AsyncClient:
-        """Return a client for such URLs. Raises like ``ssl_context``."""
+        """Return an HTTP client for the servers' APIs, with these TLS files. Raise a UsageError if a file is wrong."""
         transport = RoutedTransport(self.ssl_context())
         hooks = {"request": [self._send_to_address]}
         return httpx.AsyncClient(timeout=timeout_s, trust_env=False, transport=transport, event_hooks=hooks)

@@ -59,7 +59,10 @@ class ClientLinks:
         return {CUT_CONNECTIONS: cuts, **dict.fromkeys(others, Capability(available=True))}
 
     async def open(self, hosts: Iterable[Host]) -> None:
-        """Make a route to each node. Commits go to the stores, so only their routes take part in ``connection-cut``."""
+        """Open a proxy route to each node and add it to ``routes``; do nothing without a proxy.
+
+        Commits go to the stores, so the fault ``connection-cut`` hits only their routes.
+        """
         if self.proxy is not None:
             for host in hosts:
                 detour = await self.proxy.route((host.address, host.port), host.name, carries_commits=host.role != "pd")

@@ -59,7 +59,7 @@ class TikvCluster(HostCluster):
         self._client = client
 
     def facilities(self) -> Facilities:
-        """Return the meter, and how the clients connect."""
+        """Return the cluster's optional parts: the metrics reader, and the clients' proxy, routes and host names."""
         links = self.client_links
         return Facilities(meter=self.meter, proxy=links.proxy, routes=links.routes, names=self.access.names)
 

@@ -30,7 +30,10 @@ def with_reserve(config: bytes) -> bytes:
 
 
 def disk_size(role: str, config: bytes) -> DiskSize:
-    """The disk for a server with this configuration. What cannot be read has its default: the server reports it."""
+    """Return the disk size and the reserved space, in bytes, for a server with this TOML configuration.
+
+    An unreadable setting counts as its default, because the server itself reports the mistake.
+    """
     settings: dict[str, Any] = {}
     with contextlib.suppress(ValueError):
         settings = tomllib.loads(config.decode())

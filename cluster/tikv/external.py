@@ -95,7 +95,7 @@ class ExternalCluster:
         return unsupported | possible | {name: of_library[name] for name in _OF_LIBRARY} | {CUT_CONNECTIONS: cuts}
 
     def facilities(self) -> Facilities:
-        """Return the meter, and how the clients connect."""
+        """Return the cluster's optional parts: the metrics reader, and the clients' proxy, routes and host names."""
         return Facilities(meter=self.meter, proxy=self.proxy, routes=self.routes, names=self.access.names)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:

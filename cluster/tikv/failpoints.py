@@ -33,9 +33,10 @@ ReadLog = Callable[[str, int], Awaitable[bytes]]  # what a node has logged since
 
 
 def actions_of(point: Failpoint, node: str) -> str:
-    """Return the point in the syntax of the Rust crate ``fail``, which takes the first action that is not used up.
+    """Return the action string that configures a failpoint, in the syntax of the Rust crate ``fail``.
 
-    A delay leaves no trace. So the first pass is delayed for certain, and the second one logs that.
+    The crate takes the first action that is not used up. A delay logs nothing, so the first pass is always delayed, and
+    the second one logs a message.
     """
     message = failpoint_message(point.action, point.name, node)
     if point.action == "panic":
@@ -86,7 +87,7 @@ class StoreFailpoints:
         return Evidence(True, {"fired": fired} if fired else {NO_EFFECT: "no log shows that a failpoint fired"})
 
     async def residue(self) -> list[str]:
-        """Return a sentence for each point that a run has left, as far as the stores answer."""
+        """Return a sentence for each failpoint that a run has left set. Skip stores that do not answer."""
         found: list[str] = []
         for server in self._servers.of("tikv"):
             with contextlib.suppress(EnvironmentFailure):
@@ -105,7 +106,7 @@ class StoreFailpoints:
         return failures
 
     async def _set(self, node: str, points: Sequence[Failpoint]) -> str:
-        """Return why the store took none of the points; empty if it took some."""
+        """Set failpoints on a store; return why it accepted none, or an empty text if it accepted some."""
         for number, point in enumerate(points):
             try:
                 if await self._request(node, "PUT", point.name, actions_of(point, node)) is None:
@@ -128,7 +129,7 @@ class StoreFailpoints:
         return [each.name for each in points if failpoint_message(each.action, each.name, node).encode() in log]
 
     async def _list(self, node: str) -> dict[str, str] | None:
-        """Return the actions by point; None if the store has left, is dead, is starting, or has no failpoints."""
+        """Return a store's failpoint actions by name; None if it is gone, dead, starting, or built without them."""
         if all(server.name != node for server in self._servers):
             return None
         status = (await self._servers[node].state()).status
@@ -144,7 +145,7 @@ class StoreFailpoints:
             raise EnvironmentFailure(f"the status port of {node} does not answer") from None
 
     async def _request(self, node: str, method: str, name: str = "", body: str = "") -> str | None:
-        """Return the answer; None if the store does not know the page."""
+        """Send an HTTP request to ``/fail/NAME`` on a store; return the response text, or None for a 404."""
         url = PLAIN.url(f"{self._servers[node].host.address}:{self._port}", f"/fail/{name}")
         try:
             async with PLAIN.http_client(ANSWER_S) as client:

@@ -20,7 +20,7 @@ class Handovers:
         self._name_at = name_at
 
     async def place_of(self, key: bytes) -> Place | None:
-        """Return where the region of a key is; None if it has no leader."""
+        """Return the leader, followers and possible new stores of a key's region; None if it has no leader."""
         stores = {each.id: each for each in await self._api.stores() if each.state == "Up"}
         regions = await self._api.regions()
         at = next((i for i, each in enumerate(regions) if each.contains(self._api.encode(key))), None)
@@ -45,7 +45,10 @@ class Handovers:
         )
 
     async def hand_over(self, key: bytes, store: str) -> Evidence:
-        """Let a store lead the region of a key. If it has no replica, it first replaces a follower of its zone."""
+        """Make ``store`` the leader of a key's region; return whether PD confirms that, with details.
+
+        If the store has no replica, it first replaces one, preferably a follower in its zone.
+        """
         stores = {each.id: each for each in await self._api.stores()}
         region = await self._api.region_of(key)
         next_leader = next((each for each in stores.values() if self._name_at(each.address) == store), None)

@@ -110,7 +110,7 @@ class ClusterLayout(msgspec.Struct, frozen=True):
         return f"{name}:{tag or self.options.version}"
 
     def images(self, tag: str = "") -> dict[str, str]:
-        """Both images, for the report."""
+        """Return the image names of PD and TiKV under the keys ``pd`` and ``kv``, with ``tag`` if given."""
         return {"pd": self.image("pd", tag), "kv": self.image("tikv", tag)}
 
     def command(self, node: NodeSpec) -> list[str]:
@@ -141,7 +141,10 @@ def config_of(options: DockerOptions, role: str, on_top: Sequence[str] = ()) -> 
 
 
 def plain_settings(options: DockerOptions, role: str) -> dict[str, Any]:
-    """Return the settings in the user's file, or else in ours, without the layers. Raises like ``config_of``."""
+    """Return the settings in a server's configuration file, the user's or else ours, before options override any.
+
+    Raises like ``config_of``.
+    """
     name = options.pd_config if role == "pd" else options.kv_config
     return parse_toml(_plain_config(options, role).decode("utf-8-sig", "replace"), name)
 

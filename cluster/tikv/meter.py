@@ -118,7 +118,7 @@ class StoreMeter:
         self._last_readings: set[asyncio.Task[None]] = set()
 
     async def begin(self) -> None:
-        """Read what the stores have counted so far."""
+        """Connect, and read the stores' metrics as the baseline for later counts."""
         self._api = self._open_api()
         self._client = self._api.access.http_client(READ_S)
         with contextlib.suppress(PdError, TimeoutError, LookupError, TypeError, ValueError):
@@ -138,7 +138,7 @@ class StoreMeter:
             await asyncio.gather(api.close(), client.aclose())
 
     async def read(self) -> Reach:
-        """Read all stores, and return the counts so far."""
+        """Read all stores' metrics; return the counts of elections, splits and other events since ``begin``."""
         await self._find_stores()
         read = await asyncio.gather(*(self._read(store, READ_S) for store in self._stores.values()))
         stores = self._stores.values()
@@ -151,7 +151,7 @@ class StoreMeter:
         return Reach(counts, why, sorted(gaps), self.shared)
 
     async def before_order(self, node: str, order: Order) -> None:
-        """Read a store that is about to end, for at most ``BEFORE_END_S``.
+        """Read a store's metrics before it is killed or stopped, for at most ``BEFORE_END_S``; also track pauses.
 
         Servers that are ordered to end together wait for each other, so that they still end together.
         """
@@ -209,7 +209,7 @@ class StoreMeter:
 
 
 def _status_address(store: StoreInfo) -> str:
-    """Return where a store serves its metrics. One that advertises no such address reports where it listens."""
+    """Return the ``HOST:PORT`` of a store's metrics. Replace a wildcard host by that of the store's main address."""
     host, _, port = store.status_address.rpartition(":")
     if host in ("0.0.0.0", "[::]"):  # noqa: S104 (nothing listens here)
         return f"{store.address.rpartition(':')[0]}:{port}"
@@ -254,7 +254,10 @@ class MetricsPage:
         return {row: number for row, number in found.items() if number is not None}
 
     def long_values_held(self) -> int | None:
-        """Return how many long values the store holds, if it does not count their writes, as before TiKV 8."""
+        """Return the estimated number of large values in the store: the keys of its ``default`` column family.
+
+        Return None if that metric is missing, or if the store counts writes by size, as it does since TiKV 8.
+        """
         counts_writes = "tikv_raftstore_apply_value_size_count" in self._series
         return None if counts_writes else self._sum("tikv_engine_estimate_num_keys", db="kv", cf="default")
 
@@ -263,7 +266,10 @@ class MetricsPage:
         return self._late("tikv_snapshot_size_count") and self._above("tikv_snapshot_size", 1024)
 
     def _long_values(self) -> int | None:
-        """Count large writes. A lock can be large, too, so they count only if the store holds long values."""
+        """Return the number of writes above 256 bytes; None if the metrics are missing.
+
+        Locks can be large too, so the result is 0 unless the ``default`` column family holds values of clients.
+        """
         large = self._above("tikv_raftstore_apply_value_size", 256)
         held = self._sum("tikv_engine_estimate_num_keys", db="kv", cf="default")
         if large is None or held is None:

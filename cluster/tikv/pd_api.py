@@ -230,7 +230,7 @@ class PdApi:
         return sorted((region_from(entry) for entry in found.get("regions") or ()), key=lambda region: region.start)
 
     async def regions_and_neighbours(self) -> list[PdRegion]:
-        """Return ``regions``, and those beside them. A subclass that hides regions shows them only here."""
+        """Return all regions. A subclass that limits ``regions`` to a key range includes the adjacent ones here."""
         return await self.regions()
 
     async def region_of(self, key: bytes) -> PdRegion | None:

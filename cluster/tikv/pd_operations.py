@@ -98,7 +98,7 @@ class PdFaults:
         return self._stores.get(region.leader) if region else None
 
     def leaders(self) -> dict[str, str]:
-        """All leaders, as of the last ``look``."""
+        """Return the leading node by ``pd`` or ``region ID``, as PD reported at the last call of ``look``."""
         found = {} if self._pd_leader is None else {"pd": self._pd_leader}
         for region in sorted(self._regions, key=lambda region: region.id):
             if region.leader in self._stores:
@@ -106,7 +106,7 @@ class PdFaults:
         return found
 
     async def transfer_pd_leader(self) -> Evidence:
-        """Make PD's leader resign."""
+        """Make PD's leader resign; return whether another member took over, with both names."""
         before = await self._api.leader()
         if before is None:
             return Evidence(verified=False, measured={"before": None})
@@ -136,7 +136,7 @@ class PdFaults:
         return Evidence(moved, {"region": region.id, **leaders})
 
     async def lead_from(self, replica: int) -> Evidence:
-        """Transfer the leadership of each region to its replica with this number."""
+        """Make each region's replica at this index its leader; return whether PD confirms that for all regions."""
         self._may_spread = False
 
         async def led_by_others() -> int:
@@ -163,7 +163,7 @@ class PdFaults:
         return sum(not region.healthy or len(up.intersection(region.stores)) < replicas for region in regions)
 
     async def split_region(self, key: bytes) -> Evidence:
-        """Split a region at ``key``."""
+        """Split a region at ``key``; return whether PD confirms the split, with the region ids."""
         region = await self._region(key)
         encoded = self._api.encode(key)
         if region.start == encoded:
@@ -173,7 +173,10 @@ class PdFaults:
         return Evidence(split, {"region": region.id, "new_region": after.id if split else None})
 
     async def transfer_region(self, key: bytes) -> Evidence:
-        """Move a replica of a region to a store of its zone that has none; not the leader, if there is another one."""
+        """Move a replica of a key's region to another store in its zone; return whether PD confirms the move.
+
+        The leader's replica moves only if no other one can.
+        """
         region = await self._region(key)
         stores = await self._api.stores()
         zones = {store.id: store.zone for store in stores}
@@ -191,7 +194,7 @@ class PdFaults:
         return Evidence(moved, {"region": region.id, "from": self._store_name(source), "to": self._store_name(target)})
 
     async def merge_region(self, key: bytes) -> Evidence:
-        """Merge a region with its neighbour."""
+        """Merge the region of ``key`` into a neighbour; return whether PD confirms the merge, with the region ids."""
         regions = await self._api.regions()
         at = next((i for i, region in enumerate(regions) if region.contains(self._api.encode(key))), None)
         if at is None or len(regions) < 2:
@@ -213,7 +216,10 @@ class PdFaults:
         return Evidence(done, {"region": source.id, "into": target.id})
 
     async def shuffle(self, what: str, on: bool) -> Evidence:
-        """Start or stop a shuffling scheduler."""
+        """Start or stop a PD scheduler that moves leaders or regions at random; return whether PD confirms that.
+
+        ``what`` is ``leader``, ``region`` or ``hot-region``.
+        """
         name = SCHEDULERS[what]
         running: list[str] = []
         for _ in range(2):  # a leader of PD that is just being deposed accepts the order, and its successor forgets it
@@ -251,7 +257,7 @@ class PdFaults:
 
 
 async def wait_for_store(api: PdApi, address: str) -> Evidence:
-    """Wait until the store at ``HOST:PORT`` is up, move a replica to it, and wait until it has that.
+    """Wait until the store at ``HOST:PORT`` is up, and move a replica to it; return whether it got one in time.
 
     PD itself moves nothing to a new store while there is hardly any data.
     """
@@ -271,7 +277,7 @@ async def wait_for_store(api: PdApi, address: str) -> Evidence:
 
 
 async def drain_store(api: PdApi, address: str) -> Evidence:
-    """Remove a store from PD, and wait until PD has moved all its replicas away."""
+    """Remove a store from PD, and wait until its replicas have moved away; return whether they did in time."""
     store = await _store_at(api, address)
     if store is None:
         return Evidence(verified=True, measured={"state": "gone"})

@@ -78,7 +78,7 @@ async def remove_rules(api: PdApi) -> None:
 
 
 async def find_replicas(api: PdApi) -> list[Placed]:
-    """Return the zones of all replicas, in the order of the keys. Raises PdError."""
+    """Return each region with the zones of its voting replicas, in key order. Raises PdError."""
     zones = {store.id: store.zone for store in await api.stores()}
     return [
         Placed(region.id, region.start.hex(), region.epoch, sorted(zones.get(store, "") for store in region.voters))

@@ -188,6 +188,6 @@ class TikvProfile(ServerProfile):
         return role == "pd" or bool(await self._api.leader())
 
     async def before_order(self, node: str, order: Order) -> None:
-        """Let the meter read a store's metrics before an order ends its process, which would lose them."""
+        """Record a store's metrics before a ``kill`` or ``stop`` order ends its process, which would lose them."""
         if self._meter is not None:
             await self._meter.before_order(node, order)

@@ -29,13 +29,13 @@ class ScopedPdApi(PdApi):
         self._file = file
 
     def name_at(self, address: str) -> str:
-        """Return the name of the node at ``HOST:PORT``, or the address if the file has none."""
+        """Return the name that the hosts file gives the node at ``HOST:PORT``, or else the address itself."""
         host, _, port = address.rpartition(":")
         nodes = self._file.nodes.items()
         return next((name for name, n in nodes if host in (n.address, n.advertised) and int(port) in n.ports), address)
 
     async def leader(self) -> str | None:
-        """Return the name of the leading member; that of a member which is not in the file is its address."""
+        """Return the name of PD's leader in the hosts file, or else its address; None if PD reports no leader."""
         try:
             urls = (await self._ask("GET", "/leader") or {}).get("client_urls")
         except PdError:
@@ -78,7 +78,7 @@ class ScopedPdApi(PdApi):
         return [*self.keys, *inside]
 
     async def servers(self) -> list[NodeEntry]:
-        """Return PD's members and the stores of TiKV. ``address`` is what they advertise, and ``reach`` is empty."""
+        """Return a hosts-file entry for each PD member and TiKV store, with its advertised address but no login."""
         members = (await self._ask("GET", "/members")).get("members") or ()
         stores = [entry["store"] for entry in (await self._ask("GET", "/stores")).get("stores") or ()]
         found = [
@@ -94,7 +94,7 @@ class ScopedPdApi(PdApi):
         return sorted(found, key=lambda node: (node.role, node.address, node.ports))
 
     async def verify_identity(self, path: object) -> None:
-        """Make sure that the file describes this cluster.
+        """Verify that the hosts file describes this cluster. ``path`` names the file in error messages.
 
         Raises:
             UsageError: it has another id, or a node that PD does not know.

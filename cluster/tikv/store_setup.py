@@ -41,7 +41,10 @@ _ROOM: Final = 1 << 30  # for the data of a run
 
 
 def refusal_in(output: str) -> str:
-    """Return the line of ``tikv-server --config-check`` that would also stop a store; an unknown key would not."""
+    """Return the first fatal error in the output of ``tikv-server --config-check``; empty if there is none.
+
+    An unknown key is not fatal.
+    """
     found = re.search(r"^(?:failed to validate config|invalid .*configuration).*", output, re.MULTILINE)
     return found[0] if found else ""
 
@@ -89,7 +92,7 @@ class StoreSetup:
 
     @functools.cached_property
     def _chosen(self) -> Table:
-        """The user's or our settings, with the layers of the options."""
+        """The TiKV settings of the user's file or else ours, with the overrides of options such as ``--deep``."""
         layers = map(layer_named, self._options.kv_layers)
         return functools.reduce(laid_over, layers, plain_settings(self._options, "tikv"))
 
@@ -102,7 +105,10 @@ class StoreSetup:
         return bool(value_at(self._chosen, "storage.enable-ttl")) and value_at(self._chosen, "storage.api-version") != 2
 
     def why_no_drift(self) -> str:
-        """Return why clocks must not drift; empty if they may. A run gets a short lease unless the file has one."""
+        """Return why clock drift would make the stores' leader leases unsafe; empty if it would not.
+
+        If the user's file sets no lease, the run gets one that is short enough.
+        """
         return "" if self._lacks(leases.LEASE) else leases.why_no_drift(self._chosen)
 
     def why_too_many_files(self) -> str:
@@ -115,7 +121,7 @@ class StoreSetup:
         return f"{_KV_FILES} and {_RAFT_FILES} need {needed:,} open files, and a container may have {limit:,} here"
 
     def varied(self) -> list[str]:
-        """Return the lines of TOML that ``--vary-settings`` draws."""
+        """Return the random TiKV settings for ``--vary-settings`` as lines of TOML; empty without that option."""
         if self._needs.seed is None:
             return []
         given = laid_over(self._given, {"storage": self._chosen.get("storage", {})})
@@ -139,7 +145,7 @@ class StoreSetup:
         return found
 
     def notes(self) -> list[str]:
-        """Return the sentences for the user before the cluster starts."""
+        """Return messages for the user on settings that were added, overridden or not varied, and on risky ones."""
         file = self._options.kv_config
         notes = [
             f"added to {file}, because {why}: {', '.join(as_lines(each))}" for why, each in self._additions.items()
@@ -164,7 +170,7 @@ class StoreSetup:
 
     @functools.cached_property
     def _additions(self) -> dict[str, dict[str, Any]]:
-        """The settings to add, by their reason. Our own file has all of them."""
+        """The settings that the run needs and the user's TiKV configuration lacks, grouped by the reason."""
         if not self._options.kv_config:
             return {}
         found = self._for_open_files() | self._for_free_space()

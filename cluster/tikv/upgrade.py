@@ -57,7 +57,7 @@ class NodeUpgrades:
         self._replace = replace
 
     async def prepare(self, layout: ClusterLayout, run: RunOnce) -> dict[str, Any]:
-        """Ask both releases for their versions; return what the report says of the upgrade.
+        """Read the versions in the old and new images; return the new tag, images, versions and any warning.
 
         Raises:
             UsageError: it would be a downgrade, or no change.
@@ -75,7 +75,7 @@ class NodeUpgrades:
         }
 
     async def why_not_now(self) -> str:
-        """Return why no server may be stopped now; empty if the cluster is whole."""
+        """Return why no server may be stopped now; empty if PD has a leader and all servers and replicas are up."""
         try:
             if await self._api.leader() is None:
                 return "PD has no leader just now"
@@ -128,7 +128,7 @@ class NodeUpgrades:
         return Evidence(verified=True, measured=measured)
 
     async def _catch_up(self, node: Server) -> str:
-        """Wait until the cluster is whole again; return what it still lacks."""
+        """Wait until all servers and replicas are up after a node's upgrade; return what is missing, if anything."""
         is_pd = node.host.role == "pd"
         if is_pd and not await until(lambda: self._api.has_loaded_regions(node.host_port), bool, LOADED_S):
             return f"{node.name} has not loaded the regions"
@@ -214,7 +214,7 @@ class NodeUpgrades:
         return found.removeprefix("v")
 
     async def _explain(self, node: Server, version: str, expected: str) -> dict[str, Any]:
-        """Say why a new server does not serve, for the evidence."""
+        """Return a dict with the ``state`` of an upgraded server, ``why`` it does not serve, and any crash details."""
         state = (await node.state()).status
         if failing := self._servers.exits.failing.get(node.name):
             found = msgspec.to_builtins(failing)

@@ -40,7 +40,10 @@ SAFE_SINCE: Final[Mapping[str, Release]] = {"raftstore.max-apply-unpersisted-log
 
 
 def draw_settings(seed: int, given: Table) -> dict[str, Any]:
-    """Draw a value for each key that ``given`` leaves open: the user's configuration, with the API version."""
+    """Return a random value, by dotted key, for each variable TiKV setting that ``given`` does not set.
+
+    ``given`` is the user's configuration, including the API version.
+    """
     streams = Streams(seed).below("settings")
     keys = [key for key in CHOICES if value_at(given, key) is None]
     if refuses_titan(given):

@@ -41,7 +41,7 @@ class ProgramVersion(msgspec.Struct, frozen=True):
 
 
 def compare(old: ProgramVersion, new: ProgramVersion) -> Order:
-    """Return whether ``new`` is newer than ``old``."""
+    """Return how ``new`` relates to ``old``: ``newer``, ``older``, ``same`` or ``unknown``."""
     if str(old) == str(new):
         return "same" if old.commit == new.commit and old.release else "unknown"
     before, after = NUMBERS.fullmatch(old.release), NUMBERS.fullmatch(new.release)

@@ -95,7 +95,10 @@ class ZonedCluster:
         await self._delays.place(self.zones, self._zone_of)
 
     async def end(self) -> None:
-        """Return to PD's default rule, and end the delays as ``Delays.end`` does. The labels alone have no effect."""
+        """Restore PD's default placement rule, and remove the packet delays between zones.
+
+        The zone labels stay, because alone they have no effect. Raises like ``Delays.end``.
+        """
         if self._has_rules:
             with contextlib.suppress(PdError):
                 await remove_rules(self._cluster.api)

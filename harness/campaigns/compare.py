@@ -161,7 +161,10 @@ def _upgrade_note(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> str:
 
 
 def _other_options(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
-    """Return a sentence for each option that differs and is no part of the release."""
+    """Return a sentence for each option that differs between two sets of runs.
+
+    Skip options that are expected to differ, such as the version, the images, the seed and the faults.
+    """
     notes: list[str] = []
     for table, of in ((RUN, lambda spec: spec), (SERVERS, lambda spec: spec.docker)):
         for name, option in table.items():
@@ -178,7 +181,7 @@ def _other_options(a: Sequence[RunSpec], b: Sequence[RunSpec]) -> list[str]:
 
 
 def _read_results(folder: RunFolder, known: Known) -> Results:
-    """Read the results of a run. One with an anomaly is judged again if ``known`` says what is accepted."""
+    """Read the results of a run. If it has an anomaly and ``known`` lists accepted anomalies, check it again."""
     results = read_results(folder)
     if known is not None and results.exit_code == ExitCode.ANOMALY:
         failure = results.failure

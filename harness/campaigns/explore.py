@@ -148,7 +148,7 @@ class Exploration:
         return self._options.time_limit_s is None or passed_s < self._options.time_limit_s
 
     def _next_generation(self, executor: Executor, live: LiveSearch) -> Generator[SearchTrial]:
-        """Carry out a generation; yield its trials in the order of their numbers, each as soon as possible."""
+        """Execute the search's next batch of simulated runs; yield their results in order, as soon as possible."""
         left = GENERATION if self._runs is None else min(GENERATION, self._runs - self.summary.runs)
         waiting: dict[int, SearchTrial] = {}
         following = 0

@@ -157,7 +157,7 @@ def run_gate(path: Path, typed: Mapping[str, Any], junit_file: Path | None) -> E
 
 
 def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutcome]) -> dict[str, list[RunOutcome]]:
-    """Group the outcomes by the releases that ran: what one has reached says nothing about another."""
+    """Group the run outcomes by the release that was tested, or by ``OLD-to-NEW`` for an upgrade."""
     specs = {name: spec for each in rounds for name, spec in each.items()}
     groups: dict[str, list[RunOutcome]] = {}
     for name, outcome in outcomes.items():
@@ -166,7 +166,10 @@ def _by_release(rounds: list[dict[str, RunSpec]], outcomes: Mapping[str, RunOutc
 
 
 def unmet(required: Sequence[Requirement], groups: Mapping[str, Iterable[RunOutcome]]) -> dict[str, RunOutcome]:
-    """Return an unknown outcome for each release whose runs together miss a requirement. ``groups`` is by release."""
+    """Return an "unknown" outcome for each release whose runs had too few required events, such as flushes.
+
+    ``groups`` has the runs by release. The keys of the result are ``require, RELEASE``.
+    """
     found: dict[str, RunOutcome] = {}
     for release, outcomes in groups.items():
         reach = total_reach(each.reach for each in outcomes if each.reach)
@@ -230,7 +233,10 @@ def _runs(gate: GateFile, seed: int, typed: Mapping[str, Any]) -> Iterator[tuple
 def _run_round(
     specs: Mapping[str, RunSpec], executor: Executor, limits: list[GateLimit], live: LiveRuns
 ) -> dict[str, RunOutcome]:
-    """Carry out one run of each combination, again if the environment failed, and apply the limits."""
+    """Execute the runs, and return their outcomes by name, after checking them against the performance limits.
+
+    A run whose environment fails gets up to ``ATTEMPTS`` attempts.
+    """
     outcomes: dict[str, RunOutcome] = {}
     left = dict(specs)
     for attempt in range(1, ATTEMPTS + 1):
@@ -246,7 +252,9 @@ def _run_round(
 
 
 def _limited(outcome: RunOutcome, limits: list[GateLimit]) -> RunOutcome:
-    """Apply the limits to a valid outcome: it fails if one is broken, and is unknown if a read limit was not measured.
+    """Return a run's outcome after checking it against performance limits such as ``p99 < 200ms``.
+
+    A valid outcome fails if a limit is broken, and becomes unknown if a limit on reads was not measured.
 
     Known anomalies excuse no broken limit.
     """

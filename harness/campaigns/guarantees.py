@@ -116,7 +116,11 @@ def _announce(promises: int, specs: Sequence[RunSpec], seed: int) -> None:
 
 
 def _summary(rows: Sequence[GuaranteeRow], runs: Sequence[RunOutcome], page: Path) -> str:
-    """Return the closing text: the headline, what no run reached, a hint on ``--only``, and the path of the report."""
+    """Return the final text of ``guarantees``: the overall result and the path of the report.
+
+    It also names server events, such as flushes, that no run caused, and suggests ``--only`` if a promise was not
+    tested.
+    """
     lines = ["", headline(rows), *filter(None, [missed_by_all(runs)])]
     others = [row.name for row in rows if row.verdict not in (NOT_TESTED, NOT_APPLICABLE)]
     if others and any(row.verdict == NOT_TESTED for row in rows):

@@ -201,7 +201,7 @@ class _Shrinker:
             count *= GROWTH
 
     def _anomaly(self) -> tuple[set[int], int]:
-        """Return the invocations of the anomaly that is complete first, and the time of its last completion."""
+        """Return the invocation indices and the end time of the target anomaly whose operations complete first."""
         history = self._history
         choices = []
         for anomaly in self._results.anomalies():
@@ -244,7 +244,10 @@ class _Shrinker:
                 leave_out(numbers, lambda kept, at=at, fault=fault: bool(kept) and self._with_targets(at, fault, kept))
 
     def _with_targets(self, at: int, fault: PlannedFault, kept: Sequence[int]) -> bool:
-        """Replay the run with some of the targets of a fault, each with its own parameters."""
+        """Replay with the fault at index ``at`` limited to its nodes at ``kept``; return whether the anomaly stays.
+
+        If it does, keep the change.
+        """
         lists = ["nodes", *(each.name for each in FAULTS[fault.kind].parameters if each.each_node)]
         plan = fault.plan | {name: [fault.plan[name][number] for number in kept] for name in lists}
         plan["on"] = "one" if len(kept) == 1 else "some"
@@ -267,7 +270,10 @@ class _Shrinker:
         self._report_progress()
 
     def _number_clients(self) -> None:
-        """Number the clients without gaps. Other numbers draw other delays of the network."""
+        """Renumber the remaining clients from 0 and lower the concurrency, if the anomaly still occurs.
+
+        New numbers change the random network delays, so several timings are tried.
+        """
         operations = self.best.operations or ()
         left = sorted({op.client for op in operations})
         names = {client: number for number, client in enumerate(left)}
@@ -279,7 +285,7 @@ class _Shrinker:
     # Times.
 
     def _vary_timing(self) -> None:
-        """Leave out more faults and operations. Each change is tried with several delays of the network."""
+        """Drop the faults and operations that the anomaly does not need, trying several network timings each."""
         if self.best.faults and not self._works_at_times(TIMINGS_WITHOUT_FAULTS, faults=()):
             leave_out(self.best.faults, lambda kept: self._works_at_times(faults=kept))
         if self.best.operations:
@@ -323,7 +329,10 @@ class _Shrinker:
 
 
 def operations_of(history: History, concurrency: int) -> dict[int, PlannedOp]:
-    """Return what the clients of a run did, by the index of the invocation."""
+    """Return the client operations of a history in a form that can be replayed, by invocation index.
+
+    Leave out the reads that verify commits at the end of the run.
+    """
     operations = {}
     for index in np.flatnonzero((history.process >= 0) & (history.type == INVOKE_CODE)).tolist():
         op = history.op(index)

@@ -90,7 +90,7 @@ class BackgroundChecks:
             self._end(EpochOutcome(error=f"its process did not start: {error.strerror}"))
 
     def poll(self, timeout_s: float = 0) -> None:
-        """Pass on the outcome of the current job if it comes within this time."""
+        """Wait up to ``timeout_s`` for the running background check; if it ends, call its callback with the outcome."""
         child = self._child
         if not self._jobs or child is None:
             return

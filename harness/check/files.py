@@ -113,7 +113,11 @@ class _FileCheck:
     known: Sequence[KnownAnomaly]
 
     def judge(self, source: Source, names: Given, report: Report, *, sha256: bool) -> tuple[Results, History]:
-        """Load and check a file, then verify that other readings of its names give the same verdict."""
+        """Load and check a history file; return the results and the history.
+
+        ``names`` says what its columns, fields and operations mean. If the file is ambiguous, the verdict stands only
+        if the other interpretations agree.
+        """
         kind, loaded = with_meaning(functools.partial(self._load, report=report), source, names)
         readings = Readings(loaded, self.order, self.models or kind.default)
         history = readings.history
@@ -157,7 +161,10 @@ class _FileCheck:
 def _plan(
     kind: Kind, models: Sequence[str], key_order: str | None, readings: Readings
 ) -> tuple[Sequence[Checker], Results]:
-    """Return the checkers, and the results without verdicts. A history without invocations has no real time."""
+    """Return the checkers for a kind of history, and initial ``Results`` that have no verdicts yet.
+
+    If the history has no invocations, the checkers ignore real-time order.
+    """
     history = readings.history
     about = _about(kind, models)
     checkers = kind.with_key_order(key_order) if key_order and kind.with_key_order else kind.checkers()
@@ -196,7 +203,7 @@ def _require_options(path: str, kind: Kind, key_order: str | None, total: int | 
 
 
 def kind_in(source: Source, name: str | None) -> Kind:
-    """Return the kind of this name; without a name, the one that the operations show. See ``with_meaning``."""
+    """Return the kind of history called ``name``, such as ``bank``; for None, detect it from the operations."""
     try:
         return detect_kind(each_op(source), source.name) if name is None else kind_of(name)
     except UnknownKind as unknown:
@@ -208,7 +215,7 @@ def kind_in(source: Source, name: str | None) -> Kind:
 
 
 def initial_in(source: Source, initial: Any) -> Any:
-    """Return the initial value of registers as far as it is known: the keys of our own runs begin with nil."""
+    """Return ``initial``, the registers' first value; None (nil) if it is unset and this harness wrote the history."""
     file = Path(source.name)
     return None if initial is UNSET and (is_in_run(file) or is_of_long_run(file) or is_ours(source)) else initial
 
@@ -225,7 +232,10 @@ def require_models(models: Sequence[str], kind: Kind) -> None:
 
 
 def require_whole(history: History) -> None:
-    """Raise a UsageError for parts of a long run in which the checkers would see anomalies that are none."""
+    """Raise a UsageError if the history is an extract of a long run that would show false anomalies.
+
+    Such an extract has reads without their writes, or joins several banks that each have their own money.
+    """
     file = Path(history.source.name)
     if file.name == COMMON and is_of_long_run(file):
         raise UsageError(f"{file} has reads without their writes: check the folder of the run")
@@ -239,7 +249,10 @@ def require_whole(history: History) -> None:
 def run_checkers(
     checkers: Sequence[Checker], history: History, context: CheckContext, about: Results, report: Report
 ) -> list[Verdict]:
-    """Run the checkers. After each verdict, report ``about`` with all verdicts so far."""
+    """Run the checkers on a history, and return their verdicts.
+
+    ``report`` receives intermediate results: the run's description ``about`` with the verdicts so far.
+    """
     unconfirmed = UnconfirmedReads(history)
 
     def report_certain(results: Results) -> None:
@@ -275,7 +288,7 @@ def _run_once(
 
 
 def merged(about: Results, verdicts: list[Verdict], history: History, *, sha256: bool = True) -> Results:
-    """Complete ``about`` with the verdicts of all checkers."""
+    """Return a copy of the results ``about`` with the checkers' verdicts, the overall verdict and the exit code."""
     valid = merge(verdicts)
     reading = about.reading
     if reading is not None:
@@ -311,5 +324,5 @@ def _numbered(verdict: Verdict, history: History) -> Verdict:
 
 
 def search_deadline(options: HistoryOptions) -> float:
-    """Return when the searches of a check that begins now give up."""
+    """Return the ``time.process_time()`` at which checkers that start now give up: after 90 % of the time limit."""
     return time.process_time() + options.check_timeout_s * _SEARCH_SHARE

@@ -32,7 +32,7 @@ _LONGEST: Final = 300  # characters of a drafted text
 
 
 def read_known(path: Path) -> tuple[KnownAnomaly, ...]:
-    """Read the entries of a file. Those whose last day has passed are marked as expired.
+    """Read the accepted anomalies from a TOML file, and mark those whose last day has passed as expired.
 
     Raises:
         UsageError: the file cannot be read, or an entry is wrong or not complete.
@@ -90,7 +90,10 @@ def _require_name(name: str, where: str) -> None:
 
 
 def draft_entries(results: Results) -> str:
-    """Return an entry for each kind of anomaly in the results, without a link and a date; empty if there is none."""
+    """Return draft TOML entries for ``--known`` that accept the anomalies in the results; empty if there are none.
+
+    The user must add the link to the bug report and the expiry date.
+    """
     entries: dict[tuple[str, str], bool] = {}
     for verdict in results.verdicts:
         for anomaly in verdict.anomalies if verdict.valid is not True else ():

@@ -100,7 +100,7 @@ class Profile(NamedTuple):
     growth: float = 0
 
     def extent(self, operations: float) -> Extent:
-        """Return the size of a history with so many operations."""
+        """Estimate the size of a history with so many operations: that count, and how many numbers its text has."""
         return Extent(operations, operations * (self.numbers + self.growth * operations))
 
 
@@ -146,7 +146,7 @@ _SPREADSHEET: Final = Cost(680, 8)  # the reader's, which has all rows in memory
 
 
 def profile_of(workload: str) -> Profile:
-    """Return the profile of a workload; for one of the user, a typical one."""
+    """Return a workload's coefficients for estimating history size and check memory; typical ones if it is unknown."""
     return OF_WORKLOADS.get(workload, _ANY_WORKLOAD)
 
 
@@ -244,7 +244,7 @@ def overhead(room: Room | None) -> int:
 
 
 def budget(room: Room) -> float:
-    """Return the bytes that the estimate of a check may reach."""
+    """Return the bytes of memory that a check may plan to use: the usable memory less overhead and a margin."""
     return (room.usable - overhead(room)) * _SHARE
 
 
@@ -273,7 +273,7 @@ def outlook(basis: str, need_at: Callable[[float], float], limit_s: float, room:
 
 
 def _rounded_down(seconds: float) -> str:
-    """Return a time limit that leaves a tenth for the error of the forecast."""
+    """Return 90 % of ``seconds``, rounded down, as a time limit such as ``12m``. The rest is a safety margin."""
     seconds *= 0.9
     unit, name = next((each for each in ((3600, "h"), (60, "m")) if seconds >= 5 * each[0]), (1, "s"))
     return f"{int(seconds // unit)}{name}"

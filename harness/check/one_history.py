@@ -54,12 +54,15 @@ class Check:
         self._seconds = deadline - time.process_time()
 
     def load(self, part: EpochFolder) -> History | None:
-        """Load a part of a run; None if the harness was killed before its first entry. Raises UsageError."""
+        """Load the history of one epoch (a part of a long run); None if its file is empty. Raises UsageError."""
         source = part.open()
         return History.load(source, self.workload.encoder()) if source.size else None
 
     def context(self, *, is_whole: bool = True) -> CheckContext:
-        """Return the arguments of the checkers."""
+        """Return the settings that every checker gets: workload options, consistency models, deadline and so on.
+
+        ``is_whole`` is false for one part of a long run, which gets its own deadline.
+        """
         return CheckContext(
             self.spec.workload_options,
             claim_of(self.spec, self.workload),
@@ -81,7 +84,7 @@ class Check:
         return about
 
     def coverage(self, minimums: Mapping[str, int]) -> Coverage:
-        """Return the checker that decides whether the run has shown enough."""
+        """Return the checker that verifies that the run had enough operations, and the requested faults and modes."""
         spec = self.spec
         settings = self.features.settings
         for name in self._faults.injected:
@@ -112,7 +115,10 @@ class Check:
         exits: Sequence[ServerExit] | None = None,
         report: Report = ignore,
     ) -> Results:
-        """Check a history with the operations of the workload; ``CheckCase`` explains the arguments.
+        """Run the checkers of the workload and of the run's optional features on a history; return the results.
+
+        ``is_whole`` is false for one part of a long run. ``exits`` lists the server processes that ended, for a caller
+        that has no run ``folder``.
 
         ``report`` receives intermediate results, which count if the check does not finish.
 
@@ -151,7 +157,10 @@ class Check:
         run_all: Callable[[list[Checker]], list[Verdict]],
         about: Results,
     ) -> Results:
-        """Let the features add to the checkers of a case, run all of them, and let the features amend the results."""
+        """Run the checkers with ``run_all``, and return a copy of the results ``about`` with their verdicts.
+
+        Each optional feature of the run may change the list of checkers before, and the results afterwards.
+        """
         for feature in self.features.each:
             checkers = feature.checkers(checkers, case)
         verdicts = run_all(checkers)
@@ -173,13 +182,16 @@ class Check:
 
 
 def required_modes(features: Features, workload: Workload) -> tuple[str, ...]:
-    """Return the ways to commit and to read without which a run is not valid."""
+    """Return the names of the commit and read modes, such as follower reads, that a run must use to be valid."""
     asked = (mode for mode in Modes.of(features.spec).unusual() if mode not in features.settings.optional_modes)
     return (*traits_of(workload).own_modes, *asked)
 
 
 def has_tikv_transactions(spec: RunSpec) -> bool:
-    """Return whether the transactions of an SQL run have the modes of TiKV, and keep what its timestamps promise."""
+    """Return whether an SQL run uses TiDB at repeatable read, without a separate server for reads.
+
+    Only then do its transactions have TiKV's modes and timestamp guarantees.
+    """
     return product_of(spec.server) == TIDB and spec.isolation == REPEATABLE_READ and not spec.reader
 
 

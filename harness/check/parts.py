@@ -44,7 +44,7 @@ class Checked(NamedTuple):
 
 
 def check_epoch(check: Check, history: History, run: RunFolder) -> Checked:
-    """Check and measure an epoch."""
+    """Check the history of one epoch (a part of a long run); return its results and its summary statistics."""
     results = check.diagnose(check.history(history, run, is_whole=False), history, run)
     return Checked(results, _summary_of(check, history))
 
@@ -54,7 +54,10 @@ def _summary_of(check: Check, history: History) -> EpochSummary:
 
 
 def load_common(folder: RunFolder) -> History | None:
-    """Load the common history; None if it has no entry, as in a run without faults. Raises UsageError."""
+    """Load the history that all parts of a long run share: faults, set-ups, and reads of earlier parts' keys.
+
+    Return None if it is empty, as in a run without faults. Raises UsageError.
+    """
     source = Source.open(common_history(folder))
     return History.load(source) if source.size else None
 
@@ -67,7 +70,10 @@ def history_of(check: Check, folder: RunFolder, outline: Outline | None = None) 
 
 
 def _read_outline(check: Check, folder: RunFolder) -> Outline:
-    """Add up the epochs. A damaged one is left out, as in the verdict, which says so."""
+    """Return the combined statistics of all epochs (the parts of a long run).
+
+    Skip damaged epochs; the run's verdict reports them.
+    """
     outline = Outline(load_common(folder))
     for epoch in epochs_of(folder):
         with contextlib.suppress(UsageError):
@@ -79,7 +85,7 @@ def _read_outline(check: Check, folder: RunFolder) -> Outline:
 
 
 def read_state(epoch: EpochFolder) -> LastState | None:
-    """Read the state that the closing reads of an epoch saw; None if the file is missing or damaged."""
+    """Load the values read at the end of an epoch (a part of a long run); None if the file is missing or damaged."""
     damaged = (OSError, EOFError, zlib.error, msgspec.MsgspecError, RecursionError, UsageError)
     with contextlib.suppress(*damaged), open_regular(epoch.state) as file, gzip.GzipFile(fileobj=file) as content:
         return msgspec.json.decode(content.read(RECORD_SIZE.most), type=LastState)

@@ -62,7 +62,9 @@ class Readings:
     """
 
     def __init__(self, history: History, order: str | None, models: Sequence[str]) -> None:
-        """Choose the order of the entries by ``--order`` and by the ``models`` to check, and collect the doubts.
+        """Choose whether line order or timestamps order a history file, and collect the file's ambiguities.
+
+        The choice depends on ``order`` (the value of ``--order``) and on the ``models`` to check.
 
         Raises:
             UsageError: the order is that of times, and the file has none.
@@ -125,12 +127,14 @@ class Readings:
         return Reordered(self._file, other.order, invoked=self._invoked) if other and other.excuses else None
 
     def provisional(self, results: Results) -> Results:
-        """Return intermediate results without the verdict if another reading may still excuse its anomalies."""
+        """Return the results, made unknown if another interpretation of the history file may remove the anomalies."""
         may_excuse = (self._other and self._other.excuses) or any(False in doubt.against for doubt in self._doubts)
         return _unknown(results) if may_excuse else results
 
     def confirm(self, results: Results, judge: Callable[[Source], Validity]) -> Results:
-        """Return the results if ``judge`` gives each other reading of the file the same verdict; else unknown ones.
+        """Return the results, made unknown if another interpretation of the history file may change the verdict.
+
+        ``judge`` checks the file under one interpretation.
 
         Raises:
             UsageError: the file is a table, and the verdicts differ.
@@ -163,7 +167,7 @@ class Readings:
 
 
 def _changes(doubt: Doubt, valid: Validity, source: Translation, judge: Callable[[Source], Validity]) -> bool:
-    """Return whether reading the file as ``doubt`` suggests may change the verdict ``valid``."""
+    """Return whether the verdict ``valid`` may change under ``doubt``, another interpretation of the history file."""
     if doubt.columns is None:
         return True
     try:
@@ -181,7 +185,11 @@ def _unknown(results: Results, note: str = "") -> Results:
 
 
 def _clock_in_fields(history: History, moments: Mapping[int, tuple[str, float]]) -> Longs | None:
-    """Return the times that other fields give, as ranks; None unless they say when each operation ran."""
+    """Return each history entry's rank in time, from extra time fields in the file; -1 for an entry without one.
+
+    ``moments`` has the time scale and the time by entry. Return None if these times are incomplete or inconsistent, or
+    only confirm the order of the lines.
+    """
     if len({scale for scale, _ in moments.values()}) != 1:
         return None
     rank = {at: number for number, at in enumerate(sorted({at for _, at in moments.values()}))}

@@ -49,7 +49,7 @@ def _refuse_newer(content: Mapping[str, Any], path: Path) -> None:
 
 
 def read_description(folder: RunFolder) -> Any:
-    """Read what the cluster of a run has said of itself; None if the spec is missing or damaged."""
+    """Return the cluster's description (versions, addresses) from a run's ``spec.json``; None if it is unreadable."""
     return (read_if_sound(folder.spec, dict[str, Any]) or {}).get("description")
 
 

@@ -76,9 +76,9 @@ def check_run(
 
 
 def has_certain_anomaly(check: Check, folder: RunFolder) -> bool:
-    """Return whether a run in progress has an anomaly that it does not accept, and that no further read can excuse.
+    """Check a run in progress; return whether it has an unaccepted anomaly that later reads cannot explain away.
 
-    Readbacks can still show that tikv-client has caused an anomaly that the clients saw.
+    With tikv-client, reading the commits back can still show that the library caused what the clients saw.
     """
     try:
         verdicts = check_run(check, folder, reuse=True)[0].verdicts
@@ -154,7 +154,11 @@ class _Total:
         return results
 
     def _chain_verdict(self) -> Verdict:
-        """Judge whether the folder has all that was recorded, and whether each epoch was closed."""
+        """Return the verdict on whether a long run is complete.
+
+        It is unknown if the stored histories differ from what was recorded, or the keys of an epoch (a part of the run)
+        were not read at its end.
+        """
         outline = self.outline
         if not self.problems and (missing := outline.last_at + 1 - outline.entries):
             entries = count(abs(missing), "entry", "entries")

@@ -61,7 +61,10 @@ _BY_NAME: Final = {
 
 
 def parse_cluster(text: str) -> ClusterChoice:
-    """Return what a value of ``--cluster`` means. This takes any text, since a stored run may be of a later version."""
+    """Parse a value of ``--cluster`` into the kind of cluster, its location and its properties.
+
+    Any text is accepted, because a later version may have written the stored run.
+    """
     if text in _BY_NAME:
         return _BY_NAME[text]
     if is_database(text):

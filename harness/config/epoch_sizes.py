@@ -22,14 +22,20 @@ class Sizes(NamedTuple):
 
 
 def why_no_epochs(spec: RunSpec) -> str:
-    """Return why the run has one history however long it is; empty if only a feature could prevent epochs."""
+    """Return why the workload or scenario prevents splitting the run into separately checked parts; else empty.
+
+    An optional feature of the run may still prevent it.
+    """
     if spec.workload not in WORKLOADS:
         return f"it is for the workloads {', '.join(WORKLOADS)}"
     return "" if spec.operations is None else "the scenario has chosen the operations"
 
 
 def sizes_of(spec: RunSpec, weight: int) -> Sizes:
-    """Return how many operations a run's epochs have, if each operation is ``weight`` times as large as usual."""
+    """Return the number of operations in the first epoch (a part of a long run), and in each later one.
+
+    Each operation is assumed to be ``weight`` times as large as usual.
+    """
     if spec.epoch_size:
         return Sizes(spec.epoch_size, spec.epoch_size)
     seconds = max(USUAL_S, 4 * spec.staleness_s)  # a stale read must not reach back before its epoch
@@ -37,5 +43,5 @@ def sizes_of(spec: RunSpec, weight: int) -> Sizes:
 
 
 def is_planned_long(spec: RunSpec) -> bool:
-    """Whether the harness checks the history and watches the disk while the run goes on."""
+    """Whether the run is planned to be long, so that its history and the disk space are checked while it runs."""
     return spec.time_limit_s >= LONG_S or bool(spec.epoch_size)

@@ -181,7 +181,7 @@ class DockerOptions:
 
     @property
     def kv_layers(self) -> tuple[str, ...]:
-        """The names of the settings that lie over TiKV's configuration, the lowest first."""
+        """The names of the bundled overrides of TiKV's configuration that the options enable. Later ones win."""
         layers = {"deep": self.deep, "api-v1": self.api_v1, "api-v2": self.api_v2}
         return tuple(name for name, is_used in layers.items() if is_used)
 
@@ -473,7 +473,10 @@ class RunSpec(RunOptions):
 
     @property
     def may_add_faults(self) -> bool:
-        """Whether the run has more faults than ``all`` unless its options name some. Only users' programs read this."""
+        """Whether the run may get extra faults by default: with ``--deep``, on our real servers, without a target.
+
+        Those faults are not part of ``--nemesis all``. Only users' programs read this property.
+        """
         return self.deep and self.cluster_choice.owned and not self.simulated and not self.target
 
     def asked_nemeses(self) -> tuple[str, ...]:

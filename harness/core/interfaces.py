@@ -88,7 +88,7 @@ class KeepsPartial(Protocol):
     """A client that keeps the partial result of an operation that was cancelled or raised an exception."""
 
     def partial(self, op: Op) -> Any:
-        """Return the value for the completion of ``op``."""
+        """Return the partial result of ``op``, which was cancelled or raised an exception, to record in the history."""
         ...
 
 
@@ -128,7 +128,10 @@ class EncodesMany(Protocol):
     """A ``RowEncoder`` that can also encode many operations at once, which is several times faster."""
 
     def encode_many(self, ops: Sequence[Op]) -> tuple[Sequence[Any], Any, Sequence[Any]]:
-        """Return the same integers as ``encode`` in columns: the fields, the numbers of rows, and the fields of rows.
+        """Encode many operations as columns of integers, with the same numbers that ``encode`` gives one by one.
+
+        Return the columns with one entry per operation, the number of rows of each operation, and the columns with one
+        entry per row. A row is a repeated item of an operation's value, such as a micro-operation.
 
         A column is a list of ints, an ``array("q")`` or a numpy array of integers.
 
@@ -161,11 +164,11 @@ class HistoryLike(Protocol):
     row_start: Longs
 
     def op(self, index: int) -> Op:
-        """Return an entry."""
+        """Return the invocation or completion at this index of the history."""
         ...
 
     def number(self, position: int, /) -> int:
-        """Return the index of an entry in the file."""
+        """Return the index that the history file gives the entry at ``position``; the file may not count from 0."""
         ...
 
     def malformed(self, index: int, reason: str) -> Exception:
@@ -274,7 +277,10 @@ class Workload(Protocol):
         ...
 
     def encoder(self) -> RowEncoder:
-        """Make the encoder of a history; ``harness.history.columns.PlainEncoder`` if the checkers need no columns."""
+        """Return a new encoder, which turns the values of operations into integer columns for the checkers.
+
+        Use ``harness.history.columns.PlainEncoder`` if the checkers need no columns.
+        """
         ...
 
     def keys(self) -> Sequence[bytes]:
@@ -374,7 +380,7 @@ class Streaming(Protocol):
         ...
 
     def finish(self) -> Verdict:
-        """Return the verdict of a check of the whole history, or unknown."""
+        """End the check, and return the verdict on all entries received; unknown if this checker cannot decide."""
         ...
 
 
@@ -383,7 +389,7 @@ class StreamsChecks(Protocol):
     """A workload whose history can be checked while it is recorded (``--fail-fast``)."""
 
     def streaming(self) -> Streaming:
-        """Return a new checker, which must receive every entry."""
+        """Return a new checker that checks the history while it is recorded. It must receive every entry."""
         ...
 
 

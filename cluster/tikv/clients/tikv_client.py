@@ -125,7 +125,7 @@ _MAX_LENGTH: Final = 200
 
 
 def error_before_commit(text: str) -> StoreError:
-    """Return the error of a call before ``commit``. It is always definite."""
+    """Convert the error text of a call before ``commit`` to an exception that means "certainly not committed"."""
     message = shorten(text)
     if "DefaultNotFound" in text:
         return LostValue(message)

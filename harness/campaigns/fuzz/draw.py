@@ -71,7 +71,7 @@ class _Draw:
         self._left_out = left_out
 
     def _one(self, choices: Sequence[T]) -> T:
-        """Draw one of the choices, and avoid the kinds of steps that are left out."""
+        """Return a random choice. Skip the excluded kinds of fuzz steps, unless no other choice remains."""
         choices = [each for each in choices if each not in self._left_out] or choices  # ``program`` drops such steps
         return choices[self._draw(_position(len(choices)))]
 
@@ -131,7 +131,9 @@ class _Draw:
         return steps + self._disturbed(commit, fault, request, *keys)
 
     def _disturbed(self, step: Step, fault: str, request: str, *keys: str) -> list[Step]:
-        """Return ``step`` with a fault before it. A hold is followed by reads of some ``keys``, and by a release.
+        """Return fuzz steps that set up a request fault and then run ``step``.
+
+        The fault ``hold`` blocks the request, so reads of some ``keys`` and a step that releases it follow.
 
         Args:
             step: the call to disturb.

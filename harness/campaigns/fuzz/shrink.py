@@ -29,7 +29,7 @@ class _Edit(NamedTuple):
 
 
 def shrink(program: Program, fails: Fails) -> list[Program]:
-    """Return ever simpler programs that fail. Each has no step too many, and the last one has the plainest steps."""
+    """Shrink a failing fuzz program by removing and simplifying steps; return each round's program, simplest last."""
     fails = functools.cache(fails)
     found: list[Program] = []
     numbers = sorted({step.txn for step in program.steps})

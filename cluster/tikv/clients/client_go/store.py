@@ -161,7 +161,10 @@ class GoStore:
         await self.ask(process.DISTURB, ts=seed)
 
     async def drain_requests(self) -> Disturbed:
-        """Stop injecting request faults, wait for the late requests, and return the faults of this round."""
+        """Stop injecting request faults, wait for delayed requests, and return the counts of the injected faults.
+
+        The result also lists the faults that hit after their operation had ended.
+        """
         reply = await self.ask(process.DISTURB)
         words = [each.decode() for each in reply.values if each]
         counts = dict(zip(words[::2], map(int, words[1::2]), strict=True))
@@ -227,7 +230,10 @@ class GoRawStore(GoStore):
 
 
 def _error_of(reply: GoReply) -> errors.StoreError:
-    """Return the error in a reply, with what client-go itself said of a commit, and the deadline that ended it."""
+    """Return the exception for a client-go reply that reports an error.
+
+    Its ``notes`` have client-go's own error, the expired commit deadline and the attempts, if the reply has them.
+    """
     error = _ERRORS[reply.word](reply.message)
     notes: dict[str, Any] = {}
     if reply.said:
