@@ -177,7 +177,10 @@ class ActiveFaults:
         return "dead" if is_dead(effects) else "paused" if effects else "running"
 
     async def _change(self, effect: Effect, before: list[Effect], after: list[Effect]) -> Evidence:
-        """Change the effects on a resource from ``before`` to ``after``, and stop or start its strobe."""
+        """Change the faults on the resource of ``effect``, such as a clock, from ``before`` to ``after``.
+
+        Return the evidence of whether that worked. Also stop or start the task that flips a clock back and forth.
+        """
         strobe = self._strobes.pop(effect.node, None) if isinstance(effect, Skewed) else None
         async with asyncio.timeout(timeout_s(effect.resource)):
             if strobe:
@@ -233,7 +236,10 @@ class ActiveFaults:
         return merge_evidence(parts)
 
     def _must_rest(self, node: str) -> bool:
-        """Whether a strobe must leave the clock alone: the node is being changed, or its process does not run."""
+        """Whether the task that flips a node's clock back and forth must pause.
+
+        It must while a fault changes the node, or while the node is down if a restart resets its clocks.
+        """
         return self._lock_of(("wall", node)).locked() or (self._faults.restart_resets_clocks and node in self.down())
 
 

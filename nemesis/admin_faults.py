@@ -186,7 +186,7 @@ class Shuffle(LastingFault):
     parameters = (Parameter("what", choice(*SHUFFLED), default=SHUFFLED[0]),)
 
     def draw(self, stream: Stream, topology: Topology) -> FaultParams:  # noqa: ARG002
-        """Draw what PD moves."""
+        """Choose at random what PD keeps moving: return ``what`` as ``leader``, ``region`` or ``hot-region``."""
         return {"what": stream.choice(SHUFFLED)}
 
     def duration_percentages(self, plan: FaultParams) -> tuple[int, int, int]:  # noqa: ARG002

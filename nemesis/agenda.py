@@ -118,7 +118,11 @@ class LateSplits:
             self._invoked += 1
 
     def after(self, fault: PlannedFault, now: int, *, verified: bool) -> list[PlannedFault]:
-        """Record an attempt at a fault that has ended ``now``; return the new splits that make up for merges."""
+        """Record an attempt at a fault that has ended ``now``, and return the region splits to add to the schedule.
+
+        A verified merge, or several failed ones, earns one split, so that regions to merge remain. The list is empty
+        until the run is long and has used up its planned splits.
+        """
         if fault.kind != Merge.kind or self._used_up_at is None:
             return []
         self._failures = 0 if verified else self._failures + 1

@@ -79,7 +79,10 @@ class Op(msgspec.Struct, omit_defaults=True):
 
     @property
     def is_regular(self) -> bool:
-        """Whether this is an ordinary operation of a client: no readback, stale read or set-up."""
+        """Whether this is an ordinary operation of a client.
+
+        Set-ups, reads of old snapshots, and the extra reads that verify acknowledged commits are not.
+        """
         return self.process != NEMESIS and self.f not in _IRREGULAR
 
     @property
@@ -89,7 +92,10 @@ class Op(msgspec.Struct, omit_defaults=True):
 
     @property
     def is_between_epochs(self) -> bool:
-        """Whether the operation sets an epoch up or rereads an old one, and so belongs in the common history."""
+        """Whether the operation sets up an epoch (a segment of a long run) or rereads the keys of an old one.
+
+        Such an operation belongs in the history file that all epochs share.
+        """
         return self.f == SET_UP or bool(self.ext and AGAIN in self.ext)
 
     @property
@@ -109,7 +115,10 @@ class Op(msgspec.Struct, omit_defaults=True):
 
 
 def transactions_in(op: Op) -> tuple[dict[str, Any], ...]:
-    """Return the notes in ``ext`` on each transaction of an operation, the last one at the end."""
+    """Return a dict for each transaction of an operation, oldest first; empty if ``op.ext`` is empty.
+
+    A dict has the details that the client recorded, such as ``commit_ts`` and the keys ``written``.
+    """
     return (*op.ext.get("earlier", ()), op.ext) if op.ext else ()
 
 
@@ -139,6 +148,9 @@ def is_txn(op: Op) -> bool:
 
 
 def label_of(invocation: Op, index: int) -> str:
-    """Return the name that explanations use for the operation with this index in its file."""
+    """Return an operation's name for explanations: ``T7`` for a transaction or a value with an id, else ``#7``.
+
+    The number is that id, or else ``index``, the operation's index in its file.
+    """
     identity = invocation.value.get("id") if isinstance(invocation.value, dict) else None
     return f"T{identity}" if type(identity) is int else f"T{index}" if is_txn(invocation) else f"#{index}"

@@ -53,7 +53,7 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
 
     @property
     def kinds(self) -> set[str]:
-        """The step's call and, except for a fault, its mode: the words that signatures and ``--without`` use."""
+        """The name of the step's call and, except for a fault, its mode, such as ``{"commit", "async"}``."""
         if self.mode and self.call not in FAULTS:
             return {self.call, self.mode}
         return {self.call}
@@ -89,11 +89,11 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def kinds(self) -> frozenset[str]:
-        """The kinds of all its steps."""
+        """The names of the calls and modes that its steps use, such as ``commit`` and ``async``."""
         return frozenset(kind for step in self.steps for kind in step.kinds)
 
     def without(self, kinds: Iterable[str]) -> Program:
-        """Return the program without the steps of these kinds, and without steps that client-go would not allow."""
+        """Return a copy without the steps whose call or mode is in ``kinds``, or that client-go would not allow."""
         unwanted = set(kinds)
         steps = [step for step in self.steps if step.is_well_formed() and not step.kinds & unwanted]
         pipelined = {step.txn for step in steps if step.mode == "pipelined"}
@@ -150,6 +150,6 @@ class Trace(msgspec.Struct, frozen=True):
     outcomes: tuple[StepOutcome, ...]
 
     def rows(self) -> list[tuple[int, Step, StepOutcome]]:
-        """Return ``(number, step, outcome)`` for each step, counted from 1 and including the closing step."""
+        """Return ``(number, step, outcome)`` for each step, counted from 1, and for the final read of all keys."""
         steps = (*self.program.steps, CLOSING)
         return [(number, *pair) for number, pair in enumerate(zip(steps, self.outcomes, strict=True), start=1)]

@@ -79,14 +79,20 @@ class Database(Feature):
         return [f"{permits}: an anomaly here shows a mistake of the application, not a defect of the database"]
 
     def _unasked_locks(self, workload: Workload) -> list[str]:
-        """Return a phrase for the headline if a user's workload got locks that may hide the race that it tests."""
+        """Return a list with one caveat if the harness added FOR UPDATE to a user's workload; else an empty list.
+
+        These locks may hide the race that the workload tests. A workload that usually locks gets no caveat.
+        """
         if not self.spec.added_locks or is_built_in(workload) or traits_of(workload).usual_locks == "pessimistic":
             return []
         return ["FOR UPDATE was added to the workload's reads, which hides races (--locks optimistic turns it off)"]
 
 
 def reader_verdict(history: History) -> Verdict:
-    """Return a valid verdict if a read from ``--reader`` saw a write, else unknown: lag must not make a run valid."""
+    """Return a valid verdict if a read from the replica (``--reader``) saw a write, else an unknown one.
+
+    A replica that lags too far to show anything must not make a run valid.
+    """
     for op in history.ops(OK_CODE):
         if op.ext and op.ext.get("read_from") == "follower" and any(value for _, _, value in op.value):
             return Verdict("replicas", valid=True)

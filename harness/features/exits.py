@@ -54,7 +54,10 @@ class ExitWatch(Feature):
         return self._watch.follow()
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        """Judge the exits apart from the other checkers, because dropped writes do not excuse a crash."""
+        """Return ``results`` plus a verdict on the servers that exited by themselves, if the run watched for that.
+
+        This is separate from the other checkers, because a fault that drops writes does not excuse a crash.
+        """
         exits = read_exits(case.folder.exits) if case.is_whole and case.folder else case.exits
         if exits is not None:
             results.verdicts.append(case.run_checker(ServerExits(exits)))
@@ -89,9 +92,9 @@ class _Watch:
             await asyncio.sleep(EVERY_S)
 
     async def update(self) -> bool:
-        """Write and report new exits; return False if the cluster cannot see any.
+        """Poll for server processes that ended by themselves; save them to ``exits.json`` and announce new ones.
 
-        If they cannot be found, the next call finds them.
+        Return False if this cluster cannot detect such exits. A failed poll returns True; the next one catches up.
         """
         now = time.time_ns() - self._origin_ns
         try:
@@ -109,7 +112,10 @@ class _Watch:
         return True
 
     async def finish(self) -> None:
-        """Write the exits for the last time, or since when they could not be found."""
+        """Poll a last time for server processes that ended by themselves, and save them to ``exits.json``.
+
+        If the poll fails, save and announce an entry that says since when the servers were not watched.
+        """
         await self.update()
         if self._failure is not None:
             gap = ServerExit.unwatched(self._seen_until, _explain(self._failure))
@@ -122,7 +128,10 @@ class _Watch:
             self._written = exits
 
     def _report_once(self, each: ServerExit, *, late: bool) -> None:
-        """Report an exit when it is new, and again if the server has not started within a minute."""
+        """Announce that a server process ended, once for each node and kind of failure.
+
+        Announce it once more if it is ``late``: the server has not started within a minute.
+        """
         key = (each.node, late, each.likeness)
         if key in self._reported or (each.recovered and (each.node, False, each.time) in self._reported):
             return

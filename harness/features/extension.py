@@ -61,7 +61,10 @@ class Extension(Feature):
         return limited(until(any_of(*parts), lambda: self._coverage().valid is True, CHECK_NS), round(limit_ns))
 
     def _coverage(self) -> Verdict:
-        """Judge whether the main phase has shown enough. On real servers, a certain anomaly is enough."""
+        """Return a verdict on whether the main phase has had enough successful operations and faults to end.
+
+        On real servers, the verdict is also valid if an anomaly is already certain.
+        """
         check = Check(self.run.features)
         folder = self.run.folder
         assert folder is not None
@@ -72,7 +75,7 @@ class Extension(Feature):
 
 
 def main_phase_coverage(check: Check, folder: RunFolder) -> Verdict:
-    """Return the verdict of ``checkers.run.coverage`` on the main phase of a run, which may still go on."""
+    """Return a verdict on whether a run's main phase has so far had enough successful operations and faults."""
     coverage = check.coverage({**check.workload.MINIMUMS, "final": 0})
     try:
         return coverage.check(history_of(check, folder), CheckContext())

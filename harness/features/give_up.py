@@ -31,7 +31,7 @@ class GiveUp(Feature):
         return self.run.workers is not None
 
     def wrap_generator(self, phase: Phase, generator: Generator) -> Generator:
-        """Wrap the main phase to record when it ends, and to schedule the first check after that."""
+        """Return ``generator``; for the main phase, wrapped to record its end and schedule a check for anomalies."""
         last_ns = self.spec.time_limit_ns
 
         def next_op(ctx: Context) -> NextOp:

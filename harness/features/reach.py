@@ -75,7 +75,10 @@ class ReachWatch(Feature):
 
 
 def _with_faults(reach: Reach, verified: Mapping[str, int]) -> Reach:
-    """Count at least the splits and merges that the nemesis has seen: a store that is killed may lose its count."""
+    """Return the counts of server events, with splits and merges raised to at least the ``verified`` numbers.
+
+    The nemesis has seen that many, but a store that is killed may lose its count. Unmeasured counts stay None.
+    """
     least = {SPLITS: verified.get("split", 0), MERGES: verified.get("merge", 0)}
     counts = {row: None if found is None else max(found, least.get(row, 0)) for row, found in reach.counts.items()}
     return msgspec.structs.replace(reach, counts=counts)
@@ -91,7 +94,10 @@ class _Elections:
         self._count = 0
 
     def complete(self, reach: Reach) -> Reach:
-        """Add the elections, if the stores do not count them."""
+        """Return the counts of server events ``reach``, with the number of elections filled in if it is missing.
+
+        That number is how often a region changed its leader, according to PD's reports in ``leaders.jsonl``.
+        """
         if reach.counts.get(ELECTIONS) is not None or not self._leaders.exists():
             return reach
         with self._leaders.open("rb") as file:
@@ -107,5 +113,8 @@ class _Elections:
 
 
 def read_reach(path: Path) -> Reach | None:
-    """Return the table of a run; None if it has none. Raises UsageError."""
+    """Read a run's counts of server events, such as elections and splits; return None if there is no such file.
+
+    Raise a UsageError if the file is damaged.
+    """
     return read_json(path, Reach, "a table of what a run reached")

@@ -121,7 +121,10 @@ class MemoryWatch:
         self._has_projected = self._has_epochs
 
     def observe(self, op: Op) -> None:
-        """Count a recorded entry. When the history has grown, estimate its check again, and warn or end the run."""
+        """Count an invocation, and now and then estimate the memory needed to check the history.
+
+        Announce a forecast once, and end the main phase early if the check would not fit.
+        """
         if op.is_final or op.f in (HEAL_ALL, READBACK):  # the main phase is over
             self._next_size = math.inf
         if op.type != INVOKE or op.process == NEMESIS:
@@ -158,7 +161,10 @@ class MemoryWatch:
         return max(now, before._replace(free=before.free - resident(os.getpid()) + own), key=lambda room: room.usable)
 
     def _project(self, first: Extent, now: Extent, passed_s: float, room: Room | None) -> None:
-        """Announce the memory that the whole run will need, as soon as the history shows whether its reads grow."""
+        """Announce the memory that checking the whole run will need, extrapolated from two sizes of its history.
+
+        Do nothing until ``now`` has twice as many operations as ``first``.
+        """
         ratio = now.operations / first.operations
         if ratio < 2:
             return
@@ -204,7 +210,7 @@ class DiskWatch:
         self._time_ns = op.time
 
     def tick(self) -> None:
-        """Announce the forecast once, and regularly check the free space; end the run if too little is left."""
+        """Announce once how much disk the run will need; regularly check free space, and end the run if it is low."""
         enough = self._operations >= min(SAMPLE_OPS, self._plain_ops / 2) or self._time_ns >= SAMPLE_NS
         with suppress(OSError):
             if enough and not self._is_projected and self._operations and self._time_ns:

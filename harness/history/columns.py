@@ -210,7 +210,11 @@ def encode(encoder: RowEncoder, op: Op) -> tuple[array[int], array[int]]:
 
 
 def split_columns(encoder: RowEncoder, fields: array[int], rows: array[int]) -> tuple[list[Integers], list[Integers]]:
-    """Split the concatenated integers of ``encode`` into one array for each field and each row field."""
+    """Split two flat buffers of encoded operations into columns, and return a list of columns for each buffer.
+
+    ``fields`` has the integers that occur once per operation, named by ``encoder.fields``. ``rows`` has those of each
+    repeated item of a value, such as a micro-operation, named by ``encoder.row_fields``.
+    """
     return _split(fields, len(encoder.fields)), _split(rows, len(encoder.row_fields))
 
 
@@ -309,7 +313,7 @@ def _unpack(header: ChunkHeader, payload: bytes) -> Chunk:
 
 
 def _is_consistent(header: ChunkHeader, columns: dict[str, Integers]) -> bool:
-    """Whether the arrays are consistent with each other and with the header."""
+    """Whether the cached columns of a batch of operations have valid codes, and sizes that add up to the header's."""
     types, codes, lengths, rows = (columns[name] for name in ("type", "f", "length", "rows"))
     return (
         bool(((types >= 0) & (types < len(TYPES))).all())

@@ -80,7 +80,7 @@ def _write(ops: Iterator[Op], name: str, target: str, line_of: Callable[[Op], by
 
 
 def _readable(line: bytes) -> bytes:
-    """Return the line; raise a ValueError if it has grown beyond a limit. Our EDN has the brackets of JSON."""
+    """Return a JSON or EDN line unchanged; raise a ValueError if it is too long or too deeply nested to read again."""
     if len(line) > LINE.most:
         raise ValueError(f"it is longer than {LINE}")
     if is_too_deep(line):

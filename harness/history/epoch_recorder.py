@@ -120,7 +120,10 @@ class EpochRecorder:
         return self._open[op.epoch]
 
     def _become_long(self) -> None:
-        """Switch the folder to epochs: begin the common history, and move the history so far into epoch 0."""
+        """Switch the run folder from one history to one for each epoch (segment of the run).
+
+        The history so far becomes that of epoch 0. Its nemesis entries also begin the file that all epochs share.
+        """
         run = self._folder
         first = EpochFolder(self._folder, 0)
         draft = run.path / f".{run.epochs.name}"  # a kill must not leave half of the nemesis

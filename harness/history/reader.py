@@ -80,7 +80,10 @@ def each_op(source: Source) -> Iterator[Op]:
 
 
 def _matching_chunks(source: Source, columns: Path, encoder: RowEncoder) -> list[Chunk]:
-    """Return the chunks up to the first that was not made from this history."""
+    """Read cached batches of operations from the file ``columns``; return those before the first stale one.
+
+    A batch is stale if its byte range or checksum does not match the history ``source``.
+    """
     chunks: list[Chunk] = []
     start = 0
     try:
@@ -121,7 +124,7 @@ class _Refused(Exception):
 
 
 def _encode_block(block: Block, source: Source, form: Format, encoder: RowEncoder) -> Chunk:
-    """Return the columns of a block.
+    """Encode a block of parsed operations as columns of integers, and return them as one ``Chunk``.
 
     Raises:
         UsageError: the encoder does not accept an operation.
@@ -160,7 +163,11 @@ def _encode_ops(ops: Sequence[Op], encoder: RowEncoder) -> tuple[list[Integers],
 def _checked(
     encoder: RowEncoder, ops: int, fields: Sequence[Any], counts: Any, rows: Sequence[Any]
 ) -> tuple[list[Integers], Integers, list[Integers]]:
-    """Return ``fields``, ``counts`` and ``rows`` as arrays; raise ValueError unless they fit ``ops`` operations."""
+    """Return an encoder's output for ``ops`` operations as int64 arrays; raise ValueError if the sizes are wrong.
+
+    ``fields`` has columns with one integer per operation. ``counts`` says how many items, such as micro-operations,
+    each operation has. ``rows`` has columns with one integer per item.
+    """
     of_ops = [ints(column) for column in (counts, *fields)]
     of_rows = [ints(column) for column in rows]
     total = int(of_ops[0].sum())

@@ -48,7 +48,10 @@ def count_request_faults(faults: Iterable[_Fault]) -> dict[str, dict[str, int]]:
 
 
 def afterwards_in(faults: Iterable[_Fault]) -> dict[int, list[Note]]:
-    """Return the faults that came after the completion of their operation, by the start_ts of its transaction."""
+    """Return the faults that hit a request after its operation had completed, by the transaction's start_ts.
+
+    A secondary commit is such a request. Each fault is ``(fault, request, key, milliseconds)``.
+    """
     found: dict[int, list[Note]] = {}
     for fault in faults:
         rows = fault.measured.get("afterwards") if fault.kind == REQUEST_ROUND else None

@@ -201,7 +201,7 @@ class ServerExit(msgspec.Struct):
 
 
 def equal_failures(exits: Iterable[ServerExit]) -> list[list[ServerExit]]:
-    """Group the exits by their ``likeness``, in the order in which the groups began."""
+    """Group server exits that show the same failure, ignoring nodes and numbers; in the order of first appearance."""
     groups: dict[tuple[object, ...], list[ServerExit]] = {}
     for each in exits:
         groups.setdefault(each.likeness, []).append(each)
@@ -209,7 +209,7 @@ def equal_failures(exits: Iterable[ServerExit]) -> list[list[ServerExit]]:
 
 
 def read_exits(path: Path) -> list[ServerExit] | None:
-    """Return the exits; None if there is no such file, because the harness could not watch the servers.
+    """Read the list of server processes that ended by themselves; None without the file, if none were watched.
 
     Raises:
         UsageError: the file is damaged. Ignoring it could hide a crash.

@@ -62,7 +62,10 @@ def sort_by_time(history: History, clock: Longs, process: Longs | None = None) -
 
 
 def without_ties(history: History, clock: Longs, order: TimeOrder) -> TimeOrder:
-    """Sort a history by ``clock`` again, after giving each operation in ``order.tied`` a process of its own."""
+    """Sort a history by ``clock`` again, so that operations which only touch at one instant are concurrent.
+
+    ``order.tied`` marks those that the first sort had to order anyway. Each gets a process of its own.
+    """
     process = order.process.copy()
     tied = np.flatnonzero(order.tied)
     process[tied] = process.max() + 1 + np.arange(len(tied))
@@ -87,7 +90,10 @@ class Reordered(Derived):
     """The entries of a history in another order. Messages still name them by their indices in the file."""
 
     def __init__(self, original: History, order: TimeOrder, *, invoked: bool = False) -> None:
-        """Show ``original`` in this order. With ``invoked``, implied invocations have known times and count as real."""
+        """Create a view of the history ``original`` with its entries in this order.
+
+        With ``invoked``, the invocations that the importer added have known times, and count as recorded ones.
+        """
         at = order.positions
         super().__init__(original, at)
         self._at = at

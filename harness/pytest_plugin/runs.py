@@ -49,7 +49,7 @@ def failure_text(finished: Finished) -> str:
 
 
 def known_entries(finished: Finished) -> list[KnownEntry]:
-    """Return the entries of the option ``known``, each with the anomalies of this run that it covers."""
+    """Return the known bugs that the option ``known`` accepts, each with the anomalies of this run that it covers."""
     return entries_of([finished.results.known])
 
 

@@ -36,7 +36,11 @@ class ChosenLoad(NamedTuple):
 
 
 def choose_load(options: RunOptions, *, keeps_concurrency: bool) -> ChosenLoad:
-    """Return the load for ``--rate auto``, which is never below the default load."""
+    """Return the operations per second and the number of clients for ``--rate auto``.
+
+    The rate is the highest whose history can still be checked, but at least the default. With ``keeps_concurrency``,
+    the number of clients stays as in ``options``.
+    """
     concurrency = options.concurrency
     if not keeps_concurrency and not options.simulated:  # a simulated run must not depend on the machine
         concurrency = max(concurrency, min(CLIENTS_PER_CORE * _cores(), MOST_CLIENTS))

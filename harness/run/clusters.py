@@ -170,7 +170,10 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
 
 
 def needs_of(options: RunOptions) -> RunNeeds:
-    """Return what a run needs of the stores that it creates."""
+    """Return the facts that decide how a run configures its TiKV stores.
+
+    They say whether it has stale reads, clock drift or store outages, and give the seed for ``--vary-settings``.
+    """
     traits = traits_of(WORKLOADS[options.workload]) if options.workload in WORKLOADS else Traits()
     reads_replicas = "stale" in traits.own_modes or READ_REPLICAS in traits.needs
     return RunNeeds(
@@ -182,7 +185,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
 
 
 def settings_of(options: RunOptions) -> list[str]:
-    """Return the settings that a run draws for its stores, as lines of TOML."""
+    """Return the random TiKV settings that ``--vary-settings`` gives a run, as lines of TOML; empty without Docker."""
     return StoreSetup(options.docker, needs_of(options)).varied() if options.docker else []
 
 
@@ -241,7 +244,7 @@ def missing_capability(workload: Workload | type[Workload], capabilities: Mappin
 
 
 def for_database(spec: RunSpec, workload: Workload) -> RunSpec:
-    """Ask the database what it is, and complete the spec: the server, the level, and locks if the level needs them.
+    """Query the SQL database; return ``spec`` with its server, isolation level, and locks if that level needs them.
 
     Raises:
         EnvironmentFailure: the database does not answer.

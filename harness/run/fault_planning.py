@@ -125,7 +125,11 @@ def make_schedule(
 
 
 def limit_to_hosts(options: RunOptions, schedule: Schedule, hosts: UserHosts, keys: Keyspace) -> Schedule:
-    """Keep the faults within what the hosts file allows, and tell the cluster what they will need."""
+    """Return the schedule restricted to the faults that the user's hosts file allows.
+
+    A scenario's faults are validated instead. Also pass to ``hosts`` the capabilities and the key range that the faults
+    need.
+    """
     if options.faults is None:
         schedule = narrow(schedule, hosts.hosts_file, options.interval_ns)
     else:

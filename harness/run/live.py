@@ -354,7 +354,7 @@ def record_run(plan: Plan, folder: RunFolder | None, watcher: Watcher | None = N
 def simulate_run(plan: Plan) -> History:
     """Run a test on the simulated cluster, and return its history. Nothing is written, and no signal is handled.
 
-    The history is the same as that of ``record_run``, up to the first border of a long run.
+    The history is the same as that of ``record_run``, until that would split a long run into segments (epochs).
     """
     if plan.spec.epoch_size:
         raise UsageError("--epoch-size is for runs that are recorded in a folder, not for a search: omit it")

@@ -71,9 +71,9 @@ def _paced(load: Generator, rate: float, name: str) -> Generator:
 
 
 def readback(workload: ReadsBack, share: float, judge: Callable[[], tuple[Results, History]]) -> Generator:
-    """Read back a share of the commits, or all of them if the history contradicts itself.
+    """Return a generator of reads that verify that a ``share`` (0 to 1) of the acknowledged commits took effect.
 
-    ``judge`` judges the history when the phase begins.
+    It first calls ``judge`` to check the history so far. If that has an anomaly, it verifies all commits.
     """
 
     def make() -> Generator:

@@ -121,12 +121,15 @@ class RemoteClient:
             running.completion.set_result(completion)
 
     def on_report(self, now: int, started: int | None) -> None:
-        """Note when the running operation started; if it has not, it will start after ``now``."""
+        """Advance the running operation's invocation time to ``started``, or to ``now`` if it has not started yet."""
         if running := self.running:
             running.op.time = max(running.op.time, now if started is None else started)
 
     def on_lost(self, error: str) -> Op | None:
-        """End the running operation, whose outcome is unknown; return it."""
+        """Complete the running operation as ``info`` with ``error``, because its client process has ended.
+
+        Return its invocation; None if no operation was running.
+        """
         self.on_closed()
         running = self.running
         if running is None:
@@ -248,7 +251,7 @@ class WorkerConnection(Framed):
     # Ending.
 
     def tick(self) -> int:
-        """Count a tick for each running operation. Return the highest count."""
+        """Age each running operation by one watchdog tick; return the age of the oldest in ticks, or 0 if none runs."""
         running = [op for client in self.clients.values() if (op := client.running)]
         for op in running:
             op.ticks += 1

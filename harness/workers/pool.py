@@ -237,11 +237,14 @@ class WorkerPool:
         return await self.ask("collect_garbage", safe_point)
 
     async def ask(self, method: str, *arguments: Any, limit_s: float = ASK_S) -> Any:
-        """Let a client process call a method of a store that no operation uses. Raises Unavailable."""
+        """Let a client process call ``method`` on its spare database client; return the result. Raises Unavailable."""
         return await _ask(self._connections[0], method, arguments, limit_s)
 
     async def ask_all(self, method: str, *arguments: Any) -> list[Any]:
-        """Let every live client process call a method of its spare store; return the results. Raises Unavailable."""
+        """Let each live client process call ``method`` on its spare database client, and return the results.
+
+        No operation of the workload uses these clients. Raises Unavailable.
+        """
         return await all_of(_ask(connection, method, arguments, ASK_S) for connection in self._alive())
 
     async def open_client(self, process: int) -> RemoteClient:
@@ -259,14 +262,14 @@ class WorkerPool:
     # Faults during a commit.
 
     def on_committing(self, connection: WorkerConnection, news: Committing) -> None:
-        """Pass this commit to the faults that wait for one."""
+        """Wake up the callers of ``next_commit``, because a client has announced that it is about to commit."""
         client = connection.clients.get(news.process)
         for commit in self._commits:
             if client is not None and client.running is not None and not commit.done():
                 commit.set_result((connection, news, client.running))
 
     async def next_commit(self) -> tuple[WorkerConnection, Committing, OpenOp]:
-        """Wait until a client sends a commit."""
+        """Wait until a client is about to commit; return its connection, its announcement and its open operation."""
         commit = asyncio.get_running_loop().create_future()
         self._commits.add(commit)
         self._announce_commits(on=True)

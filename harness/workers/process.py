@@ -211,7 +211,7 @@ class ClientProcess(Framed):
             self._send(messages.Answer(call.id))
 
     async def _ask(self, call: messages.RemoteCall) -> None:
-        """Call a method of the spare store, which no operation uses, and send the result or error to the harness."""
+        """Call a method of a database client that no operation uses, and send the result or error to the harness."""
         store = self._spare_store = self._spare_store or self._open_store()
         try:
             value = await getattr(store, call.what)(*call.arguments)
@@ -258,7 +258,10 @@ class ClientProcess(Framed):
         self._send(messages.Report(time.monotonic_ns(), done, running))
 
     def _beat(self) -> None:
-        """Report regularly while operations are running: the harness holds back later entries of the history."""
+        """Send the harness a heartbeat if operations are running, and schedule the next call.
+
+        The harness holds back later history entries until it knows that these operations have not ended before them.
+        """
         if any(process.started for process in self._processes.values()):
             self._plan_report()
         self._loop.call_later(HEARTBEAT_S, self._beat)

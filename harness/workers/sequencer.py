@@ -109,7 +109,11 @@ class Sequencer:
 async def sequenced(
     recorder: Records, complete_until: Callable[[], int], on_written: Callable[[int], None] = lambda _: None
 ) -> AsyncIterator[Callable[[Op], Op]]:
-    """Give the interpreter the ``record`` method of a new sequencer, and write the history regularly."""
+    """Yield a function that queues history entries, while a task writes them to ``recorder`` in the order of time.
+
+    ``complete_until`` returns the time before which no more entries can arrive; ``on_written`` receives it once those
+    are written. The rest is written on exit.
+    """
     sequencer = Sequencer(recorder, complete_until, on_written)
 
     async def write() -> None:

@@ -68,7 +68,10 @@ def value_of(key: int, version: int) -> bytes:
 
 
 def version_of(key: int, value: bytes | None) -> int:
-    """Return the id of the step that wrote this value to a cold key, or ``ABSENT`` or ``DAMAGED``."""
+    """Return the id of the write that stored this value in a cold (rarely written) key.
+
+    Return ``ABSENT`` for None, and ``DAMAGED`` if no write to this key can have made these bytes.
+    """
     if value is None:
         return ABSENT
     head = value[:10].partition(b" ")[0]
@@ -85,7 +88,10 @@ class ColdStore:
         self._ballast = itertools.cycle(range(ALL_BALLAST))
 
     async def carry_out(self, op: Op) -> Op:
-        """Carry out the step in ``op``, and return its completion: with ``ts`` and what it read, or with an error."""
+        """Do the read or write of rarely used keys that ``op.value`` describes, and return the completion.
+
+        The completion has the timestamp ``ts`` and what was read, or an error.
+        """
         try:
             async with asyncio.timeout(STEP_S):
                 ts = await self._store.current_timestamp()
@@ -155,7 +161,11 @@ class QueuedStep(NamedTuple):
 
 
 def main_steps() -> Iterator[QueuedStep]:
-    """Yield the endless steps of the main phase: first the cold keys and ballast, then changes, ballast and reads."""
+    """Yield, without end, the writes and reads that test cold (rarely written) keys during the main phase.
+
+    The first steps write all these keys, and filler data that pushes them down RocksDB's levels. Then each round
+    changes some keys, writes more filler, and reads.
+    """
     yield QueuedStep({"do": "put", "keys": list(range(KEYS))}, must_succeed=True)
     for count in FIRST_BALLAST:
         yield QueuedStep({"do": "ballast", "count": count}, must_succeed=True)
@@ -177,7 +187,7 @@ class Steps(Interleaved):
         self._step, self._is_needed = next(steps)
 
     def value(self, now: int) -> Step:
-        """Return the next step."""
+        """Return the value of the next operation on the rarely written keys: a new ``id``, and what to do."""
         return {"id": next(self._ids), **self._step}
 
     def complete(self, op: Op) -> int:
@@ -235,7 +245,10 @@ class ColdKeys(Feature):
                 self.run.share_anomaly(Anomaly(name, list(ops), f"{name}: {text}."))
 
     def checkers(self, checkers: list[Checker], case: CheckCase) -> list[Checker]:
-        """Add the checker of cold keys, but not for a single epoch, whose history lacks the earlier steps."""
+        """Return ``checkers`` plus the one that verifies the rarely written keys, if the history uses these keys.
+
+        A history that is only a part of a run does not get it, because it lacks the earlier writes.
+        """
         if not case.is_whole or COLD_KEYS not in case.history.f_names:
             return checkers
         return [*checkers, Invariant(cold_keys.NAME, cold_keys.find_changed_keys)]

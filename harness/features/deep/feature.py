@@ -136,7 +136,10 @@ class Deep(Feature):
             self._safe_point.observe(op)
 
     def amend(self, results: Results, case: CheckCase) -> Results:
-        """Warn about the modes, faults and garbage collection that this deep run never had."""
+        """Return ``results`` with a warning about what this ``--deep`` run should have exercised and did not.
+
+        That covers ways to commit and read, faults, and garbage collection.
+        """
         if not case.is_whole or self.spec.operations is not None:
             return results
         missed = modes_missed(results.details_of(Coverage.name).get("modes", {}), Modes.of(self.spec).unusual())
@@ -154,7 +157,7 @@ class Deep(Feature):
 
 
 def _has_collected(history: History) -> bool:
-    """Return whether the safe point has risen: by a round of the nemesis, or by an operation of the workload."""
+    """Return whether the nemesis or a client has raised the safe point of garbage collection in this history."""
     if any(op.f == COLLECT and "in_force" in op.value for op in history.nemesis_ops()):
         return True
     return "collect" in history.f_names and any(

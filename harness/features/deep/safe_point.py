@@ -55,13 +55,13 @@ class BoundedStore(Layer):
         self._bounds = bounds
 
     async def snapshot(self, ts: int, *how: Any, **named: Any) -> Snapshot:
-        """Return the snapshot at ``ts``. Raises TooOld if ``ts`` is below the bounds of the current operation."""
+        """Return the snapshot at ``ts``. Raise TooOld if the current operation may not read that far in the past."""
         if ts < self._bounds().oldest_ts:
             raise TooOld(f"garbage collection may pass the timestamp {ts}")
         return await self.inner.snapshot(ts, *how, **named)
 
     async def collect_garbage(self, safe_point: int) -> int:
-        """Collect garbage, but none that another operation needs."""
+        """Collect old versions up to ``safe_point``, except those still needed; return the safe point in force."""
         return await self.inner.collect_garbage(min(safe_point, self._bounds().safe_point))
 
 
@@ -84,7 +84,7 @@ class SafePoint:
         self.bounds = Bounds()
 
     def learn(self, ts: int) -> None:
-        """Record a timestamp that PD has issued, and raise ``oldest_ts`` for future operations accordingly."""
+        """Record a timestamp from PD, and advance the oldest timestamp at which future operations may read."""
         self._first = self._first or ts
         self._known = max(self._known, ts)
         self.bounds = Bounds(max(self._known - self._reach, 0), self.bounds.safe_point)
@@ -97,7 +97,10 @@ class SafePoint:
             self._ended.append((op.time + LINGER_NS, self._open.pop(op.process)[0]))
 
     def bounds_of(self, process: int) -> Bounds:
-        """Return the bounds of the operation that a process carries out."""
+        """Return the oldest timestamp that a process's operation may read at, and the highest safe point it may set.
+
+        If the process has no open operation, return the limits for one that starts now.
+        """
         return self._open[process][1] if process in self._open else self.bounds
 
     def advance(self, now: int) -> int:
@@ -112,7 +115,10 @@ class SafePoint:
 
 
 async def collect(store: CollectsGarbage, op: Op) -> Op:
-    """Carry out a round: take a timestamp, and collect garbage if the value of the round has a ``safe_point``."""
+    """Fetch a timestamp, and collect garbage if ``op.value`` has a ``safe_point``; return the completion.
+
+    Its value gains the timestamp ``ts`` and the resulting safe point ``in_force``. A StoreError becomes its error.
+    """
     value = dict(op.value)
     try:
         value["ts"] = await store.current_timestamp()
@@ -141,7 +147,7 @@ class Interleaved(Wrapper, ABC):
         """Handle the completion of an added operation, and return the pause until the next one, in ns."""
 
     def next(self, ctx: Context) -> NextOp:
-        """Return the next operation of the phase, or else an added operation of the nemesis if one is due."""
+        """Return the wrapped generator's next operation; while that waits, an extra nemesis operation if one is due."""
         answer = self.inner.next(ctx)
         if answer is None or is_taken(answer, ctx) or self._awaited or not any(isinstance(t, str) for t in ctx.free):
             return answer
@@ -151,7 +157,7 @@ class Interleaved(Wrapper, ABC):
         return Op(-1, ctx.time, NEMESIS, INFO, self._f, self.value(ctx.time))
 
     def update(self, op: Op) -> None:
-        """Handle the entries of the added operations, and pass all other entries to the phase."""
+        """Schedule the next extra nemesis operation when one completes; pass other entries to the wrapped generator."""
         if op.process != NEMESIS or op.f != self._f:
             super().update(op)
             return
@@ -170,13 +176,13 @@ class WithCollection(Interleaved):
         self._rounds = self._in_force = 0
 
     def value(self, now: int) -> dict[str, Any]:
-        """Return the value of the next round: its id, and ``safe_point`` if the round should raise the safe point."""
+        """Return the value of the next garbage collection operation: its ``id``, and ``safe_point`` if it rises."""
         self._rounds = self._rounds + 1
         ts = self._safe_point.advance(now)
         return {"id": self._rounds, **({"safe_point": ts} if ts > self._in_force and self._collects else {})}
 
     def complete(self, op: Op) -> int:
-        """Record the timestamp and the safe point that a round reports; return the pause until the next round."""
+        """Record the timestamp and safe point of a completed garbage collection; return the ns until the next one."""
         self._in_force = max(self._in_force, op.value.get("in_force", 0))
         if "ts" in op.value:
             self._safe_point.learn(op.value["ts"])

@@ -66,7 +66,10 @@ class Epoch:
         self._parts = 0
 
     def observe(self, op: Op) -> None:
-        """Count an entry of this epoch, and track open operations, unknown outcomes and successful closing reads."""
+        """Count a history entry of this epoch (a segment of a long run), and track which operations are open.
+
+        Also keep the operations of unknown outcome, and the successful reads of all keys at the epoch's end.
+        """
         self.entries += 1
         if op.type == INVOKE:
             self.open[op.process] = op
@@ -86,7 +89,7 @@ class Epoch:
         return UntilOk(Task(READ, make, ext) for make, ext in zip(makers, marks, strict=True))
 
     def last_state(self) -> LastState | None:
-        """Return the state that the closing reads saw; None unless all of them succeeded."""
+        """Return the data that the reads of all keys saw at this epoch's end; None unless all of them succeeded."""
         is_closed = 0 < self._parts == len(self._closing)
         return LastState.of(self.workload.kind_name, self._closing, self._undecided) if is_closed else None
 
@@ -99,7 +102,7 @@ class Runtime(Protocol):
         ...
 
     def readback(self, epoch: Epoch) -> Generator:
-        """Return the operations that read commits of a closed epoch back."""
+        """Return a generator of reads that verify the acknowledged commits of a finished epoch (segment of the run)."""
         ...
 
     def seal(self, epoch: Epoch) -> None:
@@ -133,12 +136,15 @@ class Chain:
         self.is_long = False
 
     def load(self, first: Generator) -> Generator:
-        """Use ``first`` as the load of the first epoch, and return the generator of the load of all epochs."""
+        """Use ``first`` for the workload's operations in the first epoch (segment of the run), and return ``self``."""
         self._current.load = first
         return self
 
     def next(self, ctx: Context) -> NextOp:
-        """Return the next operation of the load."""
+        """Return the workload's next operation, or a signal to wait.
+
+        When the current epoch (segment of the run) has had enough operations, set up the next one and switch to it.
+        """
         if not ctx.free:
             return PENDING
         if self.is_long and ctx.time < (due := self._last_load_ns + self._runtime.gap_ns(ctx.time)):
@@ -157,7 +163,7 @@ class Chain:
         return answer
 
     def update(self, op: Op) -> None:
-        """Pass an entry of the current epoch to the generator of its load."""
+        """Pass a history entry to the workload's generator, unless it is a set-up or belongs to another epoch."""
         if op.epoch == self._current.number and op.f != SET_UP:
             self._current.load.update(op)
 
@@ -188,7 +194,9 @@ class Chain:
         )
 
     def _task(self, ctx: Context, most: float) -> NextOp:
-        """Return the next closing read, readback or read of old data; None if all are done.
+        """Return the next read that verifies an ended epoch (segment of the run); None if all are done.
+
+        These reads fetch the epoch's final state, confirm its acknowledged commits, or later sample its keys again.
 
         Returns ``PENDING`` while ``most`` of these operations are open.
         """
@@ -212,7 +220,10 @@ class Chain:
         return answer
 
     def with_upkeep(self, main: Generator) -> Generator:
-        """Add set-ups, closing reads and reads of old epochs to the main phase, for as long as it lasts."""
+        """Return ``main`` mixed with the operations that maintain epochs (segments of the run), until ``main`` ends.
+
+        They set up the next epoch, read all keys of one that has ended, and reread older ones.
+        """
 
         def next_op(ctx: Context) -> NextOp:
             if not self._tasks and self._setting_up is None:
@@ -228,7 +239,10 @@ class Chain:
         return Modified(main, next_op)
 
     def ending(self) -> Generator:
-        """Return the phase after the faults: it closes all epochs, and then reads old ones again."""
+        """Return the generator for the phase after the faults.
+
+        It reads the final state of each unfinished epoch (segment of the run), then rereads samples of old ones.
+        """
         self._tasks.append(self._closing(self._current))
         steps: list[Callable[[Context], Generator]] = [self._rereads.at_end]
         since: int | None = None
@@ -248,7 +262,10 @@ class Chain:
         return Modified(sequence(), next_op)
 
     def observe(self, op: Op) -> None:
-        """Pass an entry of a client to its epoch, and a completion to the task that started the operation."""
+        """Pass a client's history entry to its epoch (segment of the run).
+
+        The completion of a set-up or a verifying read also goes to the generator that issued it.
+        """
         if op.process == NEMESIS:
             return
         if not op.is_between_epochs:

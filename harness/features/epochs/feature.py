@@ -118,9 +118,10 @@ class Epochs(Feature):
         return self.recorder.written[epoch.number] == epoch.entries
 
     def readback(self, epoch: Epoch) -> Generator:
-        """Return the operations that read back a share of an epoch's commits; none without a real TiKV.
+        """Return a generator of reads that verify a share of an epoch's acknowledged commits.
 
-        With tikv-client, the epoch is checked first, and all commits are read back if it has an anomaly.
+        An epoch is a segment of a long run. Without a real TiKV there are no reads. With tikv-client, the epoch is
+        checked first, and all commits are verified if it has an anomaly.
         """
         is_suspect = self.spec.client == "tikv-client"
         if not self.run.cluster.pd_addresses or not (is_suspect or self.spec.readback):

@@ -126,7 +126,10 @@ class Rereads:
             self._closed.append(number)
 
     def at_border(self, ctx: Context) -> Generator:
-        """Return reads of the first epoch and of a few random closed epochs, if they are due. Each has one attempt."""
+        """Return a generator that rereads old keys when a new epoch (segment of the run) begins; empty if not due.
+
+        It samples the first epoch and a few random finished ones. Each read has one attempt.
+        """
         if ctx.time < self._due_ns or not self._closed:
             return sequence()
         self._due_ns = ctx.time + self._every_ns

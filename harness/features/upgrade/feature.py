@@ -140,7 +140,7 @@ class _BetweenSteps(Wrapper):
         self._step_began: int | None = None
 
     def next(self, ctx: Context) -> NextOp:
-        """Return the next operation."""
+        """Return the wrapped generator's next operation; None after the time limit, unless a node is being upgraded."""
         self._origin = ctx.time if self._origin is None else self._origin
         is_over = self._step_began is None and ctx.time >= self._origin + self._limit_ns
         return None if is_over else self.inner.next(ctx)

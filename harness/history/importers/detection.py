@@ -58,7 +58,10 @@ def with_meaning(work: Callable[[Source], _T], source: Source, given: Given) -> 
 
 
 def other_reading(source: Translation, columns: Mapping[str, str]) -> Translation:
-    """Translate the original file again, with ``columns`` added to ``--columns``. The new translation has no doubts."""
+    """Import the original file again with ``columns`` added to ``--columns``, to try another interpretation.
+
+    Return the new conversion to our JSON lines, with its list of ambiguities cleared.
+    """
     again = Source(os.dup(source.original.fileno()), source.name, [])
     other = _translate(again, Given({**source.given.columns, **columns}, source.given.ignored))
     other.doubts = []
@@ -67,7 +70,7 @@ def other_reading(source: Translation, columns: Mapping[str, str]) -> Translatio
 
 
 def format_of(source: Source) -> Format:
-    """Return the format of a translation, or of a file that may be plain. Raise a UsageError if it is unknown."""
+    """Return the ``Format`` that parses a history file, original or converted. Raise a UsageError if it is unknown."""
     if isinstance(source, Translation):
         return TranslatedLines(source)
     syntax = _syntax_of(source)

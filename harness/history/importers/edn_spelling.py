@@ -115,7 +115,7 @@ def _spread(places: Integers, values: NDArray[Any], size: int) -> NDArray[Any]:
 
 
 def _find_collections(brackets: NDArray[np.uint8], steps: Integers, depth: Integers) -> NDArray[np.uint8]:
-    """Return for each bracket whether the text behind it is outside all collections, or in a vector or a map."""
+    """Return a code for the text after each bracket: 0 outside all collections, 1 in a vector, 2 in a map."""
     level = np.clip(depth + (steps < 0), 0, _DEEPEST)
     is_brace = (brackets == ord("{")) | (brackets == ord("}"))
     open_maps = np.cumsum(steps * is_brace << level)  # a bit for each level
@@ -123,10 +123,10 @@ def _find_collections(brackets: NDArray[np.uint8], steps: Integers, depth: Integ
 
 
 def _find_keys(before_element: Mask, ends: Integers) -> tuple[Integers, Integers]:
-    """Return where the keys of maps begin, and the gaps behind them, given the byte before each element of a map.
+    """Return the byte positions at which the keys of EDN maps begin, and those of the blanks before their values.
 
-    A map has an even number of elements, so keys and values alternate also if maps are nested. The count begins anew in
-    each piece, because a set or a wrong map can have an odd number.
+    ``before_element`` marks the byte before each key and value. These alternate also if maps are nested. The count
+    restarts at ``ends``, the ends of the outermost collections, because a set or a wrong map can have an odd number.
     """
     places = np.flatnonzero(before_element[: ends[-1]])
     borders = np.append(0, np.searchsorted(places, ends))
@@ -135,7 +135,10 @@ def _find_keys(before_element: Mask, ends: Integers) -> tuple[Integers, Integers
 
 
 def _find_ends(starts: Mask, in_word: Mask) -> Integers:
-    """Return the ends of the words with these starts. If the masks are added as numbers, the carries end there."""
+    """Return the position just after each word whose first byte ``starts`` marks.
+
+    ``in_word`` marks all bytes of words. If the masks are added as numbers, the carries end at these positions.
+    """
     ones, words = (int.from_bytes(np.packbits(mask, bitorder="little"), "little") for mask in (starts, in_word))
     ends = ((words + ones) & ~words).to_bytes(len(starts) // 8 + 1, "little")
     return np.flatnonzero(np.unpackbits(np.frombuffer(ends, np.uint8), bitorder="little").view(bool))

@@ -146,7 +146,10 @@ class _Writer:
             self._assume(f"{words.first_few(others)} as the nemesis", needed=True)
 
     def write(self, drafts: IO[bytes], file: IO[bytes]) -> Lines:
-        """Convert the stored drafts to operations, write them to ``file`` as JSON lines, and return their columns."""
+        """Convert the partly parsed entries in ``drafts`` to operations, and write them to ``file`` as JSON lines.
+
+        Return arrays with the original index, time, process and type of each line.
+        """
         numbers = array("q")
         times = array("q")
         processes = array("q")
@@ -169,7 +172,10 @@ class _Writer:
         return Lines(np.asarray(numbers), np.asarray(times), np.asarray(processes), np.asarray(types))
 
     def _ops(self, draft: Draft) -> list[Op]:
-        """Convert a draft to its entry, preceded by an invocation if the file has none; empty to leave it out."""
+        """Convert a partly parsed record to a list of history entries; empty if the record is left out.
+
+        If the file has only completions, a client's entry gets an invocation in front of it.
+        """
         ext = self._ext(draft)
         position = len(self.starts)
         process = self._process(draft)
@@ -248,7 +254,7 @@ class _Writer:
         return f, value if is_bare or (word in words.IDS and not draft.key) else [key[0], value]
 
     def _is_unknown(self, draft: Draft, value: Any) -> bool:
-        """Whether the entry belongs to a change that did not succeed, and whose value no entry has."""
+        """Whether the entry belongs to a writing operation that did not succeed and whose argument was not recorded."""
         if draft.word == "cas" and self._only_completions:
             return draft.type == FAIL and not is_pair(value)
         return draft.at in self._survey.blank

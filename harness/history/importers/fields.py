@@ -55,7 +55,11 @@ class FieldRoles(NamedTuple):
 
 
 def moment_of(name: str, value: Any) -> tuple[str, float] | None:
-    """Return the scale and the time in a field: a number, or a date with a time. Times on one scale can be compared."""
+    """Parse a field's value as a time, and return ``(scale, time)``; None if it is no time.
+
+    For a number, the scale is the unit in ``name``, if any. For a date it is ``zoned`` or ``local``, and the time is in
+    ns since 1970. Only times on one scale can be compared.
+    """
     if isinstance(value, str):
         try:
             value = int(value) if value.isdigit() else float(value)
@@ -125,9 +129,10 @@ class Fields:
         return FieldRoles(named, types, clients, [name for name in free if name not in read])
 
     def moment(self, record: Mapping[str, Any], layout: FieldRoles, role: str) -> tuple[str, float] | None:
-        """Return the scale and the time that a record has for a role; None if it has none.
+        """Return a record's ``start``, ``end`` or ``time`` (the ``role``) as ``(scale, time)``; None if it has none.
 
-        ``role`` is ``start``, ``end`` or ``time``. For ``time`` only unread fields count, such as ``timestamp``.
+        The scale is a number's unit, or ``zoned`` or ``local`` for a date. For ``time``, only fields that the importer
+        otherwise ignores count, such as ``timestamp``.
         """
         if role == "time":
             names = [name for name in layout.others if role_of(name) == role]
@@ -140,7 +145,7 @@ class Fields:
         return None
 
     def note(self, record: Mapping[str, Any], layout: FieldRoles, asked: Mapping[str, Any] | None) -> None:
-        """Collect the values of a client entry's unread fields, and note which differ from its invocation.
+        """Collect the values of a client entry's fields that the import ignores; note which differ from its invocation.
 
         ``asked`` is the record of that invocation; None if the entry is not the completion of one.
         """
@@ -162,7 +167,7 @@ class Fields:
     def compare(
         self, record: Mapping[str, Any], layout: FieldRoles, entry_type: str, word: str | None, own: Any
     ) -> None:
-        """Note the unread fields of a record that may hold the real result, value or outcome of its operation.
+        """Remember which ignored fields of a record may hold the real result, value or outcome of its operation.
 
         Args:
             record: the fields of the entry.
@@ -197,7 +202,7 @@ class Fields:
                 self._answers.setdefault(name, "output" if entry_type == OK else "value")
 
     def add_doubts(self, *, keyed: bool, transactional: bool, has_processes: bool) -> None:
-        """Add a doubt for each unread field that may be a key, a client, a transaction, a result or an outcome.
+        """Record an ambiguity for each ignored field that may be a key, client, transaction, result or outcome.
 
         Args:
             keyed: whether the operations have keys already.
@@ -244,7 +249,10 @@ class Fields:
                 self._doubts.append(Doubt(question, {role: name}, AGAINST_BOTH if named else AGAINST_INVALID))
 
     def doubt_of_times(self, *, has_time: bool) -> Doubt | None:
-        """Return the doubt for a file without invocations whose fields may say when operations ran."""
+        """Return a question for the user if ignored fields may say when operations ran; else None.
+
+        It is for a file without invocations, and puts a valid verdict in doubt.
+        """
         times = [name for name in self.unread if role_of(name) in ("start", "duration") or name in self.clocks]
         numbers = [
             name

@@ -90,7 +90,7 @@ AGAINST_BOTH: Final = AGAINST_VALID + AGAINST_INVALID
 
 @functools.lru_cache(maxsize=1024)
 def meanings(name: str) -> tuple[str, ...]:
-    """Return what a field with this name may mean; empty if the name is not known."""
+    """Return the roles that a field with this name may have, such as ``start`` or ``output``; empty if unknown."""
     words = _words(name)
     without_unit = [word for word in words if word not in UNIT_OF]
     for kept in (words, [word for word in without_unit if word not in _OF_TIMES], without_unit):
@@ -111,10 +111,10 @@ def _words(name: str) -> list[str]:
 
 @functools.lru_cache(maxsize=1024)
 def role_of(name: str) -> str:
-    """Return the one meaning of a field in a file that has an entry for each invocation or completion.
+    """Guess from its name what a field of a history entry holds, such as ``key``, ``outcome`` or ``time``.
 
-    Besides ``ROLES`` it may be ``time`` or a ``remark``. A name that only resembles a usual one has a question mark
-    behind its role, as ``key?``. The result is empty if the name says nothing.
+    The result is one of ``ROLES``, ``time``, or ``remark`` for a field that does not matter. A name that only resembles
+    a usual one gets a question mark, as ``key?``. The result is empty if the name says nothing.
     """
     found = meanings(name)
     words = _words(name)

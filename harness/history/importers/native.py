@@ -35,9 +35,9 @@ _BLOCK: Final = 1 << 20  # bytes of the history in a chunk
 
 
 def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chunk] | None:
-    """Read a whole history into chunks with the Go program; return None if Python must read it.
+    """Read a whole history with the fast Go reader, as batches of integer columns; None if Python must read it.
 
-    Raise ``Unusual`` if the file needs a translation.
+    Raise ``Unusual`` if the file must first be converted to Jepsen's names and fields.
     """
     is_native = vars(type(encoder)).get("is_native")  # a class says so itself: a derived one may encode otherwise
     is_text = isinstance(form, Plain) and not isinstance(form.syntax, (Edn, JsonFile))
@@ -65,7 +65,11 @@ def read_natively(source: Source, form: Format, encoder: RowEncoder) -> list[Chu
 
 
 def _run(command: list[str], source: Source, encoder: RowEncoder) -> tuple[list[Chunk], list[int]]:
-    """Run the Go reader; return its chunks and the numbers in its last line. Raise a ValueError if it gives up."""
+    """Run the Go reader of histories; return its batches of columns and the numbers in its last line of output.
+
+    For EDN, the first number says whether indices have gaps. The others are the start and end bytes of records whose
+    extra fields Python must inspect. Raise a ValueError if the reader gives up.
+    """
     chunks: list[Chunk] = []
     with Popen(command, stdin=source.fileno(), stdout=PIPE, stderr=DEVNULL) as process:  # noqa: S603
         output = cast("io.BufferedReader", process.stdout)
@@ -78,10 +82,10 @@ def _run(command: list[str], source: Source, encoder: RowEncoder) -> tuple[list[
 
 
 def _are_plain(chunks: Sequence[Chunk], source: Source, form: Format) -> bool:
-    """Whether the Go reader's chunks can be used as they are; False if Python must look at the values.
+    """Whether the columns that the Go reader made of a history are usable; False if Python must read it again.
 
-    The Go reader knows no synonyms, so this completes ``Plain.screen``. Raise ``Unusual`` if the file needs a
-    translation.
+    Python must if a text among the values may stand for something else, such as nil or a number. Raise ``Unusual`` if
+    names or errors must first be converted to Jepsen's, because the Go reader knows no synonyms.
     """
     if not isinstance(form, Plain) or form.is_literal:
         return True

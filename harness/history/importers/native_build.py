@@ -33,13 +33,13 @@ def reader_program() -> Path | None:
 
 
 def _has_time() -> bool:
-    """Whether the limit of this process, if it has one, leaves time for a build."""
+    """Whether this process's CPU time limit, if it has one, leaves enough time to build the Go reader."""
     left_s = signal.getitimer(signal.ITIMER_PROF)[0]
     return left_s == 0 or left_s >= _LEAST_CPU_S
 
 
 def _provide(path: Path) -> None:
-    """Build the program, unless another process does it or has failed to."""
+    """Build the Go reader of histories at ``path``, unless another process does it or a build has recently failed."""
     go = next((go for go in installed_gos() if go.can_build(READER)), None)
     if go is None or _has_failed(go, path):
         return
@@ -65,7 +65,10 @@ def _acquire(lock: IO[str], deadline: float) -> bool:
 
 
 def _build(go: Go, path: Path, lock: IO[str], deadline: float) -> str | None:
-    """Build the program; return the errors if that fails. Go keeps the lock if this process is killed."""
+    """Build the Go reader of histories at ``path``; return the error text, or None on success.
+
+    The compiler inherits ``lock``, so it stays held if this process is killed.
+    """
     target = path.with_suffix(".part")
     try:
         target.unlink(missing_ok=True)

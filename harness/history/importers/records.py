@@ -137,7 +137,10 @@ class Plain:
         self._ignored = UNDERSTOOD.union(source.ignored_fields)
 
     def blocks(self, source: Source, start: int = 0, first: int = 0, time: int = 0) -> Iterator[Block]:
-        """Yield the operations in blocks, as ``Format.blocks``. Raise ``Unusual`` if they need a translation."""
+        """Yield the operations in blocks from the byte ``start``, which has the index ``first`` and follows ``time``.
+
+        Raise ``Unusual`` if the file must first be converted to Jepsen's names and fields.
+        """
         last = first - 1
         asked = dict[Any, Any]()
         has_begun = first > 0
@@ -187,9 +190,9 @@ class Plain:
         return block
 
     def screen(self, ops: Sequence[Op], asked: dict[Any, Any]) -> None:
-        """Raise ``Unusual`` if a name, a field or a value of these client entries needs a translation.
+        """Raise ``Unusual`` if a name, field or value of these client entries must be converted to Jepsen's form.
 
-        ``asked`` maps each process to the value of its last invoked change; this method updates it.
+        ``asked`` maps each process to the argument of its last writing operation; this method updates it.
         """
         if self.is_literal:
             return
@@ -226,7 +229,10 @@ class Plain:
         return given
 
     def entry(self, record: Any) -> Op:
-        """Return a record as an operation. Raise ``Unusual`` if it has a field that may mean something."""
+        """Return a parsed record as an operation, with its extra fields in ``ext``.
+
+        Raise ``Unusual`` if it is not in Jepsen's form, or an extra field may affect the check, as a key would.
+        """
         if isinstance(record, Op):
             return record
         if not isinstance(record, dict) or "key" in record:
@@ -277,7 +283,10 @@ class Plain:
 
 
 def _require_echoes(ops: Sequence[Op], asked: dict[Any, Any]) -> None:
-    """Raise ``Unusual`` if a change completes with another value than it was invoked with, which ``asked`` keeps."""
+    """Raise ``Unusual`` if a writing operation completes with a value that is neither its argument nor None.
+
+    ``asked`` maps each process to its last such argument; this function updates it.
+    """
     for op in ops:
         if op.f not in _ECHOED:
             continue

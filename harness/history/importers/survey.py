@@ -56,7 +56,7 @@ def is_pair(value: Any) -> bool:
 
 
 def may_have_key(draft: Draft) -> bool:
-    """Whether the value of an entry may begin with its key."""
+    """Whether an entry has no key field and its value is a pair that may mean ``[key, value]``."""
     is_keyless = not draft.key and draft.word != "txn"
     return is_keyless and is_pair(draft.value) and (draft.word != "cas" or is_pair(draft.value[1]))
 
@@ -99,9 +99,10 @@ class FirstPass:
         self._scales: set[str] = set()
 
     def draft(self, record: Any, at: int) -> Draft:
-        """Convert the record at the byte ``at`` to a draft, and collect its facts.
+        """Return the record at the byte ``at`` as a ``Draft``: its fields identified, its value not yet converted.
 
-        Raise a ValueError if it is no entry.
+        Also collect facts about the whole file, such as whether it has keys. Raise a ValueError if the record is no
+        history entry.
         """
         record = as_map(record)
         layout = self.fields.layout(tuple(record))
@@ -206,7 +207,10 @@ class FirstPass:
         done.space = done.space or asked.space
 
     def _note_value(self, draft: Draft) -> Any:
-        """Record the form of a draft's value and the texts that it writes; return the value without its key."""
+        """Return a partly parsed entry's value without its key, and record what it shows about the file.
+
+        That is whether the file has keys or transactions, the types of its values, and the strings that are written.
+        """
         own = draft.value
         word = draft.word
         if may_have_key(draft):
@@ -225,8 +229,9 @@ class FirstPass:
         return own
 
     def _of_change(self, asked: Draft | None, done: Draft, output: Any) -> None:
-        """Interpret the answer to a change: correct the outcome of ``done``, or the value of its invocation ``asked``.
+        """Use what a writing operation returned to correct its completion ``done`` or its invocation ``asked``.
 
+        An answer such as false or "timeout" can change the outcome, and a value can fill in a missing argument.
         ``output`` is the answer if another field than the value has it.
         """
         word = done.word or ""
@@ -246,9 +251,9 @@ class FirstPass:
             self.blank |= dict.fromkeys((asked.at, done.at), done.type)
 
     def _of_value(self, asked: Draft, done: Draft, said: Any) -> None:
-        """Copy the value ``said`` from a change's completion into its invocation, if that lacks it.
+        """Copy the value ``said`` from a write's completion ``done`` into its invocation ``asked``, if that lacks it.
 
-        If both have different values, or a cas has an unclear answer, follow ``--columns`` or add a doubt.
+        If both have different values, or a cas has an unclear answer, follow ``--columns`` or record the ambiguity.
         """
         new = [asked.value[0], said] if self.has_pairs and is_pair(asked.value) else said
         is_other = type(said) is not dict and done.value == new != asked.value
@@ -268,7 +273,7 @@ class FirstPass:
         return self.doubts.choose("written", question) == "completion"
 
     def finish(self) -> None:
-        """End the first pass; doubt an invalid verdict if a change of unknown outcome has no recorded value."""
+        """End the first pass; put an invalid verdict in doubt if a write of unknown outcome lacks its value."""
         self.blank |= {asked.at: INFO for asked, _ in self._open.values() if _is_blank(asked)}
         if not self._learns:
             self.blank = {}  # nil is what they write
@@ -286,7 +291,10 @@ class FirstPass:
 
 
 def _type(record: Mapping[str, Any], layout: FieldRoles) -> OpType:
-    """Return the type of an entry. The field that ``--columns`` calls the outcome may take back an ``ok``."""
+    """Return a record's type: invoke, fail, info or ok. If its fields disagree, the first in this list wins.
+
+    Raise a ValueError if it has no known type.
+    """
     values = [record[name] for name in layout.types if record[name] is not None]
     if not values:
         raise ValueError("not an operation: it has no type: name its field with --columns outcome=NAME")
@@ -300,7 +308,10 @@ def _type(record: Mapping[str, Any], layout: FieldRoles) -> OpType:
 
 
 def _value(draft: Draft, cells: Mapping[str, Any]) -> Any:
-    """Return the value of an entry, of which other fields may have parts. ``cells`` has the fields by their roles."""
+    """Return an entry's value, completed from separate fields such as a cas's ``expected`` or a transfer's ``amount``.
+
+    ``cells`` has the record's fields under these standard names.
+    """
     if draft.word == "cas" and "expected" in cells and not is_pair(draft.value) and type(draft.value) is not bool:
         return [cells["expected"], draft.value]
     if draft.value is None and draft.word == "transfer":

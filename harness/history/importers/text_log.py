@@ -75,7 +75,10 @@ class TextLog:
             start += len(text)
 
     def _read_unusual(self, lines: _Lines, source: Source) -> tuple[int, str | None]:
-        """Read the unusual lines one by one. Return the number of lines before the first problem, and the problem."""
+        """Parse one by one the log lines that the fast bulk parser left out, and store the results in ``lines``.
+
+        Return the number of lines before the first malformed one and its error message, or the total and None.
+        """
         for before, at in itertools.pairwise([-1, *lines.unusual, len(lines.ops)]):
             if before + 1 < at:  # there are usual lines between them
                 self._may_continue = bool(lines.rests[at - 1]) and lines.ops[at - 1].type in (FAIL, INFO)

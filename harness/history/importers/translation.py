@@ -47,9 +47,9 @@ class Doubts(list[Doubt]):
         self._given = given.columns
 
     def choose(self, setting: str, question: str) -> str:
-        """Return the user's value for a setting of ``--columns``, or else its default.
+        """Return the user's value for a two-valued setting of ``--columns``, or else its default.
 
-        With the default, add a doubt that asks ``question`` and tries the other value.
+        With the default, record ``question`` as an ambiguity, so that the check also tries the other value.
         """
         first, second = SETTINGS[setting]
         if setting not in self._given and not any(doubt.columns == {setting: second} for doubt in self):
@@ -66,9 +66,9 @@ class Doubts(list[Doubt]):
         return self.choose("missing", f"a read may have found its key absent ({error!a:.60})") == "absent"
 
     def of_keys(self, fields: Mapping[str, Doubt], role: str) -> None:
-        """Add a doubt for each field that may have the ``role`` of the key or the namespace.
+        """Record an ambiguity for each ignored field that may be the key or the namespace, as ``role`` says.
 
-        ``fields`` has a template of the doubt by field name; its question has ``{}`` in place of the option.
+        ``fields`` has a template by field name; its question for the user has ``{}`` in place of the option.
         """
         names = sorted(fields, key=lambda name: True not in fields[name].against)  # the likely ones first
         readings = [{role: name} for name in names]
@@ -81,13 +81,13 @@ class Doubts(list[Doubt]):
             self.append(Doubt(question, columns if columns[role] in names[:_MOST_KEYS] else None, doubt.against))
 
     def of_unchecked(self, names: Iterable[str]) -> None:
-        """Add doubts for imported operations that use a reserved name, because checkers skip them."""
+        """Record an ambiguity for each operation name that checkers skip, unless ``--columns`` explains it."""
         for name in sorted(UNCHECKED.intersection(names)):
             if not self.given.operation(name):
                 self.of_operation(name, f"no checker reads the operation {name}", f"{SKIP}={name}")
 
     def of_operation(self, name: str, why: str, other: str) -> None:
-        """Add doubts because the check leaves out some operations, which may have read or written.
+        """Put the verdict in doubt because the check leaves out some operations, which may have read or written.
 
         Args:
             name: the name of these operations.

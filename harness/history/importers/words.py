@@ -141,7 +141,10 @@ def type_of(value: Any) -> OpType | None:
 
 
 def after_no(operation: str) -> OpType:
-    """Return the outcome of a change that answered ``false``. The key may have been absent, or the element present."""
+    """Return the outcome of a writing operation that returned false: ok for delete, info for add or insert, else fail.
+
+    A delete may have found the key absent, and an add the element present.
+    """
     return OK if operation == "delete" else INFO if operation in ("add", "insert") else FAIL
 
 

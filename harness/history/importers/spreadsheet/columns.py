@@ -147,7 +147,10 @@ def _is_used(role: str, found: Mapping[str, Column]) -> bool:
 
 
 def _allows(role: str, column: Column, found: Mapping[str, Column]) -> bool:
-    """Whether the cells of a column allow this meaning."""
+    """Whether a column's cells fit ``role``, as times fit ``start``, given the columns already ``found`` by role.
+
+    Raise a TableError if the column may be either the start or the end of the operations.
+    """
     texts = {text for text in column.cells[:1000] if text}
     if role == "operation":
         return any(map(operation_of, texts)) and not all(map(is_outcome, texts))
@@ -206,7 +209,7 @@ class Sheet(dict[str, Column]):
         self._empty = self._empty._replace(cells=())
 
     def doubt_columns(self, unused: Sequence[Column]) -> None:
-        """Add a doubt for each unused column that may be the outcome, the output or a part of the key."""
+        """Record an ambiguity for each unused column that may be the outcome, the output or a part of the key."""
         settled = {*self, *self.doubts.given.fields}
         keys = dict[str, Doubt]()
         part = "namespace" if "key" in self else "key"
@@ -228,7 +231,7 @@ class Sheet(dict[str, Column]):
         self.doubts.of_keys(keys, part)
 
     def doubt_cells(self) -> None:
-        """Add doubts if numbers may have lost digits, or if the values of increments may be their results."""
+        """Record ambiguities: numbers that may have lost digits, and increments whose amounts may really be results."""
         for column in (self[role] for role in ("key", "value", "output", "expected") if role in self):
             others = itertools.filterfalse(str.isdecimal, filter(None, column.cells))
             has_whole = max(map(len, column.cells)) > _DIGITS + 1

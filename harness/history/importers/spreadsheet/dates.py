@@ -163,9 +163,10 @@ def _read_minutes(shaped: Shaped, times: list[tuple[Cell, _Parsed]]) -> _Minutes
 
 
 def _split_seconds(shaped: Shaped) -> tuple[Longs, Longs]:
-    """Return for each cell the position of an earlier one in its minute, and its picoseconds since that minute began.
+    """Split a column of times into minutes and seconds, so that only one cell of each minute needs parsing.
 
-    An empty cell has the position -1. One that must be parsed has its own.
+    Return two arrays: for each cell, the position of the first cell with the same minute and format (-1 if empty), and
+    its picoseconds within the minute. A cell that must be parsed has its own position.
     """
     cells = shaped.column.cells
     first = np.arange(len(cells))

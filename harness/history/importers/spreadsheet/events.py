@@ -54,7 +54,7 @@ def packed(values: list[Any]) -> list[Any]:
 
 
 def write_events(file: BinaryIO, entries: TableOps, spans: Spans, events: Longs) -> Lines:
-    """Write each invocation and completion as a JSON line, and return the columns of these lines.
+    """Write each invocation and completion as a JSON line; return each line's table row, time, process and type.
 
     Args:
         file: receives the lines.

@@ -143,7 +143,10 @@ def _micro_operations(sheet: Sheet, entries: TableOps, rows: Longs) -> Iterator[
 
 
 def doubt_sums(sheet: Sheet, entries: TableOps, spans: Spans) -> None:
-    """Add a doubt if increments returned sums that do not grow. No checker looks at these."""
+    """Put a valid verdict in doubt if positive increments of a counter returned totals that do not grow.
+
+    The question for the user goes to ``sheet.doubts``. No checker looks at these totals.
+    """
     if "sums" in sheet.given or "output" not in sheet:
         return
     adds: list[int] = np.flatnonzero((entries.f == "add") & (entries.type != FAIL)).tolist()

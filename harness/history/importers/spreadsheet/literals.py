@@ -66,7 +66,10 @@ def decimal_sign(cells: Iterable[Cell], others: Iterable[Cell] = (), *, ordered:
 
 
 def samples(column: Column, places: Sequence[int]) -> Iterator[Cell]:
-    """Yield the cells at these positions that may decide the decimal sign: one of each shape, without integers."""
+    """Yield the cells at ``places`` that may show whether decimals use a point or a comma.
+
+    Plain integers are skipped. Of cells that differ only in their digits, the first stands for all.
+    """
     cells = column.cells
     places = [at for at in places if not (text := cells[at]).isdecimal() and text[-1:].isdecimal()]
     texts = pick(cells, places)
@@ -169,7 +172,10 @@ class Spellings:
         return "" if (not text or text.lower() in NULLS) and self._single(text, self._sign) is None else text
 
     def has_other_integers(self) -> bool:
-        """Whether an integer is spelled as 5.0, say, while plain ones were not noted."""
+        """Whether a cell spells an integer unusually, as 5.0, while plain spellings such as 5 were not tracked.
+
+        The caller must then read the cells again to find out whether one value has both spellings.
+        """
         whole = ((value, texts) for value, texts in self._noted.items() if value is not None and value == int(value))
         return self._has_skipped and any(texts.keys() != {str(int(value))} for value, texts in whole)
 

@@ -39,7 +39,7 @@ class Outcomes:
         self.absent: Mask = np.zeros(len(sheet.names), bool)  # the reads that found no key
 
     def _of_changes(self, column: Column) -> set[str]:
-        """Return the texts that a column has in the rows of changes."""
+        """Return the distinct texts of a column in the rows whose operation is not a read, dequeue or drain."""
         pairs = zip(column.cells, self._sheet.names, strict=True) if any(column.cells) else ()
         return {text for text, name in pairs if name not in words.RETURNS}
 

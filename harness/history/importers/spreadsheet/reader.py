@@ -51,7 +51,7 @@ class Spreadsheet(Translation):
 
 
 def _convert(sheet: Sheet, file: BinaryIO) -> Lines:
-    """Write the sheet's operations to ``file`` as a history in JSON lines; return the columns of these lines."""
+    """Write the sheet as a history in JSON lines to ``file``; return each line's table row, time, process and type."""
     try:
         spans, step = _read_spans(sheet)
         entries = Values(sheet, spans.is_open).entries()
@@ -66,7 +66,10 @@ def _convert(sheet: Sheet, file: BinaryIO) -> Lines:
 
 
 def _read_sheet(source: Source, header: list[str], body: Body, given: Given) -> Sheet:
-    """Build the sheet: give the columns their roles, drop rows with sums or remarks, and add doubts."""
+    """Return a table's columns by role (process, operation and so on), without rows of totals or remarks.
+
+    The result also lists the table's ambiguities. Raise a TableError if the table is no history.
+    """
     columns, unused = assign(header, body.column, given)
     numbers = body.numbers
     operation = columns["operation"]
@@ -151,7 +154,8 @@ def _processes(sheet: Sheet) -> list[int]:
 def _order(sheet: Sheet, entries: TableOps, spans: Spans, step: int) -> tuple[Longs, Longs]:
     """Sort the starts and ends of all operations; return these events, and the process of each operation.
 
-    Add doubts where the times leave the order open. ``EventOrder`` says how events are encoded.
+    A start is the operation's position, and an end is ``~position``. Operations that overlap in one process move to
+    other processes. Where the times leave the order open, record that ambiguity in ``sheet.doubts``.
     """
     answer = sheet.given.get("order", "")
     if answer == "rows":

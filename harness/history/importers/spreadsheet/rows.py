@@ -105,7 +105,10 @@ class Body:
         self.too_long: tuple[int, int] | None = None  # the first row with too many cells: its number and its length
 
     def add(self, rows: list[list[str]], first: int, *, is_clean: bool) -> None:
-        """Add rows from the number ``first`` on. Empty rows, rules and repetitions of the header have no data."""
+        """Add table rows, numbered from ``first``; skip empty rows, separators such as ``---``, and repeated headers.
+
+        ``is_clean`` says that the cells need no trimming or normalising.
+        """
         header = self._header
         numbers: Iterable[int] = range(first, first + len(rows))
         if not all(rows):
@@ -147,7 +150,7 @@ class Body:
 
 
 def _has_only_data(name: str, cells: Sequence[str]) -> bool:
-    """Whether a column shows that none of its rows is a rule or the header."""
+    """Whether no cell of a column is empty, a separator such as ``---``, or a repetition of its header ``name``."""
     return name not in cells and not any(map(_RULE.fullmatch, set(cells)))
 
 

@@ -115,7 +115,7 @@ def _gap_ratio(times: ColumnTimes, took: ColumnTimes, processes: Sequence[int], 
 
 
 def _doubt_shared_unit(role: str, clock: Column, duration: Column, room: float, sheet: Sheet) -> None:
-    """Add doubts if the durations may have another unit than the clock.
+    """Record an ambiguity in ``sheet`` if the durations may have another unit than the times.
 
     Args:
         role: what the clock shows: ``start`` or ``end``.

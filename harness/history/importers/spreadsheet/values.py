@@ -57,7 +57,7 @@ class Values:
         self._spellings = Spellings(self._sign)
 
     def entries(self) -> TableOps:
-        """Return all operations."""
+        """Parse all rows of the table, and return each one's operation name, argument, result, outcome and error."""
         sheet = self._sheet
         names = self._names
         expected = sheet["expected"].cells if "expected" in sheet else ()
@@ -106,7 +106,7 @@ class Values:
         return list(map(numbers.get, keys, keys))
 
     def _read_sign(self) -> str:
-        """Return the decimal sign of the cells that may be single numbers."""
+        """Return the table's decimal sign, a point or a comma, judged by the cells that do not hold lists."""
         lists = ["read"] if self._of_lists else []  # the operations whose cells have several values
         if "expected" not in self._sheet:
             lists.append("cas")
