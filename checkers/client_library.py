@@ -35,7 +35,10 @@ _ERROR: Final = "lock-timeout"
 
 
 def blame_client(context: CheckContext) -> tuple[Validity, str]:
-    """Return the validity of a run with half commits, and a phrase that blames tikv-client if that was the client."""
+    """Return the validity of a run with partially applied commits, and a phrase that blames the client library.
+
+    With tikv-client, the setting ``context.client_anomalies`` gives the validity. Other clients give ``(False, "")``.
+    """
     if context.client == "tikv-client":
         return VERDICTS[context.client_anomalies], ", because of tikv-client and not of TiKV"
     return False, ""
@@ -58,9 +61,9 @@ def judge_half_commits(
 
 
 def note_origin(verdicts: Sequence[Verdict]) -> None:
-    """Add to the verdict on half commits that the origin of other anomalies is undecided: TiKV or tikv-client.
+    """If other checkers failed, note in the client library's verdict that either TiKV or the library may be the cause.
 
-    Other checkers ignore what half commits explain. So half commits do not explain the anomalies that they report.
+    Other checkers ignore what partially applied commits explain. So these do not explain the anomalies they report.
     """
     own = next((verdict for verdict in verdicts if verdict.checker == CLIENT_ANOMALY), None)
     others = any(verdict.valid is False for verdict in verdicts if verdict is not own)
@@ -91,7 +94,7 @@ class DroppedWrites:
     name = CLIENT_ANOMALY
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Report the acknowledged commits whose readback shows that writes are missing."""
+        """Report the acknowledged commits whose writes were missing when a client read them again after the run."""
         calls = calls_of(history, READBACK)
         if not len(calls.invoked):
             return Verdict(self.name, valid=True, note=NOT_READ_BACK)

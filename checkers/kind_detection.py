@@ -76,7 +76,7 @@ def _finds_nothing(ops: Sequence[Op]) -> bool:
 
 
 def _shape(op: Op) -> Hashable:
-    """Return what distinguishes the operations of different kinds."""
+    """Return a hashable signature of an operation: its name, its type, and the nested types of its value."""
 
     def shape(value: Any, depth: int) -> Hashable:
         if not isinstance(value, list) or not depth:

@@ -75,7 +75,11 @@ def _without_known(
 
 
 def _decided_by_rest(verdict: Verdict) -> Verdict:
-    """Return the verdict that remains if all anomalies of a checker are accepted: ``verdict.rest`` decides."""
+    """Return the verdict that remains if the user has accepted all anomalies of a checker as known.
+
+    Its validity is ``verdict.rest``, the checker's answer without them. Unless that is True, a note says that they may
+    hide others.
+    """
     if verdict.rest is True:
         return replace(verdict, valid=True, note="" if verdict.checker in CLIENT_CHECKERS else verdict.note)
     hidden = f"the known anomalies of {verdict.checker} may hide others"

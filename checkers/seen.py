@@ -47,9 +47,9 @@ class SeenTxn(msgspec.Struct, gc=False):
 
     @staticmethod
     def of(position: int, notes: Mapping[str, Any], shared: Callable[[Any], Any] = lambda each: each) -> SeenTxn:
-        """Build a transaction from the ``notes`` that its client recorded in the history entry at ``position``.
+        """Build a transaction from ``notes``: the timestamps, reads and written keys that its client recorded.
 
-        ``shared`` returns one object for all equal keys and writers.
+        ``position`` is that of its completion. ``shared`` returns one object for all equal keys and writers.
         """
         return SeenTxn(
             position,
@@ -64,10 +64,12 @@ class SeenTxn(msgspec.Struct, gc=False):
 
 
 def read_timestamp(notes: Mapping[str, Any]) -> int | None:
-    """Return the timestamp at which a transaction made all its reads; None if the notes prove none.
+    """Return the timestamp at which a transaction made all its reads; None if that is not certain.
 
     A pessimistic one reads each key when it locks it. Only a commit proves that it still held all locks at its last
     for_update_ts, so that nothing it had read had changed by then.
+
+    ``notes`` has the timestamps that its client recorded.
     """
     if locked_at := notes.get("for_update_ts"):
         return locked_at if notes.get("commit_ts") else None
@@ -85,12 +87,12 @@ class SeenAccount(NamedTuple):
 
 
 def is_record(value: Any) -> bool:
-    """Return whether a value has the form of a ``SeenAccount``."""
+    """Return whether a value is a list of five integers: account, balance, version, writer and previous writer."""
     return type(value) is list and len(value) == 5 and {*map(type, value)} == {int}
 
 
 def records_of(op: Op, access: str) -> list[SeenAccount]:
-    """Return the records that any operation has under ``read`` or ``write``; those of another form are left out."""
+    """Return the account states that an operation read or wrote, as ``access`` says; skip malformed ones."""
     found = op.value.get(access) if isinstance(op.value, dict) else None
     return [SeenAccount(*each) for each in found if is_record(each)] if isinstance(found, list) else []
 

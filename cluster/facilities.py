@@ -76,7 +76,7 @@ class Meter(Protocol):
         ...
 
     async def read(self) -> Reach:
-        """Return the counts so far. It waits a few seconds at most."""
+        """Return the counts of server events so far, such as elections and splits. It waits a few seconds at most."""
         ...
 
     async def close(self) -> None:
@@ -133,7 +133,10 @@ class Prunes(Protocol):
     """Frees the memory of a simulated cluster during a long run."""
 
     def prune_versions(self, reach_ms: int) -> bool:
-        """Remove old versions; return False if that is not possible now."""
+        """Remove the MVCC versions that were older than ``reach_ms`` at the previous call, to free memory.
+
+        Return False if that is not possible now.
+        """
         ...
 
     def prune_clients(self) -> None:

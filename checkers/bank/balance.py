@@ -169,10 +169,10 @@ class _BalanceReads:
         return self.sum_up(total)
 
     def missing_money_of_closed(self, half: list[HalfCommit], temporary: Longs, expected: Longs) -> Longs:
-        """Return for each read how much partially applied commits change its total through closed accounts.
+        """Return for each read how much partially applied commits change its total through accounts that it lacks.
 
-        No version shows whether such a read saw the half commit, so the order in time decides. If both ran at the same
-        time, the sum of the read decides.
+        Such an account was closed, so no version shows whether the read saw the commit, and the order in time decides.
+        If both ran at the same time, the sum of the read decides.
 
         ``temporary`` lists the accounts that transfers opened. ``expected`` is each read's total without this change.
         """

@@ -90,7 +90,10 @@ class BankEncoder:
         return self
 
     def encode(self, op: Op) -> tuple[Sequence[int], Sequence[int]]:
-        """Return the operation's ``fields`` as integers, and six integers per account record in one flat list.
+        """Return the operation as integers, and a flat list of six integers per account that it read or wrote.
+
+        The first result has its id, read and commit timestamps, flags, the id of the transfer that it verifies, and a
+        transfer's accounts and amount.
 
         Raises:
             ValueError: the operation is malformed.

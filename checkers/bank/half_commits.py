@@ -74,7 +74,7 @@ class HalfCommits:
     name = CLIENT_ANOMALY
 
     def check(self, history: HistoryLike, context: CheckContext) -> Verdict:
-        """Report the acknowledged transfers whose readback shows that writes are missing.
+        """Report the acknowledged transfers whose writes are missing in a later read at their commit_ts.
 
         The history needs the columns of ``checkers.bank.columns``.
 

@@ -76,7 +76,9 @@ def acknowledged_transfers(history: HistoryLike) -> Longs:
 
 
 def read_back(history: HistoryLike) -> ReadBack:
-    """Compare what was read back with what was acknowledged, in time linear in the history.
+    """Compare acknowledged transfers with the later reads at their commit_ts, in time linear in the history.
+
+    Return how many were acknowledged, read again and found complete, and the transfers with missing writes.
 
     Raises:
         UsageError: see ``transactions_of``.
@@ -129,7 +131,10 @@ class _ReadbackResults(NamedTuple):
 
 
 def _valid_readbacks(history: HistoryLike, txns: BankTransactions) -> _Readbacks:
-    """Return the successful readbacks that read an acknowledged transfer at its commit_ts."""
+    """Find the successful reads that verify an acknowledged transfer at its commit_ts.
+
+    Return for each the number of the transfer, and the position of the read's completion.
+    """
     readbacks = np.flatnonzero(txns.doing(history, "readback") & (txns.status == OK_CODE))
     at = txns.completion[readbacks]
     txn = txns.number_of(history.fields["of"][at])
@@ -150,10 +155,10 @@ def _marked(history: HistoryLike, txns: BankTransactions, wrote: _Written, flag:
 def _look_up(
     history: HistoryLike, txns: BankTransactions, back: _Readbacks, wrote: _Written, writer: Ints
 ) -> _ReadbackResults:
-    """Return for each write whether its readback shows it, whether it is missing, and the record that was read.
+    """Return for each write whether it is present, whether it is missing, and the account record that was read.
 
-    ``writer`` is the transaction that wrote each record. A write that closes an account counts as present if the
-    readback lacks the account.
+    ``back`` has the reads that verify transfers at their commit_ts. ``writer`` is the transaction that wrote each
+    record. A write that closes an account counts as present if such a read lacks the account.
     """
     owner, read = rows_of(history, back.completed)
     txn = back.txn[owner]

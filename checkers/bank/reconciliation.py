@@ -203,7 +203,10 @@ def _by_account(change: Longs) -> dict[int, int]:
 
 
 def _starting_states(balances: Longs, moves: Counter[Move]) -> list[Longs] | None:
-    """Return all states from which some of the moves lead to these balances; None if there are too many."""
+    """Return all starting balances from which a subset of the transfers in ``moves`` leads to ``balances``.
+
+    Return None if there are too many.
+    """
     states = {balances.tobytes(): balances}
     for move in moves.elements():
         for state in list(states.values()):

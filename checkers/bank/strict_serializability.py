@@ -89,8 +89,8 @@ def intervals_of(history: HistoryLike, facts: BankFacts) -> Intervals:
 def _processes(history: HistoryLike, facts: BankFacts) -> Longs:
     """Return the process of each transaction.
 
-    The transactions of one process must be numbered in their order. The reads of half commits are numbered after all
-    others, so each of them gets a process of its own.
+    The transactions of one process must be numbered in their order. The reads of a partially applied commit form a
+    transaction that is numbered after all others, so each of these gets a process of its own.
     """
     process = history.process[facts.txns.invocation]
     process[len(process) - len(facts.half) :] = NEMESIS_CODE - 1 - np.arange(len(facts.half))

@@ -219,7 +219,10 @@ def _other_names(books: Books) -> bool:
 
 
 def _should_be_seen(books: Books) -> bool:
-    """Return whether acknowledged transfers changed an account that no read has. A read may leave out empty ones."""
+    """Return whether acknowledged transfers changed the balance of an account that appears in no read.
+
+    A read may leave out empty accounts.
+    """
     done = books.acknowledged < books.reads.invoked.max()
     change = np.zeros(len(books.shown), np.int64)
     np.add.at(change, books.target[done], books.amount[done])

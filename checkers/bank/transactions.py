@@ -53,7 +53,10 @@ class Numbers:
             self.repeated = self._order[~last_of_each(self._sorted)]
 
     def __call__(self, ids: Longs) -> Ints:
-        """Return the transactions; ``INITIAL`` for the set-up's id, ``UNKNOWN`` for ids that no operation has."""
+        """Return the transaction number for each operation id.
+
+        The id of the write that created the accounts gives ``INITIAL``; an id that no operation has gives ``UNKNOWN``.
+        """
         if self._order is None:
             found = np.take(self._table, ids, mode="clip")
             found[(ids < 0) | (ids >= len(self._table))] = UNKNOWN

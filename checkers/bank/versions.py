@@ -279,15 +279,15 @@ class Slots:
         return np.where(exists, self._base[code] + versions, NONE).astype(np.int32)
 
     def account_of(self, slot: int) -> int:
-        """Return the account's code, which counts from 0."""
+        """Return the account's index, from 0, for ``slot``, the integer that stands for an (account, version) pair."""
         return int(np.searchsorted(self._base, slot, side="right")) - 1
 
     def version_of(self, slot: int) -> int:
-        """Return the version's number."""
+        """Return the version number for ``slot``, the integer that stands for an (account, version) pair."""
         version = slot - int(self._base[self.account_of(slot)])
         return version if self._ranks is None else int(self._ranks[version])
 
     def name_of(self, slot: int) -> int:
-        """Return the account's number in the history."""
+        """Return the account as the history numbers it, for the (account, version) pair that ``slot`` stands for."""
         code = self.account_of(slot)
         return code if self._names is None else int(self._names[code])

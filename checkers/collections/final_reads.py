@@ -37,7 +37,11 @@ class FinalReadMasks(NamedTuple):
 
 
 def final_reads(history: HistoryLike, adds: Calls, reads: Calls) -> FinalReadMasks:
-    """Mark which of the successful ``reads`` are certainly final, and which are likely to be final."""
+    """Mark the successful ``reads`` that certainly show the final state, and those that are likely to show it.
+
+    They began after the last acknowledged add, and the history flags them as final. Without flags, the last read after
+    all faults is certain, and the last such read of each process is likely.
+    """
     late = np.flatnonzero(reads.invoked > adds.completed[adds.outcome == OK_CODE].max(initial=-1))
     certain = np.zeros(len(reads.invoked), bool)
     certain[late] = [is_marked_final(history, reads, at) for at in late.tolist()]

@@ -222,9 +222,10 @@ def _by_block(rank: Longs, blocks: int) -> list[Longs]:
 
 
 def _rows(ranks: Longs, needed: Longs, blocks: int) -> Longs:
-    """Assign a row of the clock table to each of ``ranks``; return the row of every rank, 0 for the others.
+    """Allocate rows of a table of vector clocks to the vertices ``ranks``; return each vertex's row, 0 for none.
 
-    A row is reused after the block in which its rank is last ``needed``.
+    Vertices are numbered in topological order, and processed in ``blocks`` batches. ``needed`` has for each the last
+    vertex that uses its clock; after that batch, its row is reused.
     """
     row = np.zeros(len(needed), np.int64)
     free: list[int] = []

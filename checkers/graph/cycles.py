@@ -194,15 +194,12 @@ class _Walks:
         return found
 
     def _next(self, start: Longs, at: Longs, widest: int = _UNBOUNDED) -> tuple[Longs, Longs]:
-        """Extend each walk by one edge, to all states whose transaction began no later than the walk's start.
+        """Extend each path of a cycle search by one edge, to all transactions that began no later than its first one.
 
-        Args:
-            start: where the walks started, in ascending order.
-            at: where they are now.
-            widest: walks from a start that reaches more states are given up.
+        ``start`` has the first vertex of each path, in ascending order, and ``at`` its last. Paths from a start that
+        reaches more than ``widest`` vertices are dropped.
 
-        Returns:
-            Of each state reached, the place in ``at`` that the edge leaves, and the state.
+        Return two parallel arrays: the index in ``at`` of the extended path, and the vertex that it reaches.
         """
         n = self._n
         latest = self._begun[start % self._n]
@@ -225,7 +222,7 @@ class _Walks:
         return self._ended[at % self._n] < self._begun[start % self._n] if self._timed else at == start
 
     def _long(self, states: Longs, bound: Longs) -> Iterator[_KnownCycle]:
-        """Yield a cycle through the last transaction of each component that has none yet.
+        """Yield for each strongly connected component without a known cycle one through its latest transaction.
 
         ``states`` are the vertices on cycles. ``bound`` has the known cycle length of each component, and is updated.
         """

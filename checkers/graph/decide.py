@@ -97,12 +97,12 @@ def certain_dependencies(case: GraphInput, chains: Chains | None) -> tuple[Depen
 def _detect_cycles(
     case: GraphInput, known: Dependencies, isolated: Dependencies, moments: EffectMoments
 ) -> tuple[list[Longs], dict[Cell, Validity]]:
-    """Return the components of the graph of the strictest model, and the verdicts that the cycles in them give.
+    """Return the strongly connected groups of transactions under the strictest model, and each model's verdict.
 
-    The cycles that other models forbid lie within these components. Both graphs have the same edges; only some labels
-    differ.
+    The cycles that other models forbid lie within these groups. ``known`` has the dependencies under every model, and
+    ``isolated`` the same edges with the labels that hold from snapshot isolation on.
 
-    The verdicts are keyed by (isolation level, order).
+    The verdicts are keyed by (isolation level, order), where the order is none, process or real time.
     """
     intervals, process = case.intervals, case.process
     edges = sum(len(each.source) for each in isolated.values())

@@ -76,7 +76,7 @@ class Digraph:
         return np.array(labels, np.int32)
 
     def shortest_path(self, start: int, is_end: Mask) -> list[int]:
-        """Return the path from ``start`` to the nearest end; empty if there is none."""
+        """Return the vertices from ``start`` to the nearest one that ``is_end`` marks; empty if it reaches none."""
         if self._by_networkx:
             import networkx as nx
 
@@ -196,13 +196,10 @@ class Reachability:
         return found[: self._size]
 
     def chains(self, line: Longs) -> Longs:
-        """Join lines of vertices to chains: a line follows another one if the last vertex of that reaches its first.
+        """Join sequences of vertices to longer ones; return the new sequence number of each vertex, or -1.
 
-        Args:
-            line: the line of each vertex, or -1 for none. The vertices of a line reach each other in ascending order.
-
-        Returns:
-            The chain of each vertex, whose vertices do the same, or -1.
+        ``line`` has the old number of each vertex, or -1 for none. The vertices of a sequence reach each other in
+        ascending order. One sequence can follow another if the last vertex of that reaches its first.
         """
         by_line = np.argsort(line, kind="stable")
         by_line = by_line[line[by_line] >= 0]

@@ -229,7 +229,7 @@ class GraphInput(NamedTuple):
     is_trial: bool = False
 
     def dependencies(self) -> Dependencies:
-        """Return the certain dependencies."""
+        """Return the ww, wr and rw edges between transactions that follow from the known order of versions."""
         graph = self.graph
         if graph is None:
             graph = dependencies(self.versions, self.read_txn, self.read_version)

@@ -48,7 +48,10 @@ def labelled_graph(history: History, case: GraphInput, invocation: Integers, *, 
 
 
 def _names(history: History, positions: list[int]) -> Iterator[Hashable]:
-    """Name transactions by their indices. An index repeats for the reads of a half commit, or in a careless file."""
+    """Yield a unique name for the transaction at each position: its index in the history file.
+
+    If an index repeats, its nth occurrence gets the name ``(index, n)``.
+    """
     seen: Counter[int] = Counter()
     for index in map(history.number, positions):
         seen[index] += 1

@@ -101,9 +101,10 @@ def process_edges(intervals: Intervals, process: Integers) -> Edges:
 
 
 def edges_of(graph: Ordered, level: int) -> tuple[int, list[Edges]]:
-    """Return the size and the edges of the graph whose cycles are those that ``level`` forbids.
+    """Return the vertex count and the edges of a graph whose cycles are those that the isolation ``level`` forbids.
 
-    At level 2 the second copy of transaction v is v + n + nodes.
+    Level 2 allows cycles with two rw edges in a row. There, rw edges lead to a second vertex of transaction ``v``, ``v
+    + graph.n + graph.nodes``, which no rw edge leaves.
     """
     known = graph.dependencies
     size = graph.n + graph.nodes
@@ -146,7 +147,7 @@ def groups_of(graph: Ordered, size: int, edges: Sequence[Edges]) -> list[Longs]:
 
 
 def transactions(graph: Ordered, vertices: Integers) -> Longs:
-    """Return the transactions of vertices of ``edges_of``; below 0 for time nodes."""
+    """Return the transaction that each vertex stands for; -1 for the helper vertices that encode real time."""
     size = graph.n + graph.nodes
     own = np.where(vertices >= size, vertices - size, vertices)
     return np.where(own < graph.n, own, -1).astype(np.int64, copy=False)

@@ -84,10 +84,10 @@ def parts_of(graph: Ordered, level: int, at_most: int) -> list[Longs]:
 
 
 def _cycle(graph: Ordered, size: int, edges: Edges, back: Integers, spans: tuple[int, int]) -> Longs:
-    """Return the transactions of a short cycle.
+    """Return the transactions, sorted, of a short cycle among ``edges`` between ``size`` vertices.
 
-    ``back`` says over how many transactions each edge leads back. With ``spans = (nearer, span)``, no edge of the cycle
-    leads back over more than ``span``, and one leads back over more than ``nearer``.
+    ``back`` says by how many transactions each edge points back in time. With ``spans = (nearer, span)``, no edge of
+    the cycle points back by more than ``span``, and one points back by more than ``nearer``.
     """
     nearer, span = spans
     kept = back <= span
@@ -111,10 +111,12 @@ class _Ends:
     """Finds the edges that follow from the order of two chains, in the graph of a few transactions."""
 
     def __init__(self, touching: Touching, place: dict[int, int], copies: int | None) -> None:
-        """Prepare to build the edges between the writers and readers of version chains.
+        """Prepare to compute the dependency edges that follow if one series of a key's versions precedes another.
 
         ``place`` maps transactions to vertices. If the graph has each vertex twice, ``v + copies`` is the second copy
         of ``v`` (see ``checkers.graph.levels``); otherwise ``copies`` is None.
+
+        ``touching`` looks up the transactions that wrote and read each such series of consecutive versions.
         """
         self._touching = touching
         self._place = place
@@ -169,9 +171,10 @@ class SmallOrders:
         touching: Touching,
         cell: tuple[int, int],
     ) -> None:
-        """Take the transactions (sorted), and the certain edges, times and processes between them.
+        """Set up the search for an order of the versions that the transactions ``members`` (sorted) wrote.
 
-        ``touching`` indexes their version chains. ``cell`` is the model to satisfy, as (isolation level, order).
+        ``inner``, ``intervals`` and ``process`` are their known dependencies, times and processes. ``touching`` looks
+        up the writers and readers of versions. ``cell`` is the model to satisfy, as (isolation level, order).
         """
         self.members = members
         self._inner = inner
@@ -205,11 +208,10 @@ class SmallOrders:
         return list(keys.values())
 
     def _problem(self) -> tuple[int, list[Pair], list[Choice], list[Pair]]:
-        """Build the solver's input: the number of vertices, the certain edges and the choices.
+        """Return the solver's input (vertex count, fixed edges, choices), and the two chains that each choice orders.
 
-        Also return the two chains that each choice orders.
-
-        A chain is a series of versions that directly replaced each other.
+        A chain is a series of versions that directly replaced each other. A choice has two sets of edges, one for each
+        order of its chains.
         """
         graph = ordered(self._inner, self._intervals, self._process, self._order)
         size, parts = edges_of(graph, self._level)
@@ -235,7 +237,10 @@ class SmallOrders:
         return size, edges, choices, pairs
 
     def certain(self) -> list[Dependency]:
-        """Return the certain edges with their labels, including all edges of the order."""
+        """Return (source, target, label) for each edge between transactions that holds in any order of the versions.
+
+        This includes the edges of process order or real time, if the model requires that order.
+        """
         own = self.members.tolist()
         found = [
             (own[a], own[b], label)
@@ -310,9 +315,9 @@ class SmallOrders:
 def taken_out(
     sets: Sequence[set[int]], case: GraphInput, known: Dependencies, touching: Touching, cell: tuple[int, int]
 ) -> list[SmallOrders]:
-    """Build one version-order problem for each disjoint set of transactions, for the model ``cell``.
+    """Return for each disjoint set of transactions the problem of ordering their writes without a forbidden cycle.
 
-    ``cell`` is (isolation level, order).
+    ``touching`` looks up the writers and readers of versions. ``cell`` is the model, as (isolation level, order).
     """
     groups = [np.array(sorted(members), np.int64) for members in sets]
     inner: dict[str, list[Edges]] = {label: split(edges, groups, len(case.process)) for label, edges in known.items()}

@@ -50,7 +50,7 @@ class Argument(NamedTuple):
 
 
 def argue(edges: Sequence[Dependency], alternatives: Sequence[Alternative], level: int) -> Argument | None:
-    """Find a proof with as few nested suppositions as possible.
+    """Prove that every order of the writes closes a forbidden cycle, with as few nested assumptions as possible.
 
     Args:
         edges: the certain edges.

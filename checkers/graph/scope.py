@@ -201,7 +201,7 @@ class Scope:
 
 
 def _set_bits(table: Longs, place: Longs, bits: Longs) -> None:
-    """Store the union of the bits of each place; the places are sorted."""
+    """Set ``table[i]`` to the bitwise OR of the ``bits`` whose entry in ``place`` is ``i``. ``place`` is sorted."""
     first = np.flatnonzero(first_of_each(place))
     table[place[first]] = np.bitwise_or.reduceat(bits, first)
 

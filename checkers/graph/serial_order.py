@@ -83,7 +83,10 @@ def groups_in_time(
 
 
 def _spanned(moments: EffectMoments) -> Longs:
-    """Return the transactions, sorted, whose moments lie within the span of a dependency that points back in time."""
+    """Return the transactions, sorted, that lie in time between the two ends of a dependency that points backwards.
+
+    ``moments`` has the estimated time at which each transaction took effect, and these dependencies.
+    """
     moment, back = moments
     if not len(back.source):
         return np.zeros(0, np.int64)
@@ -96,9 +99,9 @@ def _spanned(moments: EffectMoments) -> Longs:
 
 
 def is_serial(case: GraphInput, chains: Chains, moments: EffectMoments) -> bool:
-    """Whether the versions of all keys can follow the moments of their writers, so that every model holds.
+    """Whether ordering the transactions by ``moments`` gives a valid serial execution, so that every model holds.
 
-    The moments are those for the certain dependencies.
+    ``moments`` has the time at which each transaction took effect, as estimated from the known dependencies.
     """
     if len(moments.back.source):
         return False

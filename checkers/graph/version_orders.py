@@ -61,7 +61,10 @@ def displace(earliest: Longs, latest: Longs, edges: Edges, length: int) -> tuple
 
 
 def _goes_alone(earliest: Longs, latest: Longs, edges: Edges, contradicts: Integers) -> Mask:
-    """For each edge in ``contradicts``, whether its target can move behind its source without moving successors."""
+    """Mark the edges in ``contradicts`` whose target can be delayed until after its source without delaying others.
+
+    ``earliest`` and ``latest`` bound when each transaction took effect. ``contradicts`` indexes ``edges``.
+    """
     others = np.ones(len(edges.source), bool)
     others[contradicts] = False
     after = np.full(len(earliest), np.iinfo(np.int64).max)
@@ -70,7 +73,11 @@ def _goes_alone(earliest: Longs, latest: Longs, edges: Edges, contradicts: Integ
 
 
 def _moved(earliest: Longs, latest: Longs, edges: Edges, first: Integers, end: int) -> tuple[Longs, Longs]:
-    """Move the targets of the ``first`` edges behind their sources, and everything that must follow them."""
+    """Return new bounds ``earliest`` and ``latest`` on when each transaction took effect, with some of them delayed.
+
+    The targets of the edges at the indices ``first`` move after their sources, and so do the transactions that must
+    follow them. A delayed transaction gets ``end`` as its latest position.
+    """
     before = earliest
     earliest, latest = earliest.copy(), latest.copy()
     by_source = np.argsort(edges.source, kind="stable")
@@ -194,9 +201,9 @@ class Windows:
         return Edges(reader[stale], writer[done[chain[stale]]])
 
     def _draw_in(self, step: Callable[[], None], times: int = 1) -> None:
-        """Call ``step``, which narrows the windows, so many ``times``.
+        """Call ``step`` so many ``times``; it narrows the time range in which each transaction may have taken effect.
 
-        A window that becomes empty is restored, so that it does not spoil the others.
+        A range that becomes empty is restored, so that it does not spoil the others.
         """
         for _ in range(times):
             earliest, latest = self.earliest.copy(), self.latest.copy()
@@ -236,7 +243,7 @@ def readers_of(case: GraphInput, version: Ints) -> tuple[Ints, Ints]:
 
 
 def _best_of_others(key: Ints, at: Longs, value: Longs, until: Longs) -> Longs:
-    """For each chain, return the largest ``value`` of another chain of its key whose ``at`` is not above its ``until``.
+    """Return for each index ``i`` the largest ``value[j]`` of another ``j`` of its ``key`` with ``at[j] <= until[i]``.
 
     If there is none, the result is below every value.
     """

@@ -58,10 +58,10 @@ class Visibility(Scope):
     def constraints(
         self, order: int, *, causal: bool, within: Constraints | None = None, deadline: float = math.inf
     ) -> Constraints:
-        """Find the constraints of read atomicity or causal consistency with an order of ``checkers.models.ORDERS``.
+        """Return the edges that read atomicity or causal consistency forces on the commit order, and their cycles.
 
         Args:
-            order: the position of the order.
+            order: 0 for none, 1 for process order, 2 for real time.
             causal: whether a transaction also sees what those that it sees have seen.
             within: the constraints of a stronger model, which contain all cycles.
             deadline: when to give up, in seconds of ``time.process_time()``.
@@ -172,16 +172,14 @@ class Visibility(Scope):
             yield writer[kept], reader[kept]
 
     def _missed_in_time(self, begun: Longs, ended: Longs, size: int) -> tuple[list[Missed], Edges, int]:
-        """Find the writers of each version's key that were certainly seen by one of its readers, because of the time.
+        """Find the writers that a reader must have seen by real time, although it read another version of their key.
 
-        Args:
-            begun: when each transaction began, or the last one began that it saw.
-            ended: when each transaction ended, or the first one ended that saw it.
-            size: the number of vertices so far.
+        ``begun`` has the latest begin of each transaction or of those that it saw; ``ended`` the earliest end of it or
+        of those that saw it. ``size`` is the number of vertices so far.
 
-        Returns:
-            Writers that overlap with that of the version, and for overwritten versions the first one that came later.
-            For the latter also edges from all writers that were seen, and the number of helping vertices in these.
+        Return three things. First, pairs of such a writer and the version read: writers concurrent with the version's
+        own, or the first later one if the version was already overwritten. Second, edges from all seen writers to the
+        writer of each overwritten version. Third, the number of helper vertices that these edges add.
         """
         key = self.key
         writer = self.writer

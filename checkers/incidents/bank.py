@@ -136,7 +136,7 @@ def _kept(history: History, writers: Mapping[int, TracedTxn], temporary: set[int
 
 
 def _places(versions: Longs, wanted: Longs) -> Longs:
-    """Return where these versions are; -1 for those that no record shows."""
+    """Return the index of each ``wanted`` value in the sorted array ``versions``; -1 if it is not there."""
     places = np.minimum(np.searchsorted(versions, wanted), len(versions) - 1)
     return np.where(versions[places] == wanted, places, -1)
 

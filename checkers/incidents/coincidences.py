@@ -104,6 +104,9 @@ def _sentence(fault: InjectedFault) -> str:
 
 
 def _variant(fault: InjectedFault) -> str:
-    """Return a fault's key for ``_SENTENCES``: its kind, followed by the deciding parameter if that has a sentence."""
+    """Return the key of the sentence in ``_SENTENCES`` that describes a fault.
+
+    It is the fault's kind, followed by its parameter ``shape``, ``how`` or ``what`` if that has a sentence of its own.
+    """
     variants = (f"{fault.kind} {fault.plan.get(name)}" for name in ("shape", "how", "what"))
     return next((variant for variant in variants if variant in _SENTENCES), fault.kind)

@@ -148,7 +148,7 @@ class _Diagnosis:
         return read_versions(history, calls, self._kind, is_run=is_run, whole=whole), whole
 
     def _proof(self, group: SymptomGroup) -> list[int]:
-        """Return the anomalies that have an operation of the group, by their positions in the results."""
+        """Return the indices of the reported anomalies that involve an operation of ``group``, except write skew."""
         ops = _ops(group)
         shown = ops | {other.begin for case in group.cases for other in case.others}
         found = [at for at, places in self._places.items() if not shown.isdisjoint(places)]
@@ -169,9 +169,10 @@ class _Diagnosis:
         return has_times(time) and anomaly.end_ns >= time[group.cases[0].txn.begin] and not is_over
 
     def _proved(self, groups: list[SymptomGroup]) -> list[SymptomGroup]:
-        """Keep the groups that broke a promise: some models allow stale reads, and users accept known anomalies.
+        """Return the groups of suspicious operations that share an operation with an anomaly that fails the check.
 
-        Checkers explain only their first anomalies. So a later group also counts if one of its kind has a proof.
+        Some models allow stale reads, and users accept known anomalies. Checkers explain only their first anomalies, so
+        if none is excused, a group also counts if another of its kind does.
         """
         others = [verdict for verdict in self._results.verdicts if verdict.valid is not False]
         if excused := [*self._results.accepted(), *(each for verdict in others for each in verdict.anomalies)]:

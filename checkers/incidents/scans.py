@@ -24,7 +24,10 @@ WrongReads = list[list[WrongKey]]  # the cases of each read
 def scan_incidents(
     history: History, anomalies: Mapping[int, Anomaly], faults: Sequence[InjectedFault]
 ) -> Iterator[Incident]:
-    """Yield the incidents, the largest first. ``anomalies`` has those that count, by their positions in the results."""
+    """Yield an incident for each group of reads that returned deleted keys or skipped keys, the largest first.
+
+    ``anomalies`` has the anomalies that make the verdict invalid, by their positions in the results.
+    """
     names = _KINDS.keys() & {anomaly.name for anomaly in anomalies.values()}
     if not names:
         return

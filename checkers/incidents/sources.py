@@ -31,7 +31,10 @@ def calls_at(history: History, invocations: Sequence[int]) -> list[RecordedCall]
 
 
 def new_txn(call: RecordedCall, notes: Mapping[str, Any]) -> TracedTxn:
-    """Create the transaction of an operation, with what the notes say of its timestamps and stores."""
+    """Create the transaction of an operation, still without its reads and writes.
+
+    ``notes`` is the metadata that the client recorded: its timestamps, and the stores that answered its reads.
+    """
     begin, op = call
     txn = TracedTxn(begin, op.index, INFO if op.type == INVOKE else op.type, op.f)
     txn.fresh = op.f != STALE_READ and notes.get("read_from") != "stale"
@@ -51,9 +54,10 @@ def new_txn(call: RecordedCall, notes: Mapping[str, Any]) -> TracedTxn:
 def read_versions(
     history: History, calls: Sequence[RecordedCall], kind: str, *, is_run: bool, whole: bool
 ) -> TracedVersions:
-    """Return the transactions of any history but a bank's; none if nothing in it names a writer.
+    """Return the operations in ``calls`` as transactions, with the writer of each version that they read, if known.
 
-    ``is_run`` says that the clients of a workload have made the notes in ``ext``; ``whole``, that ``calls`` lacks none.
+    This is for any history but a bank's. ``is_run`` says that our own clients have recorded these writers in each
+    operation's metadata; ``whole``, that ``calls`` has all operations.
     """
     if kind == TIMESTAMPS.name:
         asked = [call for call in calls if call[1].type == OK and type(call[1].value) is int]
@@ -70,7 +74,10 @@ def read_versions(
 
 
 def _from_notes(calls: Sequence[RecordedCall], *, is_plain: bool) -> Iterator[tuple[TracedTxn, Op]]:
-    """Yield each transaction that the clients noted in ``ext``, with its reads and writes, and its operation."""
+    """Yield (transaction, operation) for each transaction whose reads and writes a client recorded in ``op.ext``.
+
+    With ``is_plain``, a key that a read found absent counts as never written.
+    """
     made: list[tuple[TracedTxn, Op, SeenTxn]] = []
     for call in calls:
         op = call[1]

@@ -232,7 +232,10 @@ def _misreads(versions: TracedVersions, losses: list[SymptomCase]) -> list[Sympt
 
 
 def _explains(cause: SymptomGroup, losses: SymptomGroup, time: Longs) -> bool:
-    """Whether the operations that overwrote the lost writes read during these stale reads or wrong timestamps."""
+    """Whether ``cause``, a group of stale reads or wrong timestamps, explains all the lost writes in ``losses``.
+
+    It does if each write was overwritten by an operation that began during that group, or close to it.
+    """
     if cause.kind not in (STALE_READS, TIMESTAMPS):
         return False
     begin = int(time[cause.cases[0].txn.begin]) - NEAR_NS

@@ -123,7 +123,7 @@ def in_order(place: ProcessPositions) -> tuple[list[int], list[int]]:
 
 
 def _cycle(place: ProcessPositions, done: bytearray) -> list[int]:
-    """Walk back from an unsorted operation to an unsorted one before it, until one repeats."""
+    """Return a causal cycle among the operations that a topological sort has not marked as ``done``."""
     at = next(at for at in range(len(done)) if not done[at])
     path: dict[int, None] = {}
     while at not in path:
@@ -189,7 +189,7 @@ class VectorClocks:
                 own[place.session[branch]] = max(own[place.session[branch]], place.earlier[branch])
 
     def at(self, ops: Any, process: Any) -> Longs:
-        """Count the operations of ``process`` that come before each of ``ops``, itself included."""
+        """Count for each of ``ops`` the operations of ``process`` that causally precede it, itself included."""
         own = self.place.process[ops] == process
         return np.where(own, self.place.turn[ops], self._table[self._row[ops], process])
 
@@ -223,7 +223,7 @@ class Latest:
         return np.where((at >= 0) & (self._code[np.maximum(at, 0)] > group), at, -1)
 
     def operation(self, at: Longs) -> Longs:
-        """Return the operation numbers for positions that ``find`` returned; the result for -1 is meaningless."""
+        """Return the operation numbers at the indices ``at`` of ``self.sorted``; the result for -1 is meaningless."""
         return self.sorted[at] if len(self.sorted) else at
 
 
@@ -242,7 +242,7 @@ class Misses(NamedTuple):
 
 
 def observers(ops: Operations, found: Sources) -> Longs:
-    """The operations that observed an initial or a written value."""
+    """Return the indices of the reads and cas that saw the initial value or a value that some operation wrote."""
     return np.flatnonzero((ops.access != WRITE) & (found.writer != NO_WRITER))
 
 

@@ -30,7 +30,10 @@ _SHOWN: Final = 6  # reads of an explanation
 
 
 def eventual(history: HistoryLike, ops: Operations, evidence: FoundAnomalies) -> tuple[Validity, str]:
-    """Return the verdict, and the reason if it is unknown."""
+    """Check that the final reads of each key agree on a value that no later write replaced (eventual consistency).
+
+    Add anomalies to ``evidence``. Return the verdict, and the reason if it is unknown.
+    """
     healed = end_of_faults(history)
     if healed is None:
         return "unknown", "a fault was not healed, so there are no final reads"

@@ -52,7 +52,11 @@ class RepeatedWrites:
     name = CLIENT_ERRORS
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Look for swaps that the library denied, and judge the history in which each write happens at most once."""
+        """Report the anomalies that only the client library's retries of writes explain.
+
+        These are a cas that took effect but was reported as not swapped, and a history that is not linearizable if each
+        write happens at most once.
+        """
         once = _Registers(history, with_repeats=False)
         say = OperationNarrator(once.history, once.ops)
         evidence = FoundAnomalies()
@@ -112,7 +116,10 @@ class _Registers:
         self.ops = possible.where(seen(possible, self.history.n))
 
     def judge(self, context: CheckContext) -> Judgement:
-        """Decide linearizability. The weaker models need an order within each process, which a batch does not have."""
+        """Decide whether the registers are linearizable; return the verdict and the anomalies.
+
+        Weaker models are not decided: they need an order within each process, which the keys of a batch request lack.
+        """
         judged = linearizability(self.history, self.ops, self._failed, context.deadline)
         found = judged.evidence.anomalies
         found[:] = [replace(each, ops=list(dict.fromkeys(self.origin[at] for at in each.ops))) for each in found]

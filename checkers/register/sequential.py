@@ -151,7 +151,10 @@ def _interleaves(ops: Operations, found: Sources, n: int, deadline: float) -> bo
 
 
 def _case(ops: Operations, found: Sources, n: int) -> GraphInput:
-    """Turn each operation into a transaction. The versions are the initial values, then the written ones."""
+    """Return the input for a dependency graph in which each register operation is a transaction.
+
+    The versions are the initial values, then the written ones. ``n`` is the length of the history.
+    """
     keys = len(ops.initial)
     writes = np.flatnonzero(ops.access != READ)
     version_of = np.full(len(ops.access) + keys, NONE, np.int32)

@@ -62,10 +62,11 @@ class SessionCheck:
         return Misses(self._observers[wrong], self._writer[wrong], missed)
 
     def _reflected_so_far(self) -> Ints:
-        """Return a table by observer (a read or cas) and process: how many operations precede a write seen so far.
+        """Return for each read or cas a vector clock of the causal past of the writes that its process has seen.
 
-        "So far" includes the observer and the earlier operations of its process on the key. The last column says
-        whether any write was observed.
+        Entry ``[i, p]`` counts the operations of process ``p`` that causally precede such a write; of several writes,
+        the maximum counts. The writes are those seen by operation ``i`` or by an earlier one of its process on the same
+        key. An extra last column is 1 if there is such a write.
         """
         place = self._place
         own = self._observers
@@ -81,9 +82,9 @@ class SessionCheck:
         return table
 
     def _stands_before(self, at: Longs) -> Mask:
-        """Mark each read or cas whose value causally precedes a write that another one had seen.
+        """Mark each read or cas ``i`` that saw a value causally older than a write known to the read or cas ``at[i]``.
 
-        ``at`` has the index of that other one among the reads and cas, or -1 for none.
+        A write is known to an operation if it, or an earlier one of its process on the key, saw it. -1 gives False.
         """
         written = np.maximum(self._writer, 0)
         column = np.where(self._writer >= 0, self._place.process[written], self._place.processes)

@@ -63,7 +63,10 @@ class Shown(msgspec.Struct):
     first_error: str = ""
 
     def __add__(self, later: Shown) -> Shown:
-        """Add the figures of a later epoch. ``unfinished`` is dropped, because the checker ``epochs`` judges that."""
+        """Return the combined operation counts, time span and first errors of this part of a run and a ``later`` one.
+
+        ``unfinished``, the reason why a final phase proves too little, is dropped: the checker ``epochs`` judges that.
+        """
         times = [*self.span, *later.span]
         modes = Counter(self.modes) + Counter(later.modes)
         return Shown(
@@ -259,7 +262,10 @@ def _unfinished(history: HistoryLike, begin_of_final: int) -> str:
 
 
 def _begin_of_final_phase(history: HistoryLike) -> int:
-    """Return where the final phase begins: at the first of the marked operations at the end, readbacks aside."""
+    """Return the position of the first of the trailing invocations flagged as final; ``history.n`` if there is none.
+
+    Reads that only verify commits after the run are ignored.
+    """
     begin = history.n
     for position in np.flatnonzero(clients_work(history) & (history.type == INVOKE_CODE))[::-1].tolist():
         if not history.op(position).is_final:

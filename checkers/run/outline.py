@@ -70,9 +70,11 @@ class EpochSummary(msgspec.Struct):
 
 
 def closing_reads(history: History) -> tuple[dict[int, tuple[Op, Op]], int]:
-    """Return the successful reads that close an epoch, and how many there should be (0 if none was invoked).
+    """Return the successful reads of the final state of an epoch (a part of a long run), and how many are expected.
 
     The final state is read in numbered parts. The dict maps a part's number to its read's invocation and completion.
+
+    The expected number is 0 if no such read was invoked.
     """
     calls = calls_of(history)
     found = {}
@@ -220,7 +222,7 @@ class Outline:
         self.reads: dict[str, ReadStatistics] | None = {}
 
     def add(self, number: int, summary: EpochSummary) -> None:
-        """Add the next epoch."""
+        """Add the counts, latencies and errors of the next epoch (a part of a long run) to the run's totals."""
         self.shown += summary.shown
         self.entries += summary.entries
         self.last_at = max(self.last_at, summary.last_at)

@@ -83,7 +83,10 @@ _MISSED: Final = {
 
 
 def find_slow_recovery(most_s: int, history: History, *, with_unverified: bool = False) -> Iterator[Finding]:
-    """Find what took longer than ``most_s`` seconds; ``with_unverified`` is that of ``recovery_times``.
+    """Yield a finding for each sign of recovery that took more than ``most_s`` seconds after the last fault.
+
+    The signs are the first success, complete replicas and full throughput. With ``with_unverified``, faults without
+    proof of their effect count too.
 
     Raises:
         Undecided: the run ended earlier, and something had not recovered by then; or the first fault came too early.

@@ -60,7 +60,10 @@ def availability(history: History, threads: int = 0) -> dict[str, Any]:
 
 
 def outcomes(history: HistoryLike) -> dict[str, Any]:
-    """Count the operations of the clients by outcome, without readbacks; pending ones count as ``info``."""
+    """Count the clients' operations by outcome; pending ones count as ``info``.
+
+    Reads that only verify commits after the run are left out.
+    """
     invocations, _, kinds = calls_of(history)
     return _counts(kinds[clients_work(history)[invocations]])
 
@@ -170,7 +173,10 @@ def _between_successes(history: HistoryLike) -> tuple[Longs, Longs]:
 
 
 def with_causes(spans: Iterable[tuple[int, int]], faults: Sequence[InjectedFault]) -> list[Outage]:
-    """Return the outages with these begins and ends. A day has thousands of them, and of faults."""
+    """Return an outage for each (begin, end) in ``spans``, with the faults that overlap it.
+
+    If no fault was active when an outage began, it also gets the last fault that had ended.
+    """
     faults = [fault for fault in faults if fault.error is None]
     starts, ends = np.array([(fault.start_ns, fault.end_ns) for fault in faults], np.int64).reshape(-1, 2).T
 

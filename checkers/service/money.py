@@ -200,7 +200,10 @@ def _suspects(transfers: _Transfers) -> Iterator[_Guess]:
 
 
 def _first_transfer(initial: Balances) -> Op:
-    """Return the transfer of the set-up. It may have happened after the first read, if the service only accepted it."""
+    """Return the transfer of 1 between the first two accounts that precedes the test, with an unknown outcome.
+
+    It may have happened after the first read, if the service only accepted it for later.
+    """
     source, target, *_ = initial
     return Op(-1, 0, -1, INFO, "transfer", {"from": source, "to": target, "amount": 1})
 

@@ -32,7 +32,10 @@ class ColdKeyLedger:
         self._reported: set[tuple[int, int]] = set()
 
     def observe(self, op: Op) -> list[Finding]:
-        """Take an invocation or a completion, and return the anomalies that it is the first to show."""
+        """Track an invocation or completion on the cold keys; return a finding for each newly seen wrong value.
+
+        Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
+        """
         step = op.value
         succeeded = "ts" in op.value and op.error is None
         if step["do"] in ("put", "delete"):
@@ -74,19 +77,29 @@ def _in_words(version: int) -> str:
 
 
 def steps_of(history: History) -> list[Op]:
-    """Return the invocations and completions of all operations on the cold keys."""
+    """Return the invocations and completions of all operations on the cold keys.
+
+    Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
+    """
     return [op for op in history.nemesis_ops() if op.f == COLD_KEYS] if COLD_KEYS in history.f_names else []
 
 
 def find_changed_keys(history: History) -> Iterator[Finding]:
-    """Find each wrong version of a cold key, at the first read that returned it."""
+    """Yield a finding for the first read of each cold key's version that the writes before it do not allow.
+
+    Cold keys are rarely written keys beside the workload, which show whether compactions damage old data.
+    """
     ledger = ColdKeyLedger()
     for op in steps_of(history):
         yield from ledger.observe(op)
 
 
 def what_was_missed(steps: list[Op]) -> str:
-    """Return a warning if the cold keys were never written, or not read at the end; else an empty string."""
+    """Return a warning if the cold keys were never written, or not read at the end; else an empty string.
+
+    Cold keys are rarely written keys beside the workload, which show whether compactions damage old data. ``steps`` has
+    the operations on them.
+    """
     done = [op for op in steps if "ts" in op.value and op.error is None]
     if not any(op.value["do"] == "put" for op in done):
         return f"the cold keys could not be written in {count(len(steps) // 2, 'step')}"

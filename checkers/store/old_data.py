@@ -44,9 +44,10 @@ class LastState(msgspec.Struct):
 
     @staticmethod
     def of(kind: str, closing: Mapping[int, tuple[Op, Op]], undecided: Iterable[Op]) -> LastState:
-        """Build an epoch's last state from its closing reads and its operations of unknown outcome.
+        """Build the record of the data at the end of an epoch (a part of a long run), to compare later reads with.
 
-        ``closing`` has the invocation and the completion of each read; ``undecided`` has invocations.
+        ``closing`` has the invocation and completion of each read of that final data. ``undecided`` has the invocations
+        of the operations of unknown outcome.
         """
         reads = [closing[part] for part in range(len(closing))]
         return LastState(
@@ -58,7 +59,10 @@ class LastState(msgspec.Struct):
 
     @staticmethod
     def in_history(kind: str, history: History) -> LastState | None:
-        """Extract the last state from an epoch's history; None if the epoch was not closed."""
+        """Return the final data of an epoch (a part of a long run), with its operations of unknown outcome.
+
+        Return None unless all reads of that final data succeeded.
+        """
         closing, parts = closing_reads(history)
         calls = calls_of(history)
         undecided = map(history.op, calls.invoked[calls.outcome == INFO_CODE].tolist())
@@ -131,14 +135,20 @@ class OldEpoch:
 
 
 def _values(kind: str, value: Any) -> dict[Any, Any]:
-    """Return the keys of a read with their values. That of an account is its record."""
+    """Map each key in a read's result ``value`` to what was read, for a history of this ``kind``.
+
+    A bank account maps to its whole record (balance, version and so on), or to ``"corrupt"``.
+    """
     if kind == BANK.name:
         return {row[0]: row for row in value["read"]} | {account: "corrupt" for account, _ in value.get("corrupt", ())}
     return dict([value]) if kind == REGISTER.name else {key: found for _, key, found in value}
 
 
 def _writes(kind: str, f: str, value: Any) -> Iterator[tuple[Any, Any]]:
-    """Yield the keys that an operation may write, each with what shows this write: in a bank, the transfer's id."""
+    """Yield (key, value) for each write that the operation named ``f`` may make in a history of this ``kind``.
+
+    For a bank account the value is the transfer's id, or ``_CLOSED`` if the transfer closes it.
+    """
     if kind == BANK.name and f == "transfer":
         yield value["from"], _CLOSED if value.get("closes") else value["id"]
         yield value["to"], value["id"]

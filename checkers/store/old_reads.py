@@ -27,7 +27,10 @@ _BLOCK: Final = 1 << 20  # bytes
 
 
 def count_dropped(history: History, verdicts: Sequence[Verdict]) -> None:
-    """Add to the verdict on the readbacks how many operations have read below the safe point."""
+    """Count the operations that failed for reading below the GC safe point, and add that number to a verdict.
+
+    It goes into the ``details`` of the verdict on the client library.
+    """
     if _mentions(history, BELOW_SAFE_POINT):
         dropped = sum(op.error_word == BELOW_SAFE_POINT for op in history.ops(FAIL_CODE))
         for verdict in verdicts:
@@ -71,7 +74,7 @@ class UnconfirmedReads:
         return [position for position, ts in found if ts < at_most[position]]
 
     def matter(self, verdicts: Sequence[Verdict]) -> bool:
-        """Return whether the verdicts have anomalies, and the history has unconfirmed reads that may cause them."""
+        """Return whether the verdicts have anomalies, and the history has reads that may be below the GC safe point."""
         return any(verdict.counts or verdict.valid is False for verdict in verdicts) and bool(self.completions)
 
     def settle(self, verdicts: list[Verdict], check: Callable[[History], list[Verdict]]) -> list[Verdict]:
@@ -118,7 +121,7 @@ class _Without(Derived):
                 self.type[position] = INFO_CODE if any("commit_ts" in it for it in transactions_in(op)) else FAIL_CODE
 
     def op(self, index: int) -> Op:
-        """Return the entry at ``index``; an emptied completion has an error instead of its result."""
+        """Return the entry at ``index``. If this view hides its result, it has a below-safe-point error instead."""
         if index not in self._emptied:
             return self._original.op(index)
         invocation = self._original.op(int(self.pair[index]))

@@ -64,7 +64,10 @@ class CommitTimelines:
                 self.versions[key].append(version._replace(deleted=True) if key in txn.deleted else version)
 
     def sort(self, txns: list[SeenTxn]) -> None:
-        """Sort the versions, after all were added. If one has no commit_ts, note the earliest read that returned it."""
+        """Sort each key's versions by commit_ts; call it after all were added.
+
+        For each version without a known commit_ts, record the lowest timestamp at which one of ``txns`` read it.
+        """
         for key, versions in self.versions.items():
             versions.sort()
             self._times[key] = [version.commit_ts for version in versions]
@@ -76,7 +79,7 @@ class CommitTimelines:
                     self._seen_at[key, writer] = min(self._seen_at.get((key, writer), _NEVER), txn.read_ts)
 
     def has_commit(self, writer: str | None) -> bool:
-        """Return whether an operation that succeeded has the commit of this writer."""
+        """Return whether the transaction named ``writer`` has an acknowledged commit with a known timestamp."""
         return writer in self._of_writer
 
     def committed(self, key: Key, writer: str | None) -> int | None:

@@ -212,12 +212,12 @@ def owned_by(rows: Longs, owners: Any) -> Mask:
 
 
 def who(one: Any) -> str:
-    """Return ``T17 (index 40, process 3, transfer)`` for an operation of a table."""
+    """Return ``T17 (index 40, process 3, transfer)`` for an operation that is encoded as a row of integers."""
     return f"T{one[ID]} (index {one[INVOKED]}, process {one[PROCESS]}, {F_NAMES[one[F]]})"
 
 
 def anomaly_of(name: str, one: Any, text: str) -> Anomaly:
-    """Return the anomaly of an operation of a table."""
+    """Return the anomaly ``name``, explained by ``text``, for the operation encoded in the row of integers ``one``."""
     return Anomaly(name, [int(one[INVOKED])], f"{name}: {text}", rules_out=rules_out(name))
 
 
@@ -265,18 +265,14 @@ class Past:
         return True
 
     def admit(self, table: Longs, rows: Longs, failed: FailedIds, seen: Longs) -> Admitted:
-        """Return the new operations and their account records that agree with the floors, or else a violation.
+        """Check new bank operations against each account's newest version among the transactions already discarded.
 
-        An operation of unknown outcome that contradicts a floor is discarded, so an operation that sees it reads
-        garbage. A read below a floor that may be right loses its row, and is undecided.
+        Return the operations and account records to keep, the number of undecided operations, and a violation or None.
+        An operation of unknown outcome that contradicts such a version is dropped, so one that sees it reads garbage. A
+        read of an older version that may be right loses that record, and is undecided.
 
-        An account's floor is its newest version among the transactions that the checker has discarded.
-
-        Args:
-            table: the operations.
-            rows: their rows.
-            failed: the ids of failed operations.
-            seen: the ids that the rows in the window name.
+        ``table`` has the operations, and ``rows`` the account records that they read or wrote. ``failed`` has the ids
+        of failed operations, and ``seen`` the ids that the kept records give as writers.
         """
         own = self._learned(rows)
         order = np.argsort(table[:, INVOKED])
@@ -309,9 +305,9 @@ class Past:
         return Admitted(table[~np.isin(table[:, INVOKED], dead)], rows, undecided)
 
     def _learned(self, rows: Longs) -> Floors:
-        """Return the floor of each account record, after filling in unknown values of floors from these records.
+        """Return for each account record in ``rows`` its account's newest version among the discarded transactions.
 
-        An account's floor is its newest version among the transactions that the checker has discarded.
+        If the balance and previous writer of that version are unknown, first store them from a read of it in ``rows``.
         """
         own = Floors.of(rows, self.floors)
         missing = own.known & ~own.has_values & (rows[:, VERSION] == own.version) & (rows[:, KIND] == READ)

@@ -152,7 +152,7 @@ class StreamingRegisters:
     name = "linearizability"
 
     def __init__(self, block: int = BLOCK) -> None:
-        """Decide the kept operations after every ``block`` acknowledged ones."""
+        """Start a linearizability checker that runs during the test, after every ``block`` acknowledged operations."""
         self.violation: Anomaly | None = None
         self._encoder = RegisterEncoder()
         self._block = block
@@ -214,7 +214,7 @@ class StreamingRegisters:
         return streaming_verdict(self.name, "linearizable", self.violation, left_open, self.figures)
 
     def settle(self) -> None:
-        """Decide the kept and new operations, and forget as many as possible."""
+        """Check the buffered operations for linearizability. Set ``violation``, or drop those no later check needs."""
         if self.violation is not None:
             return
         open_calls = [call for call in self._open.values() if call.access != READ]

@@ -72,9 +72,10 @@ class _TxnChecker(ABC):
         return from_nil, _beginning_of(history, narrator), lambda start: _code_derived(start, narrator.facts)
 
     def _read_from(self, initial: int, history: HistoryLike, from_nil: _Analysis) -> tuple[_Analysis, RepeatedValues]:
-        """Analyse the history with the initial value whose code is ``initial``; also return the ambiguous reads.
+        """Analyse the transactions as if every key began with the value whose integer code is ``initial``.
 
-        ``from_nil`` is the analysis for keys that begin with nil.
+        Return the analysis, and the reads that have several possible writers. ``from_nil`` is the analysis for keys
+        that begin with nil.
         """
         facts = from_nil[2].facts
         read = from_nil if initial == NIL else self._read(history, facts.txns, _begin_with(initial, facts))
@@ -147,7 +148,10 @@ def _code_derived(start: Start, facts: Facts) -> int:
 
 
 def _beginning_of(history: HistoryLike, narrator: TxnNarrator) -> Beginning:
-    """Derive the initial value from the facts of the history as if it began with nil."""
+    """Infer the initial value of the keys from the reads; return it with its assumptions and an alternative, if any.
+
+    ``narrator`` holds the reads and writes, as analysed for keys that begin with nil.
+    """
     facts = narrator.facts
     ops, txns, wrote = facts.ops, facts.txns, facts.written
     reads = _committed_reads(facts)

@@ -64,7 +64,10 @@ class Groups(NamedTuple):
 
 
 def groups_of(ops: MicroOps, rows: Integers) -> Groups:
-    """Group rows by transaction and key."""
+    """Sort the micro-operations at the indices ``rows`` into groups with the same transaction and key.
+
+    Return the sorted indices, and for each the number of its group and the position where that begins.
+    """
     code = np.multiply(ops.txn[rows], len(ops.keys), dtype=np.int64)
     code += ops.key[rows]
     code, order = sorted_with_order(code)

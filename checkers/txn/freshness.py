@@ -71,7 +71,7 @@ class _AcknowledgedReads(ABC):
         return np.flatnonzero(due < facts.txns.invocation[facts.ops.txn[self.rows]])
 
     def explain(self, place: int) -> Explained:
-        """Explain a stale read."""
+        """Explain which acknowledged write the read ``self.rows[place]`` missed; return the transactions and text."""
         quotes = self._quotes
         row = int(self.rows[place])
         write = int(self.newer[place])
@@ -87,9 +87,10 @@ class _AcknowledgedReads(ABC):
         """Return the other transactions that prove ``write`` newer than what the read ``row`` saw, and the reason."""
 
     def _first_above(self, rank: Integers, key: Integers, floor: Integers) -> Longs:
-        """Return for each key and floor the first number of a write to the key whose rank is above the floor.
+        """Return for each ``key[i]`` the earliest acknowledged write to it whose ``rank`` is above ``floor[i]``.
 
-        Ranks are from 0, floors from -1.
+        The result numbers the writes in the order of acknowledgement; the count of all writes means none. ``rank`` has
+        one entry per write, from 0; ``floor`` counts from -1.
         """
         write_key = self.facts.written.key.astype(np.int64)
         key = key.astype(np.int64)

@@ -105,13 +105,13 @@ def lists_of(ops: MicroOps, committed: Mask) -> Lists:
 
 
 def _settle(recorded: Integers, ops: MicroOps, extending: Ints, into: tuple[Codes, Ints, Ints, Ints]) -> Ints:
-    """Compare the lists read by operations of unknown outcome with the longest lists, which they may extend.
+    """Compare the lists read by operations of unknown outcome with each key's longest list, which they may extend.
 
-    ``recorded`` indexes these reads in ``ops``, and ``extending`` the elements of the longest lists so far. ``into``
-    has the arrays ``what``, ``common``, ``tail`` and ``tail_end`` of ``Lists``, which are updated.
+    Return the indices in ``ops`` of the elements of the longest lists, in order. ``extending`` has those so far, and
+    ``recorded`` the indices of the reads.
 
-    Returns:
-        The rows of the elements of the longest lists, in order.
+    The arrays in ``into`` are updated. They say for each read whether it diverges from the longest list, how long the
+    common prefix is, and where its other elements begin and end.
     """
     what, common, tail, tail_end = into
     concerned = np.zeros(len(ops.keys), bool)
@@ -269,7 +269,7 @@ def _own_order(here: ListReads) -> Integers:
 
 
 def _hides(ops: MicroOps) -> Mask:
-    """Mark the keys that have an element whose writer is undecided."""
+    """Mark the keys whose lists have an element that several transactions appended, so that its writer is unknown."""
     found = np.zeros(len(ops.keys), bool)
     found[ops.key[ops.what == HIDDEN]] = True
     return found
@@ -293,10 +293,10 @@ def _dirty(here: ListReads, failed: Mask) -> Integers:
 
 
 def odd_groups(here: ListReads) -> tuple[Odd, Integers]:
-    """Find the ``internal`` and ``future-read`` anomalies within transactions, as indices of the reads.
+    """Find the list reads that contradict their own transaction (``internal``) or show its later appends.
 
-    Returns:
-        The anomalies; and the reads that contradict their own transaction, which count as external reads.
+    Return their indices under the keys ``internal`` and ``future-read``. Also return those ``internal`` reads that are
+    a prefix of their key's longest list; they count as reads of other transactions' state.
     """
     internal: list[int] = []
     future: list[int] = []

@@ -58,7 +58,7 @@ class _Chain(NamedTuple):
 
 
 def append_facts(txns: Transactions, ops: MicroOps) -> AppendFacts:
-    """Collect the facts of a history with the columns of ``ListAppendEncoder``."""
+    """Derive a list-append history's committed transactions, versions, reads, and anomalies other than cycles."""
     wrote = written(ops, txns.status, ops.what == ELEMENT)
     visible = np.flatnonzero(wrote.seen >= 0)
     committed = committed_of(txns.status, ops.txn[visible], wrote.txn[wrote.seen[visible]])
@@ -376,7 +376,7 @@ class AppendNarrator(TxnNarrator):
 
 
 def anomalies(found: AppendFacts, narrator: AppendNarrator) -> FoundAnomalies:
-    """Explain the anomalies without a cycle."""
+    """Count and explain the list anomalies in ``found`` that need no dependency cycle, such as aborted reads."""
     odd = found.facts.odd
     evidence = FoundAnomalies(found.facts.txns.invocation)
     evidence.add_all("duplicate-elements", odd["duplicate-elements"], narrator.duplicates)

@@ -198,7 +198,10 @@ class RepeatedValues:
         return ops._replace(value=value, what=what)
 
     def concerned(self, anomalies: Sequence[Anomaly]) -> list[int]:
-        """Return the ambiguous reads of the transactions in these anomalies; for lists all elements of their keys."""
+        """Return the numbers of the reads with several possible writers, in the transactions of these anomalies.
+
+        For lists, return all such elements of the keys that these transactions access.
+        """
         taking_part = np.searchsorted(self._txns.invocation, [op for anomaly in anomalies for op in anomaly.ops])
         same = self._ops.key if self._of_lists else self._ops.txn
         wanted = same[np.isin(self._ops.txn, taking_part)]
@@ -206,9 +209,9 @@ class RepeatedValues:
 
 
 def decide_repeated(repeated: RepeatedValues, check: Check, context: CheckContext) -> Verdict:
-    """Decide the requested models and weaker ones for a history with ambiguous reads.
+    """Decide the requested and weaker models for a history in which some reads have several possible writers.
 
-    ``check`` checks the history with other micro-operations.
+    A model holds if some choice of writers satisfies it. ``check`` judges the micro-operations of one such choice.
     """
     quiet = replace(context, report=lambda _: None)
     now = time.process_time()
@@ -330,7 +333,10 @@ class _WriterSearch:
         return given.get(number) or sorted(read.writes, key=lambda write: write != read.likely)
 
     def _anomalies(self, choice: Choice, *, others: bool) -> list[Anomaly]:
-        """Return the anomalies that break the model for a choice, see ``RepeatedValues.supposing``."""
+        """Return the anomalies that break the model if each read in ``choice`` saw the write chosen for it.
+
+        With ``others``, the other reads with several possible writers see their likely one; else they count as unknown.
+        """
         case = (others, *sorted(choice.items()))
         if case not in self._known:
             check_deadline(self._context.deadline)

@@ -54,7 +54,7 @@ class _ResolvedReads(NamedTuple):
 
 
 def register_facts(txns: Transactions, ops: MicroOps) -> RegisterFacts:
-    """Collect the facts of a history with the columns of ``RwRegisterEncoder``."""
+    """Derive a register history's committed transactions, versions, reads, and anomalies that need no cycle search."""
     is_read = ops.what == READ
     wrote = written(ops, txns.status, is_read & (ops.value != NIL))
     shown = np.flatnonzero(wrote.seen >= 0)
@@ -281,7 +281,7 @@ class RegisterNarrator(TxnNarrator):
 
 
 def anomalies(found: RegisterFacts, narrator: RegisterNarrator) -> FoundAnomalies:
-    """Explain the anomalies without a cycle."""
+    """Count and explain the register anomalies in ``found`` that need no dependency cycle, such as aborted reads."""
     odd = found.facts.odd
     evidence = FoundAnomalies(found.facts.txns.invocation)
     evidence.add_all("cyclic-versions", found.cycles, narrator.cycle)
