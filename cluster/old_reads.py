@@ -73,7 +73,11 @@ class GuardedStore(Layer):
             self.read_replica = self._read_replica
 
     def end_operation(self) -> dict[str, int]:
-        """Return the notes on the safe point for the current operation's completion, and reset them."""
+        """Return and reset what the current operation has learned about the garbage collection safe point.
+
+        ``safe_point`` is what PD last reported after a read of an old snapshot. ``unconfirmed_ts`` is the oldest
+        snapshot after whose read PD reported nothing. Each key may be absent.
+        """
         notes = self._notes
         self._notes = {}
         self._first_ts = None
@@ -86,7 +90,10 @@ class GuardedStore(Layer):
         return ts
 
     async def snapshot(self, ts: int, *how: Any, **named: Any) -> Any:
-        """Return a snapshot whose reads are guarded."""
+        """Return a snapshot at ``ts`` whose reads raise ``BelowSafePoint`` if garbage collection has passed ``ts``.
+
+        Reads skip this check if the current operation has taken a timestamp from PD that is not above ``ts``.
+        """
         snapshot = Layer(await self.inner.snapshot(ts, *how, **named))
         reads = {name: getattr(snapshot, name) for name in _READS if hasattr(snapshot, name)}
         vars(snapshot).update({name: partial(self._guarded, ts, read) for name, read in reads.items()})

@@ -115,9 +115,9 @@ class Proxy:
         return listener.sockets[0].getsockname()
 
     def cut(self, *, only_clients: bool = False) -> int:
-        """Close the connections that carry commits; return their number.
+        """Abort the proxied connections to servers that receive commits, so not those to PD; return their number.
 
-        With ``only_clients``, waiting requests still arrive.
+        ``only_clients`` closes only the client's side, so requests that the proxy holds still reach the server.
         """
         for client, server in self._servers.items():
             client.transport.abort()

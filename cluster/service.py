@@ -89,7 +89,7 @@ class Connection(Protocol):
 
     @property
     def clock(self) -> Clock:
-        """The time by which the run is recorded."""
+        """The clock that gives the times in the run's history."""
         ...
 
     async def send(self, request: Request) -> Response:
@@ -129,7 +129,7 @@ class Service(Protocol):
         ...
 
     async def kill(self) -> Evidence:
-        """Kill the service's process. A new one starts soon."""
+        """Kill the service's process, and return evidence of whether that worked. A new process starts soon."""
         ...
 
     def log(self) -> str:
@@ -157,7 +157,7 @@ class ServiceCluster:
         return self._cluster.nodes
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
-        """Run the coroutine as the cluster does."""
+        """Run the coroutine on the wrapped cluster's event loop, in real or virtual time, and return its result."""
         return self._cluster.run(main)
 
     async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:
@@ -165,12 +165,16 @@ class ServiceCluster:
         return await self._cluster.find_exits(origin_ns)
 
     def facilities(self) -> Facilities:
-        """Return the cluster's facilities, plus the service and the proxy in front of the service."""
+        """Return the wrapped cluster's optional components, with ``service`` and ``proxy`` set to this service's."""
         service = cast("ClientProcesses", self.service)  # only a service behind a proxy has ``next_commit``
         return msgspec.structs.replace(facilities_of(self._cluster), service=service, proxy=self.service.proxy)
 
     def capabilities(self) -> Mapping[str, Capability]:
-        """Return the cluster's capabilities, with faults of the service in place of faults of the client library."""
+        """Return by name whether each fault or feature is available, and why not.
+
+        These are the wrapped cluster's, without the faults inside the client library. The faults that kill a client or
+        cut its connections apply to the service instead.
+        """
         reason = "quorumquake does not kill a service that it did not start"
         of_clients = (HURRY_COMMITS, DISTURB_REQUESTS)
         return {
@@ -193,7 +197,10 @@ class ServiceCluster:
             await self._cluster.stop()
 
     def store(self, client: str) -> Store:
-        """Return a new ``Connection``. Only a workload that needs ``SERVICE`` runs here, and it expects one."""
+        """Return a new HTTP ``Connection`` to the service, cast to ``Store``.
+
+        Only workloads that test a service run on this cluster, and they expect such a connection.
+        """
         return cast("Store", self.service.connect(client))
 
     async def save_logs(self, folder: Path) -> None:

@@ -97,9 +97,10 @@ class HostCluster:
         raise NotImplementedError(client)
 
     async def find_exits(self, origin_ns: int) -> list[ServerExit] | None:
-        """Return the servers that have ended since ``start`` although no fault had stopped them.
+        """Return the server exits since ``start`` that no fault caused; None if this cluster cannot detect exits.
 
-        Those that crashed, or gave up while they started, are started again.
+        Times are in ns since ``origin_ns``. A disk that filled up without a fault gets an entry, too. This call also
+        restarts the servers that crashed or failed to start.
         """
         if not self.servers.exits.sees:
             return None

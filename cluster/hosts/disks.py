@@ -58,7 +58,8 @@ class ServerDisks:
     async def cut_power(self, node: str, after_start_ms: int = 0) -> Evidence:
         """Kill the server, then discard what it has not synced; verified by the loss of such a write.
 
-        The kill comes first, because a server that outlived its disk would see errors that no power loss causes.
+        With ``after_start_ms``, restart the server first, and cut the power that long after its start. The kill
+        precedes the loss, because a server that outlived its disk would see errors that no power loss causes.
         """
         disk = self._disks()[node]
         server = self._servers[node]
@@ -74,7 +75,10 @@ class ServerDisks:
         return Evidence(lost, {**killed.measured, "unsynced_write_lost": lost})
 
     async def stall_disk(self, node: str, on: bool) -> Evidence:
-        """Freeze the file system, or thaw it."""
+        """Freeze the node's file system; if ``on`` is false, thaw it and restart a server that has exited meanwhile.
+
+        The evidence is verified if a test write then waits, or succeeds after the thaw.
+        """
         evidence = await self._disks()[node].stall(on)
         if not on:
             await self._servers.revive(node)
@@ -242,7 +246,10 @@ class NodeDisk:
             return limit.time_writes(probe, writes)
 
     async def fill(self, reserve_s: float) -> Evidence:
-        """Fill the disk into the server's reserve, and after so many seconds to its end; verified by a failed write."""
+        """Fill the disk completely; the evidence is verified if a write then fails.
+
+        For the first ``reserve_s`` seconds, leave a part of the space that the server wants to stay free.
+        """
         reserve = self.files.reserve() if reserve_s else 0
         steps = []
         refuses = False
@@ -263,7 +270,10 @@ class NodeDisk:
             return Evidence(has_room, {"free_mb": (await self.call(self.files.space))[0] // MB})
 
     def why_full(self) -> str:
-        """Return how little space is left, if that is too little and no fault has taken it. Blocks."""
+        """Return a message if this disk, or the machine's disk under it, is nearly full; else an empty string. Blocks.
+
+        A disk that a fault has filled on purpose does not count.
+        """
         if (free := shutil.disk_usage(self.files.folder).free) < _LEAST_FREE:
             return f"the machine has {free // MB} MB left for {self.files.image}"
         with contextlib.suppress(NotOurDisk):

@@ -99,11 +99,11 @@ class ExitFinder:
         self.begin()
 
     def begin(self) -> None:
-        """Report exits from now on."""
+        """Start the observation period: report only the server processes that exit from now on."""
         self._since = self._begin = time.time_ns()
 
     async def look(self) -> None:
-        """Take note of all exits so far.
+        """Ask the hosts which server processes have exited since the last call, and record them for ``found``.
 
         Raises:
             EnvironmentFailure: the hosts do not answer. The next call finds the same exits.
@@ -114,7 +114,7 @@ class ExitFinder:
             await asyncio.to_thread(self._update, self._events)
 
     def found(self, origin_ns: int) -> list[ServerExit]:
-        """Return the exits that the harness has not ordered, with times since ``origin_ns``."""
+        """Return the exits of server processes that the harness did not cause, with times since ``origin_ns``."""
         return [
             replace(
                 each,
@@ -136,7 +136,10 @@ class ExitFinder:
             failing.restarted = self._last_start.get(node, failing.time)
 
     def given_up(self) -> set[str]:
-        """Return the servers to start again: those that crashed, or gave up their start or their disk, just now."""
+        """Return the names of the servers that are due for a restart after a crash, a failed start or a disk error.
+
+        A server is due shortly after its exit, or after a longer back-off if restarts have not helped.
+        """
         exits = list(self._exits)
         now = time.time_ns()
         due = set[str]()
@@ -207,7 +210,7 @@ class ExitFinder:
 
 
 def explain_exit(code: int, log: list[str], profile: ServerProfile) -> tuple[Cause, list[str]]:
-    """Return whether a server has crashed, and the lines of its log that show why it ended."""
+    """Return ``crash`` or ``other`` as the cause of a server's exit, and the log lines that show why it ended."""
     panic = next((number for number, line in enumerate(log) if profile.panic.search(line)), None)
     first = max(0, len(log) - _LINES) if panic is None else panic
     lines = log[first : first + _LINES]

@@ -90,7 +90,10 @@ class ServerProfile:
         return False
 
     async def is_up(self, role: str, host_port: str) -> bool:
-        """Return whether a server that accepts connections has completed its start. Asked only in doubt."""
+        """Return whether a server that accepts connections has completed its start; by default True.
+
+        The harness asks only if the start may fail, for instance because the server's data may be damaged.
+        """
         del role, host_port
         return True
 

@@ -94,7 +94,7 @@ class Servers:
         await asyncio.gather(*(server.order("start") for server in self.of(role)))
 
     async def kill(self, node: str) -> Evidence:
-        """Send SIGKILL."""
+        """Send SIGKILL to the server; the evidence is verified if it is dead afterwards."""
         return await self._change(node, "kill", "dead")
 
     async def stop(self, node: str) -> Evidence:
@@ -121,7 +121,10 @@ class Servers:
         return Evidence(runs, {**evidence.measured, "after": _measured(state)})
 
     async def revive(self, node: str) -> None:
-        """Start a server that has ended by itself, or keeps giving up, and wait for it. A fault may hold it down."""
+        """Restart a server that has exited by itself or keeps failing to start, and wait for it.
+
+        Do nothing if a fault keeps the server down on purpose.
+        """
         await self.watch()
         ended = node in self.exits.failing or (await self[node].state()).status == "dead"
         if ended and not self._stops.is_down(node):
@@ -138,11 +141,11 @@ class Servers:
         return node in self.exits.failing and self.exits.failing[node].is_hopeless
 
     async def pause(self, node: str) -> Evidence:
-        """Freeze the server."""
+        """Freeze the server; the evidence is verified if it is paused afterwards."""
         return await self._change(node, "pause", "paused")
 
     async def resume(self, node: str) -> Evidence:
-        """Resume the server."""
+        """Resume the frozen server; the evidence is verified if it runs afterwards."""
         return await self._change(node, "resume", "running")
 
     async def _change(self, node: str, order: Order, wanted: Status) -> Evidence:
@@ -153,7 +156,7 @@ class Servers:
         return Evidence(after.status == wanted, {"before": _measured(before), "after": _measured(after)})
 
     async def watch(self) -> None:
-        """Take note of new exits and of servers that serve, and start those again that gave up.
+        """Record which servers have exited and which accept connections; restart those that failed by themselves.
 
         Raises:
             EnvironmentFailure: the hosts do not answer.
@@ -173,9 +176,9 @@ class Servers:
         return not self._may_fail(node.name) or await self._profile.is_up(node.host.role, node.host_port)
 
     async def _wait_for_service(self, name: str) -> bool:
-        """Wait until a server that was just started accepts connections; return whether it does.
+        """Wait until a server that was just started accepts connections; return whether it does in time.
 
-        It may take longer if it gives up and is started again, unless it keeps failing because of its own files.
+        A server whose start fails is restarted and gets more time, unless it keeps failing because of damaged files.
         """
         node = self[name]
         began = time.monotonic()
@@ -228,7 +231,7 @@ def _measured(state: ServerState) -> dict[str, object]:
 
 
 def _misconfiguration(each: ServerExit) -> str:
-    """Return the line in the log of an exit that blames the server's configuration; empty if there is none."""
+    """Return the log line of an exited server that blames its configuration; empty if there is none."""
     lines = (each.cause_line, *each.lines[:1], *each.lines[-1:])
     return next((line for line in lines if _MISCONFIGURED.search(line[:300])), "")
 
@@ -249,9 +252,10 @@ class Server:
         return f"{self.host.address}:{self.host.port}"
 
     async def order(self, order: Order) -> ServerState:
-        """Give an order; return the state that follows, or the last one if that does not come in time.
+        """Start, stop, kill, pause or resume the server, as ``order`` says; wait for the new state and return it.
 
-        It is harmless if the server is in that state already. A start first waits until the others are ready for it.
+        After a timeout, return the last state seen. It is harmless if the server is in the wanted state already. A
+        start first waits until the other servers are ready for it.
         """
         await self._profile.before_order(self.name, order)
         deadline = time.monotonic() + OTHERS_S
@@ -269,9 +273,10 @@ class Server:
             await asyncio.sleep(0.02)
 
     async def _give(self, order: Order) -> None:
-        """Record an order for the watch of exits, and pass it to the host if the server's state needs it.
+        """Make the host start, stop, kill, pause or resume the server, if its current state needs that.
 
-        Both happen in one turn, because an earlier call may still be stopping or starting the server.
+        First record whether an exit of the server is now expected. Both steps need the same exclusive use of the host,
+        because an earlier call may still be stopping or starting the server.
         """
         given_in, follows = _ORDERS[order]
         if order == "start":
@@ -282,7 +287,10 @@ class Server:
             await self.host.order(order)
 
     async def start_again(self) -> None:
-        """Start a server that gave up or crashed, unless a fault holds it down or the others are not ready."""
+        """Restart a server that crashed or failed to start.
+
+        Do nothing if a fault keeps it down on purpose, or the other servers are not ready for it.
+        """
 
         async def start() -> None:
             if not self._stops.is_down(self.name):

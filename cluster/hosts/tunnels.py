@@ -67,7 +67,7 @@ def go_environment(address: str) -> dict[str, str]:
 
 
 async def open_connection(host: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Connect to a server, by its route if it has one. Raises OSError."""
+    """Open a TCP connection, through the local proxy if one is registered for the host's subnet. Raises OSError."""
     if (proxy := _proxy_port(host)) is None:
         return await asyncio.open_connection(host, port)
     reader, writer = await asyncio.open_connection(LOOPBACK, proxy)

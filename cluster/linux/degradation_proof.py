@@ -20,7 +20,9 @@ _LATE_S: Final = 0.5  # how late a datagram may be, in addition to an injected d
 async def measure_degradation(
     nodes: Mapping[str, Machine], loss_ppm: Mapping[Link, int], degraded: Collection[str], how: Degradation
 ) -> Evidence:
-    """Send datagrams over some links; the evidence is not verified if there are no links.
+    """Send datagrams over some links; return evidence of whether they are lost, delayed and so on as ``how`` asks.
+
+    The evidence is not verified if there are no links.
 
     Loss is random. It is verified if the number of lost datagrams is within five standard deviations, plus three, of
     the expected number. More may be lost if the rate is limited, because the queue is then full. More may also be lost
@@ -74,7 +76,7 @@ async def _dropped_by_loss(nodes: Sequence[Machine]) -> int:
 
 
 def _datagrams_for(how: Degradation) -> int:
-    """Return how many datagrams show a degradation: enough to lose, repeat or reorder about 20, within limits."""
+    """How many datagrams to send to verify ``how``: enough to lose, repeat or reorder about 20, within limits."""
     shares = (how.loss_ppm, how.duplicate_ppm, how.reorder_ppm // 2)  # half of the datagrams leave a degraded node
     rarest = min((ppm for ppm in shares if ppm), default=MILLION)
     return 100 if 0 < how.kbit < _SLOW_KBIT else min(2_000, max(200, 20 * MILLION // rarest))

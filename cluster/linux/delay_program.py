@@ -89,7 +89,10 @@ class PacketQueue:
         return self._socket.fileno()
 
     def _take(self) -> int | None:
-        """Read a message of the kernel. Return the errno if it answers one of ours."""
+        """Read one netlink message; if it announces a packet, record when to release that packet.
+
+        If the message answers one of our requests, return its errno (0 for success); else return None.
+        """
         message = self._socket.recv(4096)
         kind = _HEADER.unpack_from(message)[1]
         if kind == _PACKET:
@@ -97,13 +100,13 @@ class PacketQueue:
         return -struct.unpack_from("=i", message, _HEADER.size)[0] if kind == _ERROR else None
 
     def receive(self) -> None:
-        """Note the packets that have arrived."""
+        """Read up to 256 newly queued packets from the kernel without blocking, and record when to release each."""
         with contextlib.suppress(BlockingIOError):
             for _ in range(256):  # then others may be due
                 self._take()
 
     def release(self) -> None:
-        """Let the packets pass that are due. One verdict covers all packets up to an id."""
+        """Tell the kernel, in one message, to deliver all held packets whose delay has passed."""
         now = time.monotonic()
         last = b""
         while self.held and self.held[0][0] <= now:

@@ -41,7 +41,10 @@ async def read_table(node: Machine) -> dict[str, int] | None:
 
 
 async def write_table(node: Machine, table: Table) -> None:
-    """Replace the rules of a node in one step; an empty table removes our chain. Raises EnvironmentFailure."""
+    """Replace the iptables rules that delay a node's incoming packets, in one step. Raises EnvironmentFailure.
+
+    ``table`` has the delays in ms by source address. An empty table removes our chain.
+    """
     current = await read_table(node)
     if current == (table or None):
         return
@@ -60,7 +63,7 @@ async def write_table(node: Machine, table: Table) -> None:
 
 
 def _python() -> str:
-    """Return the interpreter for the program. A helper container sees no virtual environment."""
+    """Return the path of the Python interpreter outside any virtual environment, which helper containers cannot see."""
     return str(Path(getattr(sys, "_base_executable", "") or sys.executable).resolve())
 
 
@@ -81,7 +84,10 @@ class DelayProcess:
         self.failure = ""
 
     async def serve(self, delays_ms: Mapping[str, int]) -> None:
-        """Make the delay program serve a queue for each delay in ``delays_ms``, too. Raises EnvironmentFailure."""
+        """Make the node's packet-delaying process also serve a netfilter queue for each nonzero delay in ``delays_ms``.
+
+        Raises EnvironmentFailure.
+        """
         async with self._lock:
             await self._serve([ms for ms in delays_ms.values() if ms])
 
@@ -118,7 +124,10 @@ class DelayProcess:
         return self._orders
 
     async def _watch(self, answers: asyncio.StreamReader, orders: asyncio.StreamWriter) -> None:
-        """Pass on the answers of the program, and start another one when it has ended."""
+        """Queue the reply lines of the packet-delaying process until it exits, then start a new process.
+
+        If that start fails, record the reason in ``failure``.
+        """
         with contextlib.closing(orders), contextlib.suppress(OSError):
             while line := await answers.readline():
                 self._answers.put_nowait(line)
@@ -132,7 +141,7 @@ class DelayProcess:
                 self.failure = f"the delay at {self._node.name} ended: {failure}"
 
     async def close(self) -> None:
-        """End the program. The kernel drops the packets that it still holds."""
+        """End the process that delays the node's packets. The kernel drops the packets that it still holds."""
         while (watcher := self._watcher) is not None:
             self._watcher = None
             watcher.cancel()

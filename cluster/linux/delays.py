@@ -96,7 +96,10 @@ class Delays:
         return Evidence(evidence.verified and delayed.verified, evidence.measured | delayed.measured)
 
     async def _degrade_otherwise(self, nodes: Sequence[str], how: Degradation) -> Evidence:
-        """Degrade the nodes by ``NodeNetworks.degrade``, without delay queues. New link delays wait meanwhile."""
+        """Degrade the nodes' networks by iptables and tc alone, and return the measured evidence.
+
+        This does not use our packet-delaying processes. Calls that change a link's delay wait meanwhile.
+        """
         async with self._lock:
             return await self._networks.degrade(nodes, how, [link for link, ms in self._late_ms.items() if ms])
 
@@ -187,7 +190,7 @@ class Delays:
         return min(times, default=None)
 
     def failures(self) -> list[str]:
-        """Return one sentence for each node whose delay has ended by itself."""
+        """Return an error message for each node whose packet-delaying process exited and could not be restarted."""
         return [process.failure for process in self._processes.values() if process.failure]
 
     async def end(self) -> None:
@@ -216,12 +219,12 @@ class Delays:
         return []
 
     async def close(self) -> None:
-        """End the programs, which ends the delays. The rules stay."""
+        """End the processes that delay packets on the nodes, which ends the delays. The iptables rules stay."""
         while self._processes:
             await self._processes.popitem()[1].close()
 
     async def residue(self) -> list[str]:
-        """Return one sentence for each node that has our rules. Raises EnvironmentFailure."""
+        """Return a sentence for each node that has our iptables rules for packet delays. Raises EnvironmentFailure."""
         nodes = self._nodes()
         tables = await all_of(map(read_table, nodes))
         return [

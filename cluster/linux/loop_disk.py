@@ -199,7 +199,7 @@ class LoopDisk:
         return True
 
     def opened_probe(self) -> contextlib.AbstractContextManager[int]:
-        """Open the file for trial writes."""
+        """Return a context that yields a descriptor of the scratch file with which we test writes to this disk."""
         return self.opened(_PROBE, os.O_RDWR)
 
     # Faults.

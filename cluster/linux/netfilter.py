@@ -97,7 +97,7 @@ def rules_for(
 
 
 async def read(node: Machine) -> FilterState:
-    """Read our rules.
+    """Return the harness's iptables filter rules on a node, with their packet counters.
 
     Raises:
         EnvironmentFailure: iptables fails.
@@ -106,7 +106,7 @@ async def read(node: Machine) -> FilterState:
 
 
 async def write(node: Machine, rules: Rules) -> FilterState:
-    """Replace our rules in one step; return what iptables reports afterwards.
+    """Replace the harness's iptables filter rules on a node in one step; return what iptables reports afterwards.
 
     Raises:
         EnvironmentFailure: iptables fails, or reports other rules afterwards.

@@ -100,7 +100,10 @@ class NetworkNamespace:
         return CommandResult(process.returncode or 0, out.decode(errors="replace"), err.decode(errors="replace"))
 
     async def open_sockets(self, streams: int) -> list[socket.socket]:
-        """Create the sockets in a thread, which takes less than a millisecond."""
+        """Return one UDP socket, then ``streams`` TCP sockets, all created in this network namespace.
+
+        A thread creates them, which takes less than a millisecond.
+        """
         with _open_namespace(self) as namespace:
             return _in_thread(lambda: _create_sockets(namespace, self.address, streams))
 

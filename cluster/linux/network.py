@@ -109,10 +109,11 @@ class NodeNetworks:
             return _add_absent(evidence, cut, links)
 
     async def heal(self, cut: Cut) -> Evidence:
-        """Remove a cut. Links of another cut in force stay cut.
+        """Remove a network partition; verified if its links work again, except those that another partition cuts.
 
-        The evidence contains ``links``, ``during``, ``after``, ``dropped`` and ``carrying`` as for ``partition``.
-        ``silent`` lists links that are still cut by mistake, ``held_by_others`` counts those that stay cut.
+        In the evidence, ``links`` is their number, and ``dropped`` counts the dropped packets. ``during`` and ``after``
+        count the links that worked before and after the removal. ``silent`` lists links that are still cut by mistake,
+        and ``carrying`` those that are open by mistake. ``held_by_others`` counts those that stay cut.
 
         Raises:
             EnvironmentFailure: the rules cannot be written.
@@ -220,7 +221,7 @@ class NodeNetworks:
         return {name: how.loss_ppm for name, how in self._degraded.items() if how.loss_ppm}
 
     async def clear(self) -> None:
-        """Remove all our rules and disciplines from all nodes, also those of another harness.
+        """Remove our iptables rules and tc queueing disciplines from all nodes, also those of another harness.
 
         Raises:
             EnvironmentFailure: the first failure, after everything else was removed.
@@ -235,7 +236,7 @@ class NodeNetworks:
             )
 
     async def residue(self) -> list[str]:
-        """One sentence for each of our rules and disciplines that is in force on a node.
+        """Return one sentence for each of our iptables rules and tc queueing disciplines that is in force on a node.
 
         Raises:
             EnvironmentFailure: the state of a node cannot be read.
@@ -282,7 +283,10 @@ def _existing(cut: Cut, nodes: Mapping[str, Machine]) -> list[Link]:
 
 
 def _add_absent(evidence: Evidence, cut: Cut, links: Sequence[Link]) -> Evidence:
-    """Add the links of the cut that were left out because a node does not exist."""
+    """Return a copy of ``evidence`` that lists under ``absent`` the links of ``cut`` that are not in ``links``.
+
+    The partition skipped these links because one of their nodes does not exist.
+    """
     absent = [_text(link) for link in dict.fromkeys(cut.links) if link not in links]
     return Evidence(evidence.verified, evidence.measured | ({"absent": absent} if absent else {}))
 

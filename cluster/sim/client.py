@@ -39,7 +39,10 @@ class SimStore:
         return await self._connection.pd.timestamp(self._connection.budget())
 
     async def collect_garbage(self, safe_point: int) -> int:
-        """Remove old versions. Raises UnavailableBeforeCommit and LockTimeout."""
+        """Let the cluster remove the versions that no read at or after ``safe_point`` needs.
+
+        Return the safe point now in force. Raises UnavailableBeforeCommit and LockTimeout.
+        """
         return await collect_garbage(self._connection, safe_point)
 
     async def close(self) -> None:

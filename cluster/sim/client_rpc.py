@@ -191,7 +191,7 @@ class RegionCache:
         return self._find(key) or await self._ask_pd(key, budget)
 
     async def locate_before(self, key: bytes, budget: Budget) -> RegionRoute:
-        """Return the route of the keys just before a key, as ``locate`` does."""
+        """Return the region and leader for the keys just before ``key``; ask PD if they are not cached."""
         index = bisect_left(self._starts, key) - 1
         if index >= 0 and self._routes[index].region.reaches(key):
             return self._routes[index]
@@ -293,7 +293,7 @@ class ClusterConnection:
         self._background: dict[asyncio.Task[None], bool] = {}  # by start; whether ``close`` ends them
 
     def budget(self) -> Budget:
-        """Return a new budget for one call."""
+        """Return a new time limit and back-off state for one client call, with all its requests and retries."""
         return Budget(self.loop, self.stream)
 
     # Requests to TiKV servers. All of them raise UnavailableBeforeCommit when the budget is used up.
@@ -392,7 +392,7 @@ class ClusterConnection:
         return task
 
     def close(self) -> None:
-        """Cancel the background work, except what goes on after the end of the client."""
+        """Mark the client as closed, and cancel its background tasks, except those started to outlive it."""
         self.closed = True
         for task in [task for task, until_closed in self._background.items() if until_closed]:
             task.cancel()

@@ -96,7 +96,7 @@ class SimCluster:
 
     @property
     def reached(self) -> Mapping[str, int]:
-        """How often the cluster has reached each of ``cluster.sim.states.STATES``."""
+        """How often each rare situation, such as a rolled-back merge, has occurred, by its name in ``STATES``."""
         return self._network.reached
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
@@ -112,7 +112,11 @@ class SimCluster:
         return self.faults.capabilities() | unsupported | supported | {PLACE_REPLICAS: no_rules}
 
     def facilities(self) -> Facilities:
-        """Return the simulation's optional parts: its meter, its pruner, and the counts of the rare states reached."""
+        """Return the simulation's optional components.
+
+        ``meter`` counts server events such as elections, ``pruner`` frees memory in long runs, and ``reached`` counts
+        the rare situations that have occurred.
+        """
         return Facilities(meter=self.meter, pruner=self.pruner, reached=self.reached)
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
@@ -212,10 +216,10 @@ class Pruner:
         self._closed: dict[str, ClusterConnection] = {}
 
     def prune_versions(self, reach_ms: int) -> bool:
-        """Remove the versions that were older than ``reach_ms`` at the previous call. No history shows this.
+        """Free memory: remove the obsolete MVCC versions that were older than ``reach_ms`` at the previous call.
 
-        Returns:
-            False if the round is not possible now: PD has no leader, or a paused server may hold old requests.
+        This does not change the recorded history. Return True, or False if pruning is not possible now: PD has no
+        leader, or a paused server may hold old requests.
         """
         ts = min((member.last_ts for member in self._pd if member.is_leader), default=None)
         if ts is None or any(server.paused for server in self._tikv):
@@ -232,7 +236,7 @@ class Pruner:
         return True
 
     def prune_clients(self) -> None:
-        """Remove the clients that were closed in the round before.
+        """Free memory: remove from the simulated network the clients that were already closed at the previous call.
 
         This changes the history: the fault ``network`` measures the links to all clients, also to closed ones.
         """

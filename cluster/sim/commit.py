@@ -113,7 +113,11 @@ class Committer:
         return commit_ts
 
     async def _begin_early_commit(self, budget: Budget) -> None:
-        """Take the lowest commit_ts that keeps commits in the order of real time, or fall back to two phases."""
+        """Prepare an async or one-phase commit: set its lowest commit_ts just above a new timestamp from PD.
+
+        That keeps commits in real-time order. Switch to a two-phase commit instead if some keys are only checked, or an
+        async commit has too many keys.
+        """
         # Nothing in the store would show that such a key was checked.
         only_checks = len(self._to_commit) < len(self._mutations)
         if only_checks or (self._mode == "async" and len(self._to_commit) > ASYNC_COMMIT_KEYS):
@@ -122,7 +126,10 @@ class Committer:
             self._lowest_ts = await self._connection.pd.timestamp(budget) + 1
 
     def _finish_early_commit(self) -> int:
-        """Return the commit_ts of a transaction that its prewrites have committed, and remove the locks that remain."""
+        """Return the commit_ts of an async or one-phase commit whose prewrites have succeeded.
+
+        For an async commit, also start committing its locks in the background.
+        """
         commit_ts = self._early_ts or self._lowest_ts
         if self._mode == "async":
             self._connection.in_background(self._commit_secondaries, self._to_commit, commit_ts)

@@ -47,12 +47,15 @@ class Concurrency:
         return any(key >= command.start and lock.start_ts <= command.max_ts for key, lock in self._locks.items())
 
     def choose_commit_ts(self, command: wire.Prewrite, early: wire.EarlyCommit) -> wire.Prewrite:
-        """Return a copy whose ``early.lowest_ts`` is the lowest possible commit_ts, or 0 if that is too high."""
+        """Return a copy of an async or one-phase prewrite, with its lowest possible commit_ts in ``early.lowest_ts``.
+
+        That timestamp is above all reads on this server. It is 0 if it would exceed ``early.highest_ts``.
+        """
         lowest = max(early.lowest_ts, 1 + max(self.max_ts, command.start_ts, command.for_update_ts))
         return replace(command, early=replace(early, lowest_ts=lowest if lowest <= early.highest_ts else 0))
 
     def lock(self, evaluation: Evaluation) -> None:
-        """Hold the memory locks of a command that was evaluated but not applied."""
+        """Keep the locks of an async or one-phase prewrite in memory, so that reads see them before it is applied."""
         self._locks.update(evaluation.early)
 
     def unlock(self, evaluation: Evaluation) -> None:

@@ -83,7 +83,7 @@ class SimFaults(SimLeaders):
         self._degraded: dict[str, tuple[int, int]] = {}  # node -> loss (ppm), delay (ns)
 
     def add_client(self, name: str) -> None:
-        """Apply the degradation of nodes to their links with a new client."""
+        """Register a new client, and give its links the packet loss and delay of the nodes that are degraded now."""
         self._clients[name] = None
         if self._degraded:
             self._apply_degradation([name], list(self._nodes))

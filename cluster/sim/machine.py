@@ -73,7 +73,10 @@ MACHINE: Final[ContextVar[ServiceMachine | None]] = ContextVar("MACHINE", defaul
 
 @contextmanager
 def simulated_machines() -> Iterator[None]:
-    """Let the tasks of services see their ``MACHINE`` instead of the real one."""
+    """Patch the standard library during the block, so that simulated services get virtual time and seeded randomness.
+
+    Their tasks also cannot start threads, open connections or call ``time.sleep``.
+    """
     state = random.getstate()
     with ExitStack() as stack:
         traveller = stack.enter_context(time_machine.travel(0, tick=False))  # covers datetime, time.time and uuid1

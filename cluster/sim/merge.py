@@ -83,7 +83,10 @@ class Merges:
             peer.raft.leadership.broadcast_heartbeat()
 
     def _check(self, peer: Peer, merging: Merging) -> None:
-        """Do the next step of a merge, and check again later."""
+        """Advance the merge of ``peer``'s region into its neighbour, and repeat this later until the merge has ended.
+
+        Propose CommitMerge if this server leads the neighbour, or RollbackMerge if the neighbour has changed.
+        """
         target = self._server.peer(merging.target.id)
         if target is not None:
             target.raft.apply_committed()  # it may have waited for this replica
@@ -108,7 +111,10 @@ class Merges:
     # The target.
 
     def remove_source(self, target: Peer, merge: CommitMerge) -> RegionMachine | None:
-        """Remove the source's replica on this server and return its state, or let it catch up and return None."""
+        """Remove this server's replica of the region that merges into ``target``, and return its state machine.
+
+        Return None if that replica is missing or lags behind. One that lags gets the log entries that it lacks.
+        """
         peer = self._server.peer(merge.source.id)
         if peer is None or peer.region is None:
             return None

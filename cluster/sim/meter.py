@@ -29,11 +29,11 @@ class SimMeter:
         self._before: Counter[str] = Counter()
 
     async def begin(self) -> None:
-        """Count from now on."""
+        """Start counting server events, such as elections, splits and merges, from zero."""
         self._before = self._counts()
 
     async def read(self) -> Reach:
-        """Return the counts so far."""
+        """Return how many elections, splits, merges and other server events have happened since ``begin``."""
         found = self._counts() - self._before
         for row in (SPLITS, MERGES):  # each replica has counted them
             found[row] = -(-found[row] // self._replicas)

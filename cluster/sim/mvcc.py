@@ -233,7 +233,10 @@ class Mvcc:
                 records[:end] = self._needed(key, records[:end], undecided)
 
     def _needed(self, key: bytes, old: list[WriteRecord], undecided: Container[int]) -> list[WriteRecord]:
-        """Return the old records to keep, and remove the values of the others."""
+        """Return which of a key's ``old`` records must survive pruning, and delete the values of the others.
+
+        These are the newest put or delete, and the records whose start_ts or commit_ts is in ``undecided``.
+        """
         visible = next((record for record in reversed(old) if record.kind in ("put", "delete")), None)
         kept: list[WriteRecord] = []
         for record in old:

@@ -124,7 +124,7 @@ class SimNetwork:
             self._transmit(src, dst, node.run, (fn, *args))
 
     def probe(self, src: str, dst: str, arrived: Callable[..., object], *args: Any) -> None:
-        """Call ``arrived(*args)`` when a message reaches the machine ``dst``, whether or not its process runs."""
+        """Send a test message; call ``arrived(*args)`` if it reaches ``dst``, whether or not the process there runs."""
         self._transmit(src, dst, arrived, args)
 
     def _transmit(self, src: str, dst: str, deliver: Callable[..., object], args: tuple[Any, ...]) -> None:

@@ -54,7 +54,7 @@ class PdMachine:
         self.state = self._on_disk = PdState(0, 0, 1)
 
     def apply(self, entry: RaftEntry) -> None:
-        """Apply a committed entry: a window, or a request that changes the state."""
+        """Apply a committed entry: raise the saved timestamp limit, allocate a region id, or raise the safe point."""
         state = replace(self.state, index=entry.index)
         change = entry.data
         if isinstance(change, SaveWindow):
@@ -168,7 +168,10 @@ class TimestampOracle:
         self._saved = 0
 
     def open(self, physical_ms: int, saved_ms: int) -> None:
-        """Begin at ``physical_ms``, which must be above all earlier windows. The window up to ``saved_ms`` is saved."""
+        """Start handing out timestamps at ``physical_ms``, up to the persisted limit ``saved_ms``.
+
+        ``physical_ms`` must be above the limits of all earlier leaders.
+        """
         self._physical = physical_ms
         self._logical = 0
         self._saved = saved_ms
@@ -194,7 +197,11 @@ class TimestampOracle:
         return wire.compose_ts(self._physical, logical)
 
     def update(self, wall_ms: int) -> int | None:
-        """Follow the wall clock. If that needs a larger window, return the physical time to pass to ``extend``."""
+        """Advance the physical part of the timestamps to the wall clock, or by 1 ms if the logical part runs low.
+
+        Return None, unless the new physical time needs a higher persisted limit. Then change nothing and return that
+        time, which the caller passes to ``extend`` once it has saved a new limit.
+        """
         if wall_ms - self._physical > _GUARD_MS:
             physical = wall_ms
         elif self._logical > MAX_LOGICAL // 2:
@@ -207,7 +214,7 @@ class TimestampOracle:
         return None
 
     def extend(self, physical_ms: int, saved_ms: int) -> None:
-        """Continue at ``physical_ms``, because the window up to ``saved_ms`` is now saved."""
+        """Accept ``saved_ms`` as the new persisted limit for timestamps, and advance their time to ``physical_ms``."""
         self._saved = saved_ms
         self._advance(physical_ms)
 
@@ -372,7 +379,7 @@ class PdMember(RaftNode):
             reply(wire.PdNotLeader(self._raft.leader))
 
     def _open_oracle(self) -> None:
-        """Begin a term: read the last saved window, save the next one, then serve."""
+        """As a new leader, read the persisted upper limit for timestamps, save a higher one, then serve timestamps."""
         self._saving = True
         self._raft.read(self._read_saved_window)
 
@@ -408,7 +415,10 @@ class PdMember(RaftNode):
             self._save(physical_ms, self._oracle.extend)
 
     def _save(self, physical_ms: int, then: Callable[[int, int], None]) -> None:
-        """Save a window for ``physical_ms`` through Raft, then call ``then`` if this member still leads."""
+        """Persist through Raft a new upper limit for timestamps, ``SAVE_INTERVAL_MS`` after ``physical_ms``.
+
+        Afterwards call ``then(physical_ms, limit)`` if this member still leads.
+        """
         saved_ms = physical_ms + SAVE_INTERVAL_MS
 
         def done(applied: bool) -> None:

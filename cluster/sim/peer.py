@@ -85,7 +85,7 @@ class Latches:
             run(ticket)
 
     def release(self, ticket: Ticket) -> None:
-        """Remove a ticket that has run, and run those that are first now."""
+        """Release the key latches of a finished command, and run the waiting commands that now hold all theirs."""
         for key in ticket.keys:
             queue = self._queues[key]
             first = queue.popleft()
@@ -251,7 +251,9 @@ class Peer:
         self.raft.propose(entry, partial(self._applied, ticket, reply, evaluation))
 
     def _check_max_ts(self) -> bool:
-        """Return whether ``max_ts`` covers all reads of this region; if not, ask PD for a timestamp that does.
+        """Return whether ``max_ts``, the server's highest known read timestamp, covers all past reads of this region.
+
+        If not, ask PD for a new timestamp in the background, and raise ``max_ts`` to it.
 
         Earlier leaders may have served reads at any timestamp that PD had passed by then. So may the leader of a region
         that was merged into this one.

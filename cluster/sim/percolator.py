@@ -353,7 +353,7 @@ def _resolve_lock(mvcc: Mvcc, command: wire.ResolveLock) -> Evaluation:
 
 
 def _commit_key(mvcc: Mvcc, changes: list[Change], key: bytes, lock: Lock, commit_ts: int) -> None:
-    """Turn a lock into a record.
+    """Commit one key: append to ``changes`` a write record at ``commit_ts``, and the removal of the lock.
 
     A pessimistic lock that was never prewritten protected no write: it is left from a request whose response was lost.
     It becomes a record of kind ``lock``, as in TiKV.
@@ -451,7 +451,10 @@ def _txn_heart_beat(mvcc: Mvcc, command: wire.TxnHeartBeat) -> Evaluation:
 
 
 def _scan_locks(mvcc: Mvcc, command: wire.ScanLocks) -> Evaluation:
-    """Return the locks of old transactions, before garbage collection removes what decides them."""
+    """Answer with all locks whose start_ts is at most ``command.max_ts``, in key order. Changes nothing.
+
+    Garbage collection must resolve these locks before it removes the records of their transactions.
+    """
     found = (locked(key, lock) for key, lock in sorted(mvcc.lock.items()) if lock.start_ts <= command.max_ts)
     return Evaluation(wire.Locks(tuple(found)))
 

@@ -158,7 +158,10 @@ class Raft:
         self._awaited.clear()
 
     def skip_to_base(self) -> None:
-        """Continue at the base of the log, because the state machine has just loaded the state there."""
+        """Set the commit index and the applied index to the position just before the log's first entry.
+
+        The state machine has just loaded a snapshot of that position.
+        """
         self.commit = self.applied_index = self.log.base_index
         self.applied_term = self.log.base_term
         self._complete_awaited()

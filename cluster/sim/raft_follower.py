@@ -224,7 +224,7 @@ class Election:
             raft.send(peer, request)
 
     def _check_majority(self) -> bool:
-        """With a majority of the votes, go on: from the pre-vote to the vote, or from the vote to leadership."""
+        """Return whether a majority has voted for this member; if so, go on from pre-vote to vote, or become leader."""
         votes = self._votes
         raft = self._raft
         if votes is None or len(votes) <= len(raft.peers) // 2:

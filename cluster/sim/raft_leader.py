@@ -140,7 +140,10 @@ class Leadership:
         return all(progress.mode == REPLICATE for progress in self._progress.values())
 
     def propose(self, data: Any, done: Callable[[bool], object]) -> None:
-        """Replicate ``data``; see ``Raft.propose``."""
+        """Append ``data`` to the Raft log and replicate it; call ``done(True)`` once this member has applied it.
+
+        Call ``done(False)`` if the leadership is being transferred, or is lost first.
+        """
         if self.transferee is not None:
             done(False)
             return
@@ -280,7 +283,10 @@ class Leadership:
     # Reads.
 
     def read(self, done: ReadDone) -> None:
-        """Wait for a linearizable read; see ``Raft.read``."""
+        """Call ``done(True)`` once the applied state can answer a linearizable read.
+
+        Call ``done(False)`` if the leadership is lost first.
+        """
         raft = self._raft
         if raft.node.network.leading[raft.group] > 1:
             raft.node.network.reached[READ_BETWEEN_LEADERS] += 1
@@ -306,7 +312,10 @@ class Leadership:
     # Leadership transfer.
 
     def transfer(self, target: str) -> None:
-        """Transfer the leadership; see ``Raft.transfer_leader``."""
+        """Start to transfer the leadership to the follower ``target``; give up after an election timeout.
+
+        Do nothing if a transfer is under way.
+        """
         if target not in self._progress or self.transferee is not None:
             return
         self.transferee = target

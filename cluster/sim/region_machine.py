@@ -175,7 +175,10 @@ class RegionMachine:
             self._on_prepare_merge()
 
     def _take_over_source(self, region: wire.Region, merge: CommitMerge) -> bool:
-        """Add the keys of the source; return False if its local replica has to catch up first."""
+        """Extend this region by the key range and the data of the region that merges into it, and return True.
+
+        Return False if this server's replica of that region has to catch up first.
+        """
         source = self._remove_source(merge)
         if source is None:
             return False
@@ -230,7 +233,7 @@ class RegionMachine:
         self.replace(snapshot.region, snapshot.index, data)
 
     def replace(self, region: wire.Region, index: int, data: Mvcc) -> None:
-        """Replace the state, and flush it."""
+        """Replace the region's metadata, its applied log index and its data, and flush them to disk."""
         self.region = region
         self._index = index
         self.data = data

@@ -53,7 +53,10 @@ class ReplicaReads:
         self.resolved = ResolvedTs()
 
     def execute(self, request: wire.StoreRequest, reply: Reply) -> None:
-        """Serve a read by the way that it asks for. A leader serves a follower read as any other read."""
+        """Serve a stale read or a follower read, as ``request.read_from`` says, and pass the answer to ``reply``.
+
+        A leader serves a follower read as any other read.
+        """
         peer = self._peer
         error = peer.region_error(request, leads=True)
         if error is not None:
@@ -95,7 +98,10 @@ class ReplicaReads:
             reply(error)
 
     def serve_read_index(self, command: wire.ReadCommand, reply: Reply) -> None:
-        """Answer a follower that wants to serve ``command``, if this peer leads."""
+        """Reply with the log index that a follower must have applied before it serves the read ``command``.
+
+        Reply instead with an in-memory lock that blocks the read, or with ``NotLeader`` if this peer does not lead.
+        """
         self._peer.raft.read(partial(self._serve_read_index, command, reply))
 
     def _serve_read_index(self, command: wire.ReadCommand, reply: Reply, confirmed: bool) -> None:
@@ -154,9 +160,9 @@ class ResolvedTs:
         self._known = [*((newest,) if newest else ()), *later, (version, index, ts)]
 
     def reached(self, ts: int, version: int, applied: int) -> bool:
-        """Return whether a replica in this state has all commits up to ``ts``.
+        """Return whether a replica that has applied its log up to index ``applied`` has all commits up to ``ts``.
 
-        After a split or a merge, the region needs new timestamps.
+        Only the resolved timestamps for this ``version`` of the region count: a split or a merge needs new ones.
         """
         return any(known[0] == version and known[1] <= applied and known[2] >= ts for known in self._known)
 

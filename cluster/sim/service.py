@@ -225,7 +225,10 @@ class Process(ServiceMachine):
         exchange.fail()
 
     def _run(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run a task that sees this machine. Each gets a context of its own."""
+        """Start and return a task that runs ``work`` with this simulated process's clock and randomness.
+
+        Each task gets its own copy of the context variables.
+        """
         return self._cluster.clock.create_task(work, context=self._context.copy())
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
@@ -264,11 +267,11 @@ class Lifespan:
             return f"its {name} takes longer than {limit_s:.0f} s"
 
     async def receive(self) -> Message:
-        """Give the next request to the application."""
+        """Wait for the next lifespan event, startup or shutdown, and return it: the application's ASGI ``receive``."""
         return {"type": await self._requests.get()}
 
     async def send(self, message: Message) -> None:
-        """Take the application's answer."""
+        """Record whether the application's startup or shutdown has succeeded: the application's ASGI ``send``."""
         if not message["type"].endswith("failed"):
             self._reply("")
             return
@@ -278,7 +281,7 @@ class Lifespan:
         self._reply(text.rpartition("\n")[2] or "no reason given")
 
     def end(self) -> None:
-        """Note that the application handles no more requests of this kind, or never did."""
+        """Note that the application's ASGI lifespan handler has ended; a pending startup or shutdown then succeeds."""
         self._is_over = True
         self._reply("")
 
@@ -301,7 +304,7 @@ class Exchange:
         answer.add_done_callback(lambda _: self._gone.set())
 
     def scope(self, state: dict[str, Any]) -> dict[str, Any]:
-        """Describe the request as uvicorn does."""
+        """Return the ASGI scope of this HTTP request, as uvicorn builds it."""
         path, _, query = self._request.url.raw_path.partition(b"?")
         return {
             "type": "http",
@@ -320,7 +323,7 @@ class Exchange:
         }
 
     async def receive(self) -> Message:
-        """Give the body to the application, and later the end of the connection."""
+        """Return the request body as an ASGI message; on later calls, wait for the disconnect and return that."""
         if not self._received:
             self._received = True
             return {"type": "http.request", "body": self._request.content, "more_body": False}
@@ -328,7 +331,7 @@ class Exchange:
         return {"type": "http.disconnect"}
 
     async def send(self, message: Message) -> None:
-        """Take a part of the response."""
+        """Collect an ASGI response message from the application; after the last one, deliver the whole response."""
         if message["type"] == "http.response.start":
             self._status = message["status"]
             self._headers = [(bytes(name), bytes(value)) for name, value in message.get("headers", ())]
@@ -341,7 +344,7 @@ class Exchange:
                 self._answer.set_result(Response(self._status, response.read()))  # perhaps it is compressed
 
     def fail(self) -> None:
-        """End a response that the application has not completed."""
+        """End an unfinished response: with status 500 if it has not begun, else with a ``NoAnswer`` error."""
         if self._answer.done():
             return
         if self._status:

@@ -74,7 +74,10 @@ class Channels:
         self._last = 0
 
     def add(self) -> Channel:
-        """Open the next channel. Only the harness begins one, and sends its request at once."""
+        """Open and return a channel with the next number, on the connection that all channels share.
+
+        Only the harness opens channels, and it sends its request at once.
+        """
         self._last += 1
         self.open[self._last] = Channel(self, self._last)
         return self.open[self._last]

@@ -68,7 +68,7 @@ class AgentContainer:
                 self._attached.close()
 
     def submit(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
-        """Run a coroutine on the helper's loop."""
+        """Schedule a coroutine on the event loop that talks to the container; return its future. Thread-safe."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
     def close(self) -> None:
@@ -82,7 +82,9 @@ class AgentContainer:
         self._thread.join()
 
     async def open(self, request: dict[str, Any]) -> tuple[agent.Channel, dict[str, Any]]:
-        """Send a request; return its channel, which the caller closes, and the answer.
+        """Send a request to the program in the container on a new channel; return the channel and the answer.
+
+        The caller closes the channel. This creates the container if it does not run.
 
         Raises:
             EnvironmentFailure: the container cannot be created, or does not answer.

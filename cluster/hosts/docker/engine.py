@@ -74,7 +74,7 @@ class Engine:
         self.api.close()
 
     async def call(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
-        """Run ``call_blocking`` in a thread."""
+        """Call a blocking Docker API function in a thread, and return its result. Raises like ``call_blocking``."""
         return await asyncio.to_thread(self.call_blocking, function, *arguments, **options)
 
     def call_blocking(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:

@@ -237,7 +237,7 @@ class HelpedNamespace:
         return result
 
     async def open_sockets(self, streams: int) -> list[socket.socket]:
-        """Create sockets in the helper."""
+        """Return one UDP socket, then ``streams`` TCP sockets, made by a helper container in the node's network."""
         return await self._in_helper(lambda helper: helper.open_sockets(self._address, streams))
 
     async def close(self) -> None:

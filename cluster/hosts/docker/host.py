@@ -97,7 +97,7 @@ class DockerHost:
         return await self.network.run(command, stdin)
 
     async def open_sockets(self, streams: int) -> list[socket.socket]:
-        """Create sockets in the node's network."""
+        """Return one UDP socket, then ``streams`` TCP sockets, all created in the node's network namespace."""
         assert self.network is not None
         return await self.network.open_sockets(streams)
 
@@ -112,7 +112,10 @@ class DockerHost:
         return ServerState(status, state["Pid"] if running else 0, state["ExitCode"])
 
     async def order(self, order: Order) -> None:
-        """Give the order to the engine. Without root, a frozen server runs for a moment before it is killed."""
+        """Make Docker start, stop, kill, pause or resume the server's container, as ``order`` says.
+
+        Without root, a frozen server runs for a moment before it is killed.
+        """
         async with self.disk.unhindered() if self.disk else contextlib.nullcontext():
             if self.disk and order == "start":
                 await self.disk.call(self.disk.files.repair)
@@ -195,7 +198,10 @@ class DockerHost:
         )
 
     async def try_server(self, *flags: str) -> str:
-        """Return the output of the server with more flags, in another container. Raises EnvironmentFailure."""
+        """Run the server's command with extra ``flags`` in a temporary container, and return its output.
+
+        Raises EnvironmentFailure.
+        """
         return await run_once(self._engine, self._cluster, self.image, [*self._spec.command, *flags], self._server)
 
     def read_file(self, path: str) -> bytes:

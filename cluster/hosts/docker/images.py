@@ -165,7 +165,7 @@ def tar_archive(path: str, content: bytes, mode: int = 0o644) -> bytes:
 
 
 def _pause_program(machine: str) -> bytes:
-    """A minimal ELF executable."""
+    """Return a minimal ELF executable that sleeps forever, for the CPU architecture ``machine``."""
     name = _ALIASES.get(machine.lower(), machine.lower())
     if name not in _CODE:
         raise EnvironmentFailure(f"a cluster in Docker needs an x86-64 or arm64 machine, not {machine!r}")

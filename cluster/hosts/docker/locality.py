@@ -97,7 +97,7 @@ def _starts_containers_here(engine: Engine) -> bool:
 
 @contextlib.contextmanager
 def _probe_container(engine: Engine) -> Iterator[tuple[str, int]]:
-    """Keep an idle container running; yield its id and its process."""
+    """Keep an idle container running during the block; yield its container id and its process id."""
     api = engine.api
     call = engine.call_blocking
     call(ensure_pause_image, engine)

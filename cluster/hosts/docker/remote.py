@@ -156,7 +156,10 @@ class RemoteAccess:
         return lock
 
     async def connect(self) -> None:
-        """Open the tunnel, if this process has the lock. Without it, a process only looks at the containers."""
+        """Open a tunnel to the network of the remote containers, if this process has reserved the cluster.
+
+        Otherwise do nothing: such a process only inspects the containers.
+        """
         if self._locked and self._tunnel is None:
             self._tunnel = Tunnel(self._engine, self._cluster, self._subnet)
             await self._tunnel.open()
@@ -249,7 +252,7 @@ class Tunnel:
         self._undo.callback(self._helper.close)
 
     async def open(self) -> None:
-        """Start the helper and the proxy, and add the route.
+        """Route new connections to the cluster's subnet through a local HTTP proxy and a helper container; start both.
 
         Raises:
             EnvironmentFailure: the helper does not start.
@@ -272,7 +275,10 @@ class Tunnel:
         task.add_done_callback(lambda _: writer.close())
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Lead a connection to the server that its first request names. Close it if that does not accept it."""
+        """Forward a proxy client's connection to the server that its first HTTP request names.
+
+        The connection ends if that server is outside the cluster's subnet or does not accept it.
+        """
         with contextlib.suppress(OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError, EnvironmentFailure):
             head = await reader.readuntil(b"\r\n\r\n")
             request = _REQUEST.match(head)

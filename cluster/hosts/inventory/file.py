@@ -76,7 +76,7 @@ class HostsFile(msgspec.Struct, frozen=True, rename="kebab"):
     faults: Mapping[str, OwnFault] = {}
 
     def names(self) -> list[tuple[str, str]]:
-        """Return each advertised name with its address."""
+        """Return (host name, address) for each node that PD lists under a host name instead of its address."""
         return [(node.advertised, node.address) for node in self.nodes.values() if node.advertised]
 
     def with_neighbours(self, names: Collection[str]) -> list[str]:

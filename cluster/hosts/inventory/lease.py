@@ -41,7 +41,11 @@ class LeasedJob(msgspec.Struct, frozen=True):
     controls: Literal["nothing", "network", "server", "commands"] = "nothing"
 
     def script(self) -> str:
-        """Return commands that begin ``apply`` as the process ``$applying``, and end with the lease or at SIGTERM."""
+        """Return a shell script that starts the fault's ``apply`` command in the background, and then waits.
+
+        The wait ends at SIGTERM, or if no SIGUSR1 renews it for ``LEASE_S`` seconds. The script leaves the command's
+        process id in ``$applying``.
+        """
         return f"""
 left={LEASE_S + 1} over=
 trap 'left={LEASE_S + 1}' USR1
@@ -111,7 +115,7 @@ class Lease:
 
     @property
     def lapse(self) -> str:
-        """A sentence if the job may have ended by itself; else empty."""
+        """A warning if the lease may have expired, so that the node undid the fault early; else an empty string."""
         if not self._lost and time.monotonic() - self._renewed < LEASE_S:
             return ""
         return (
@@ -138,7 +142,9 @@ class Lease:
             self._renewing.cancel()
 
     async def end(self) -> str:
-        """Undo the fault; return ``lapse`` as it was just before. If this fails, the lease runs out.
+        """Undo the fault; return a warning if its lease may have expired before, else an empty string.
+
+        If this fails, the lease expires and the node undoes the fault by itself.
 
         Raises:
             EnvironmentFailure: the node cannot be reached, or the command fails.

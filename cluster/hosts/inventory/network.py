@@ -138,7 +138,7 @@ class PortNetworks:
         return next(({ERROR_IN_FORCE: why} for why in (*lapses, *gone) if why), {})
 
     def abandon(self) -> None:
-        """Let the jobs that are left end by themselves."""
+        """Stop renewing the leases of the remaining network faults, so that the nodes undo them by themselves."""
         for lease in self._leases:
             lease.abandon()
 

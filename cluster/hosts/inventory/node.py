@@ -94,7 +94,10 @@ class InventoryHost(RunsJobs):
         """Raise an EnvironmentFailure if the first call of ``state`` has found that no run can use this node."""
 
     def log_files(self) -> list[str]:
-        """Return the files that are read besides the log of systemd or of an engine. Call ``state`` first."""
+        """Return the paths of the server's log files, which are read besides its systemd or Docker log.
+
+        There are none by default. Call ``state`` first.
+        """
         return []
 
     async def _note_exit(self, at: int, ended: ProcessState | None) -> None:
@@ -140,7 +143,10 @@ class InventoryHost(RunsJobs):
             self._lease = None
 
     async def release(self) -> str:
-        """End the job of the last order if it still exists; return a sentence if it had ended by itself."""
+        """Undo the server's last kill, stop or pause, if it is still in force.
+
+        Return a warning if that fault may have ended early because its lease expired; else an empty string.
+        """
         await self._end_order()
         lapse, self._lapse = self._lapse, ""
         return lapse
@@ -169,7 +175,10 @@ class InventoryHost(RunsJobs):
         """Return the job for ``kill``, ``stop`` or ``pause``."""
 
     def own_job(self, name: str, start: str, stop: str) -> LeasedJob:
-        """Return the job for commands of the user, which only a node of a file can have."""
+        """Return the job that applies a user-defined fault by the command ``start``, and undoes it by ``stop``.
+
+        Only nodes from a hosts file support this. The base class raises NotImplementedError.
+        """
         raise NotImplementedError
 
     async def run_own(self, command: str) -> CommandResult:

@@ -101,7 +101,10 @@ class Inventory:
         await self.servers.watch()
 
     async def missing_prerequisites(self, name: str, needs: Collection[str]) -> dict[str, str]:
-        """Return for these methods of ``Faults`` what a node lacks; empty texts if they work."""
+        """Return by fault, such as ``kill``, why it cannot work on the node ``name``; an empty text if it can.
+
+        This checks the process faults, or the network faults, only if ``needs`` names one of them.
+        """
         host = self.hosts[name]
         found = await host.missing_prerequisites() if set(OF_SERVERS) & set(needs) else {}
         return found | (
@@ -121,7 +124,10 @@ class Inventory:
         return (await self.servers[name].state()).status != "dead" and await has_rules(self.hosts[name])
 
     async def heal(self) -> list[str]:
-        """End all jobs, remove our rules, and run ``stop`` of the own faults without a node; return the failures.
+        """Undo all faults on all nodes, and return an error message for each failure.
+
+        This ends the jobs that keep faults in force, removes our iptables rules, and runs the ``stop`` command of each
+        user-defined fault that names no node.
 
         Raises:
             JobExists: a run still uses the nodes.

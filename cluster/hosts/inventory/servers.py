@@ -52,7 +52,7 @@ class InventoryServers(Servers):
         return sorted(found, key=lambda event: event.at)
 
     async def watch(self) -> None:
-        """Take note of new exits, and of servers that serve."""
+        """Poll all servers; record which processes have exited, and which servers accept connections."""
         await all_of(server.state() for server in self)
         await self.exits.look()
         await all_of(self._note_service(server) for server in self)
@@ -74,7 +74,10 @@ class InventoryServers(Servers):
         return evidence
 
     async def own_fault(self, name: str, on: bool) -> Evidence:
-        """Start one of the user's own faults and verify it, or stop it."""
+        """Start the user-defined fault ``name``, or stop it if ``on`` is false; return evidence of the effect.
+
+        A start is verified if the user's ``verify`` command succeeds.
+        """
         return await (self._start_own(name) if on else self._stop_own(name))
 
     async def _start_own(self, name: str) -> Evidence:
@@ -122,7 +125,7 @@ class InventoryServers(Servers):
         return await (self._hosts[node].run_own(command) if node else _run_here(command, self._folder))
 
     def abandon(self) -> None:
-        """Let the jobs of own faults that are left end by themselves."""
+        """Stop renewing the leases of the remaining user-defined faults, so that the nodes undo them by themselves."""
         for lease in self._leases.values():
             lease.abandon()
 

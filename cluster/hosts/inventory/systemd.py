@@ -109,7 +109,10 @@ class SystemdHost(InventoryHost):
         return ProcessState(ServerState(status, pid, code), began)
 
     async def _survey(self) -> None:
-        """Find the server's log files, and what keeps a run from this host."""
+        """Record the log files that the server has open, and any problem that makes this host unusable.
+
+        The problems are a systemd that is too old, and a configured log file that is missing.
+        """
         out = await self._script(_SURVEY, self._unit, "yes" if self.role in FOUND_FOR else "", *self.entry.logs)
         version, absent, found = (re.findall(rf"(?m)^{word} (.+)", out) for word in ("version", "absent", "open"))
         self._log_sizes |= dict.fromkeys(found, "")

@@ -177,7 +177,10 @@ class RunJob:
 
 
 def rights_of_job(needs: Collection[str]) -> dict[Right, str]:
-    """Return the rights for these methods of ``Faults``, each with what needs it."""
+    """Return the Kubernetes permissions that a run needs to inject the faults named in ``needs``.
+
+    Each (verb, resource) maps to a fault that needs it, or else to the text ``a run``.
+    """
     of_faults = {right: need for need, rights in _OF_FAULTS.items() if need in needs for right in rights}
     return dict.fromkeys(_WATCH, "a run") | of_faults
 

@@ -55,7 +55,7 @@ class PodServers(InventoryServers):
     async def _end(self, node: str, grace_s: int | None) -> Evidence:
         """Kill a server, or delete its pod if ``grace_s`` is given; verified when its container has ended.
 
-        Only this one exit is excused: the server may start again, and crash, before the fault ends.
+        Only this one exit counts as expected: the server may start again, and crash, before the fault ends.
         """
         host = self._pod_host(node)
         server = self[node]
@@ -78,7 +78,10 @@ class PodServers(InventoryServers):
         return Evidence(verified=False, measured={"container": "it still runs"})
 
     async def start(self, node: str) -> Evidence:
-        """Wait until the server accepts connections. So the back-off is a part of the fault, not of the recovery."""
+        """Wait until Kubernetes has restarted the server; the evidence is verified once it accepts connections.
+
+        Thus the kubelet's restart delay counts as a part of the fault, not of the recovery.
+        """
         host = self._pod_host(node)
         began = time.monotonic()
         while not self.given_up:
@@ -95,12 +98,18 @@ class PodServers(InventoryServers):
         return Evidence(verified=False, measured={"state": "it stays down"})
 
     async def pause(self, node: str) -> Evidence:
-        """Freeze the server, after resetting the count of restarts by its liveness probe."""
+        """Freeze the server; the evidence is verified if it is paused afterwards.
+
+        This first resets our count of the restarts that the pod's liveness probe has caused.
+        """
         self._pod_host(node).probe_restarts = 0
         return await super().pause(node)
 
     async def resume(self, node: str) -> Evidence:
-        """Resume the server. If its liveness probe has ended it, the fault lasts until it is back."""
+        """Resume the frozen server, and return evidence of whether it runs.
+
+        If Kubernetes has ended it because its liveness probe failed, wait until it has restarted.
+        """
         host = self._pod_host(node)
         evidence = await super().resume(node)
         deadline = time.monotonic() + STOP_S

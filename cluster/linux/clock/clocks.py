@@ -117,7 +117,9 @@ class ClockChange(msgspec.Struct, frozen=True):
 
 
 def change_clocks(pid: int, update: Update) -> ClockChange:
-    """Change the clocks of a process.
+    """Replace the clock settings of a process by the result of ``update``; return its clocks before and after.
+
+    ``update`` receives the current settings, and the true time by clock id.
 
     Blocks for some milliseconds, in the worst case for seconds. Call it in a thread that ends afterwards, see
     `ptrace.py`.
@@ -190,15 +192,18 @@ class _VdsoPage:
         return clocks
 
     def prepare(self, clocks: ClockSettings) -> None:
-        """If ``clocks`` are all true, write our clock code into the vDSO without activating it; else do nothing.
+        """Write our clock code into the vDSO without activating it, if ``clocks`` have no offset and no drift.
 
-        ``samples`` needs that code.
+        Otherwise the code is there already. ``samples`` needs it to read the clocks.
         """
         if clocks == TRUE:
             self._write(self._vdso.free, patch(clocks))
 
     def write(self, clocks: ClockSettings) -> None:
-        """Write our clock code into the vDSO and redirect its functions there; for true clocks, stop redirecting."""
+        """Patch the vDSO so that the process reads the time with the offsets and drifts of ``clocks``.
+
+        If ``clocks`` have none, restore the kernel's own clock functions instead.
+        """
         if clocks == TRUE:
             for entry in jumps(self._vdso):
                 self._write(entry, self._vdso.image[entry : entry + JUMP_SIZE])
@@ -208,7 +213,7 @@ class _VdsoPage:
                 self._write(entry, jump)
 
     def clear(self) -> None:
-        """Remove the patch, to which no jump leads any more. The vDSO is then as the kernel created it."""
+        """Erase our clock code from the vDSO, once no function jumps to it. The vDSO is then the kernel's again."""
         self._write(self._vdso.free, bytes(PATCH_SIZE))
 
     def restore(self) -> None:
@@ -261,9 +266,10 @@ def _rates(clocks: ClockSettings) -> list[tuple[int, int]]:
 
 
 def _await_tick() -> None:
-    """Wait until the coarse clocks have reached the present, before the rate changes.
+    """Busy-wait for the kernel's next timer tick, which updates the ``CLOCK_*_COARSE`` clocks.
 
-    They show the time of the last tick, when the old rate was in force. The fine clocks would show a different time.
+    Call this before changing a clock's rate. Coarse clocks show the time of the last tick, when the old rate was in
+    force, so they would disagree with the precise clocks.
     """
     now = time.clock_gettime_ns(MONOTONIC)
     while time.clock_gettime_ns(_COARSE_MONOTONIC) < now and time.clock_gettime_ns(MONOTONIC) < now + LONGEST_TICK_NS:
@@ -344,7 +350,10 @@ class ProcessClocks:
         return evidence
 
     async def look(self, pid: int) -> Evidence:
-        """Read the clocks of a process without changing them."""
+        """Read the clocks of a process without changing them; return evidence with their errors in ms.
+
+        It is verified if the readings match the offsets and drifts that are set.
+        """
         return _evidence(await self._change(pid, lambda clocks, _: clocks), {})
 
     def needs_restart(self, pid: int) -> bool:
@@ -356,7 +365,10 @@ class ProcessClocks:
         self._clocks.pop(pid, None)
 
     async def _change(self, pid: int, update: Update) -> ClockChange:
-        """Change the clocks in a thread that ends before this returns. A cancelled call blocks until then."""
+        """Apply ``update`` to the clock settings of a process; return its clocks before and after.
+
+        The work runs in a thread that ends before this returns. A cancelled call blocks until then.
+        """
 
         def work() -> ClockChange:
             change = change_clocks(pid, update)

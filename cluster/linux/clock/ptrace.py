@@ -150,7 +150,7 @@ def kill_on_exit(tid: int, on: bool) -> None:
 
 
 def state(tid: int, group: int) -> ThreadState:
-    """The state of a traced thread of process ``group``. Never blocks."""
+    """Whether a traced thread of process ``group`` runs, is stopped, has a signal, or has ended. Never blocks."""
     info = (ctypes.c_int * 32)()
     flags = _WNOHANG | _WSTOPPED | _WEXITED | _WNOWAIT | _WNOTHREAD | _WALL
     if _LIBC.waitid(_P_PID, tid, ctypes.addressof(info), flags, None) == -1:

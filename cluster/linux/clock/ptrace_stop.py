@@ -236,7 +236,9 @@ class StoppedProcess:
         return False
 
     def _possible_addresses(self, stack: bytes) -> Iterator[int]:
-        """The offsets of words whose upper six bytes are those of an address in the code.
+        """Yield the offsets of the 8-byte words in ``stack`` that may point into the code that we want to change.
+
+        This compares only the upper six bytes of each word.
 
         A numpy version would be as short, but it would release the interpreter lock, see `ptrace.py`.
         """

@@ -176,7 +176,7 @@ class ClockRow(msgspec.Struct, frozen=True):
     limit_ns: int = 0
 
     def drift(self, true_ns: int) -> int:
-        """The drift (ns) at this true time."""
+        """Return the ns that this clock has gained or lost by its wrong rate at ``true_ns``, at most ``limit_ns``."""
         product = self.ppm * (true_ns - self.since_ns)
         rounded = abs(product) // _MILLION
         return max(-self.limit_ns, min(self.limit_ns, rounded if product >= 0 else -rounded))
@@ -186,7 +186,10 @@ class ClockRow(msgspec.Struct, frozen=True):
         return true_ns + self.offset_ns + self.drift(true_ns)
 
     def simplified(self, true_ns: int) -> ClockRow:
-        """Return this clock without its rate, if the drift has reached its limit on the coarse clocks, too."""
+        """Return an equivalent clock with only a fixed offset if the drift has stopped growing; else this clock.
+
+        The drift must have reached ``limit_ns`` one timer tick before ``true_ns``, because coarse clocks lag that much.
+        """
         end = self.limit_ns if self.ppm > 0 else -self.limit_ns
         if self.ppm and self.drift(true_ns - LONGEST_TICK_NS) != end:
             return self
@@ -211,7 +214,10 @@ class ClockSettings(msgspec.Struct, frozen=True):
     monotonic_ns: int = 0
 
     def simplified(self, true_ns: Mapping[int, int]) -> ClockSettings:
-        """Return a copy without the rates that have reached their limits. ``true_ns`` is each clock's true time."""
+        """Return a copy in which each drift that has grown to its limit is replaced by an equal, fixed offset.
+
+        ``true_ns`` is the true time by clock id.
+        """
         return self._replaced({clock: self.rows[clock].simplified(_at(true_ns, clock)) for clock in CLOCKS})
 
     def with_wall(self, offset_ns: int) -> ClockSettings:
@@ -401,7 +407,7 @@ def patch(clocks: ClockSettings) -> bytes:
 
 
 def jumps(vdso: Vdso) -> dict[int, bytes]:
-    """The jump from each function to the patch, by the offset of the function."""
+    """Return, by offset of each vDSO clock function, the x86 jump instruction that redirects it to our clock code."""
     return {
         entry: b"\xe9" + struct.pack("<i", vdso.free + OFFSETS[name] - entry - JUMP_SIZE)
         for name, entry in vdso.entries.items()
@@ -420,7 +426,10 @@ def patched_image(vdso: Vdso, clocks: ClockSettings) -> bytes:
 
 
 def clocks_of(vdso: Vdso, image: bytes) -> ClockSettings | None:
-    """The clocks of the process with this image; None if the image is neither the kernel's nor ours."""
+    """Decode the clock offsets and drifts from ``image``, the bytes of a process's vDSO.
+
+    Return None if it is neither the kernel's original ``vdso`` nor one that we have patched.
+    """
     if image == vdso.image:
         return TRUE
     at = vdso.free
@@ -431,7 +440,7 @@ def clocks_of(vdso: Vdso, image: bytes) -> ClockSettings | None:
 
 
 def check_room(vdso: Vdso) -> None:
-    """Raise EnvironmentFailure if the patch does not fit."""
+    """Raise EnvironmentFailure if the vDSO has too few unused bytes for our code that skews the clocks."""
     room = max(0, len(vdso.image) - vdso.free)
     if room < PATCH_SIZE:
         raise EnvironmentFailure(f"the vDSO of this kernel has {room} unused bytes, but {PATCH_SIZE} are needed")

@@ -76,7 +76,10 @@ def vars_of(owner: Any) -> Mapping[Any, Any]:
 
 @contextmanager
 def planted(bugs: Iterable[Bug]) -> Iterator[None]:
-    """Make the simulator wrong until the block ends. All simulated clusters of this process are concerned."""
+    """Replace functions of the simulator by the faulty versions in ``bugs`` until the block ends.
+
+    This affects all simulated clusters of this process.
+    """
     with ExitStack() as undo:
         for bug in bugs:
             for each in bug.replacements:

@@ -27,9 +27,9 @@ _STATEMENT_NS: Final = 100 * MILLISECOND
 
 
 def shorten_locks(right: Callable[[PessimisticLocks], int], locks: PessimisticLocks) -> int:
-    """Return the short TTL of a commit's locks, in ms, for pessimistic locks. Ignores both arguments.
+    """Return ``COMMIT_TTL_MS`` as a shorter lifetime for pessimistic locks, in ms. Ignores both arguments.
 
-    With the usual TTL, an operation ends before they expire.
+    This replaces the original method ``right``, with whose lifetime an operation ends before its locks expire.
     """
     del right, locks
     return COMMIT_TTL_MS
@@ -41,7 +41,7 @@ async def _let_locks_expire(committer: Committer) -> None:
 
 
 async def lose_prewrite_answers(right: Prewrite, committer: Committer, keys: list[bytes], budget: Budget) -> None:
-    """Prewrite the keys by ``right``; now and then twice, as if the first answers were lost.
+    """Prewrite the keys by the original method ``right``; now and then twice, as if the first answers were lost.
 
     In between the locks expire, so that others can decide about the transaction.
     """
@@ -68,7 +68,10 @@ async def lose_fallback(right: Prewrite, committer: Committer, keys: list[bytes]
 
 
 async def delay_secondaries(right: Prewrite, committer: Committer, keys: list[bytes], budget: Budget) -> None:
-    """Prewrite the keys by ``right``; now and then, let the first key's lock expire before prewriting the others."""
+    """Prewrite the keys by the original method ``right``, now and then with a pause after the first key.
+
+    The pause lets that key's lock expire.
+    """
     if len(keys) > 1 and committer._connection.stream.chance(*_RARE):
         await right(committer, keys[:1], budget)
         await _let_locks_expire(committer)
@@ -112,7 +115,7 @@ async def switch_primary(right: Callable[[SimTxn], Awaitable[int | None]], txn: 
 async def stall_before_commit(
     right: CommitPrimary, committer: Committer, commit_ts: int, budget: Budget
 ) -> list[bytes]:
-    """Commit the primary key by ``right``, and return the keys that remain to commit.
+    """Commit the primary key by the original method ``right``, and return the keys that remain to commit.
 
     A pessimistic transaction often stalls first, until all locks expire but the primary one, which a heartbeat extends.
     """
@@ -128,7 +131,10 @@ async def check_late(
     now: int,
     budget: Budget,
 ) -> wire.TxnStatus:
-    """Return the status of the lock's transaction from ``right``; often wait first until a pessimistic lock expires."""
+    """Return the status of the lock's transaction from the original function ``right``.
+
+    If the lock is pessimistic, often wait first until it expires.
+    """
     if lock.kind == "pessimistic" and connection.stream.chance(*_OFTEN):
         await connection.loop.sleep_until(connection.loop.now() + COMMIT_TTL_MS * MILLISECOND + SECOND // 2)
         now = await connection.pd.timestamp(budget)
@@ -136,7 +142,7 @@ async def check_late(
 
 
 async def lose_commit_answer(right: CommitPrimary, committer: Committer, commit_ts: int, budget: Budget) -> list[bytes]:
-    """Commit the primary key by ``right``, and return the keys that remain to commit.
+    """Commit the primary key by the original method ``right``, and return the keys that remain to commit.
 
     Now and then raise Undetermined afterwards, as if the answer was lost.
     """
@@ -147,13 +153,16 @@ async def lose_commit_answer(right: CommitPrimary, committer: Committer, commit_
 
 
 async def die_after_commit(right: CommitSecondaries, committer: Committer, keys: list[bytes], commit_ts: int) -> None:
-    """Commit the secondary keys by ``right``; now and then leave their locks behind instead, as a dead client does."""
+    """Commit the secondary keys by the original method ``right``, but now and then do nothing.
+
+    That leaves their locks behind, as a dead client does.
+    """
     if not committer._connection.stream.chance(*_RARE):
         await right(committer, keys, commit_ts)
 
 
 async def lock_late(right: CommitSecondaries, committer: Committer, keys: list[bytes], commit_ts: int) -> None:
-    """Commit the secondary keys by ``right``; now and then send a late copy of the first lock request instead.
+    """Commit the secondary keys by the original method ``right``; now and then resend the first lock request instead.
 
     This imitates a pessimistic client that dies after its commit, while that copy is still on its way.
     """

@@ -26,7 +26,7 @@ AGAINST_TIME: Final = tuple(
 
 
 def in_tikv(wrong: Callable[..., Any]) -> Callable[..., Any]:
-    """Restrict a wrong Raft function to TiKV servers: members of PD keep the right version.
+    """Wrap a deliberately faulty Raft function so that only TiKV servers use it, while PD calls the original.
 
     The function's second argument must be the ``Raft`` or the ``Leadership``.
     """
@@ -123,6 +123,9 @@ def _count_only_who_answers(right: Callable[..., Any], leadership: Leadership) -
 @MINORITY_LEADER.replaces(Leadership, "_heartbeat_tick")
 @in_tikv
 def _commit_after_each_heartbeat(right: Callable[..., None], leadership: Leadership) -> None:
-    """After each heartbeat, try to advance the commit index, because the followers that count may have changed."""
+    """Send heartbeats by the original method ``right``, then try to advance the commit index.
+
+    With this planted bug, the set of followers that count for a majority may have changed.
+    """
     right(leadership)
     leadership._advance_commit()
