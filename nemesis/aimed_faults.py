@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from abc import abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar, Final, NamedTuple, cast
 
@@ -26,7 +26,8 @@ from quorumquake.nemesis.targets import FaultParams, complete_key
 CHANGES: Final = ("transfer", "snapshot", "split", "merge")  # snapshot: a new replica leads as soon as it has the data
 EVERY_NS: Final = 15 * SECOND  # for each kind
 CATCH_S: Final = 0.7  # for a request of a region to be held; then the fault tries the next region
-SEARCH_S: Final = 5.0  # for a region that can change, and has such a request
+SEARCH_S: Final = 8.0  # for a region that can change, and has such a request
+SETTLE_S: Final = 4.0  # of that time, for one that PD is not changing; under ``shuffle`` there may be none
 AGAIN_S: Final = 0.3  # between two passes over the regions
 CHANGE_S: Final = 8.0  # then the fault ends, and a later change does not count
 POLL_S: Final = 0.01
@@ -95,21 +96,22 @@ class _Aimed(InstantFault):
     async def perform(self, plan: FaultParams, situation: Situation) -> tuple[list[str], Evidence]:
         """Move, split or merge the drawn key's region while links are delayed or requests held, as ``trap`` plans.
 
-        Return the old and the next leader, and the evidence. Try other regions if no request comes to be held; raise
-        NotApplicable if none has one.
+        Return the old and the next leader, and the evidence. Try other regions if no request comes to be held, or if PD
+        changes the region first; raise NotApplicable if no region is left.
         """
         requests = situation.requests
         if requests is None:
             raise NotApplicable("the clients do not run in processes of their own")
         keys = [*situation.keys[plan["key"] :], *situation.keys[: plan["key"]]]
-        async for key, place in _places(cast("Aims", situation.faults), keys[:: max(1, len(keys) // SAMPLED_KEYS)]):
+        aims = cast("Aims", situation.faults)
+        async for key, place in _places(aims, keys[:: max(1, len(keys) // SAMPLED_KEYS)]):
             change, next_leader = _choose_change(plan["change"], place, plan["id"])
             at = b"%s~%d" % (key, plan["id"]) if change == "split" else key  # where no split has been
             order = partial(_order_change, change, at, next_leader, situation.faults)
+            trap = self.trap(place, next_leader, situation.topology)
+            is_ready = partial(_is_still_at, aims, key, place)
             try:
-                found = await _inject_during_change(
-                    self.trap(place, next_leader, situation.topology), place, situation, requests, order
-                )
+                found = await _inject_during_change(trap, place, situation, requests, is_ready=is_ready, order=order)
             finally:
                 await requests.hold(())
             if found is not None:
@@ -121,27 +123,48 @@ class _Aimed(InstantFault):
 async def _places(aims: Aims, keys: Sequence[bytes]) -> AsyncIterator[tuple[bytes, Place]]:
     """Yield the regions of these keys that have a leader and a follower, again and again for ``SEARCH_S``.
 
-    Clients recover from a fault some seconds before the followers have caught up, and PD has heard of it.
+    Clients recover from a fault some seconds before the followers have caught up, and PD has heard of it. For the
+    first ``SETTLE_S``, skip the regions that PD is changing.
     """
     clock = asyncio.get_running_loop()
     deadline = clock.time() + SEARCH_S
+    settled_only_until = clock.time() + SETTLE_S
     while clock.time() < deadline:
         tried = set[int]()
         for key in keys:
             place = await aims.place_of(key)
-            if place and place.followers and place.region not in tried and clock.time() < deadline:
+            if place is None or (place.is_moving and clock.time() < settled_only_until):
+                continue
+            if place.followers and place.region not in tried and clock.time() < deadline:
                 tried.add(place.region)
                 yield key, place
         await asyncio.sleep(AGAIN_S)
 
 
+async def _is_still_at(aims: Aims, key: bytes, place: Place) -> bool:
+    """Return whether a key's region has kept the leader and followers of ``place``, and PD has not begun to move it."""
+    try:
+        now = await aims.place_of(key)
+    except Exception:  # noqa: BLE001 (PD does not answer; the search reports that if it lasts)
+        return False
+    if now is None or (now.is_moving and not place.is_moving):
+        return False
+    return now.region == place.region and now.leader == place.leader and set(now.followers) >= set(place.followers)
+
+
 async def _inject_during_change(
-    trap: Trap, place: Place, situation: Situation, requests: ClientRequests, order: _Order
+    trap: Trap,
+    place: Place,
+    situation: Situation,
+    requests: ClientRequests,
+    *,
+    is_ready: Callable[[], Awaitable[bool]],
+    order: _Order,
 ) -> Evidence | None:
     """Delay the links and hold the requests that ``trap`` lists, change the region by ``order``, then release them.
 
     Return evidence that is verified if PD reported the change while they were delayed or held. Return None if no
-    request came to be held; the region is then unchanged.
+    request came to be held, or if ``is_ready`` is false just before the order; then no change is ordered.
     """
     clock = asyncio.get_running_loop()
     caught = [f"{kind} in {place.region}" for kind in trap.caught]
@@ -154,6 +177,8 @@ async def _inject_during_change(
             return None
         await requests.hold([*caught, *shield])
         await asyncio.sleep(trap.before_s)
+        if not await is_ready():
+            return None
         change = tasks.create_task(order(began))
         await asyncio.wait([change], timeout=trap.release_s or CHANGE_S)
         is_inside = change.done()

@@ -209,6 +209,7 @@ class Place(msgspec.Struct, frozen=True):
     neighbour: str  # the leader of the region into which ``merge_region`` would merge it at once; else empty
     addresses: dict[str, str]  # ``HOST:PORT`` of each store
     led: dict[str, list[int]]  # the ids of the regions that each store leads
+    is_moving: bool = False  # PD is changing the region, and would refuse or drop an order for it
 
 
 class Aims(Protocol):

@@ -22,6 +22,7 @@ class Handovers:
     async def place_of(self, key: bytes) -> Place | None:
         """Return the leader, followers and possible new stores of a key's region; None if it has no leader."""
         stores = {each.id: each for each in await self._api.stores() if each.state == "Up"}
+        moving = await self._api.moving_regions()
         regions = await self._api.regions()
         at = next((i for i, each in enumerate(regions) if each.contains(self._api.encode(key))), None)
         if at is None or regions[at].leader not in stores:
@@ -33,7 +34,7 @@ class Handovers:
         zones = {stores[each].zone for each in followers}
         neighbour = regions[at - 1 if at else min(1, len(regions) - 1)]
         is_beside = neighbour is not region and set(neighbour.stores) == set(region.stores)
-        merges_at_once = is_beside and region.healthy and neighbour.healthy  # PD refuses others
+        merges_at_once = is_beside and region.healthy and neighbour.healthy and neighbour.id not in moving
         return Place(
             region.id,
             names[region.leader],
@@ -42,6 +43,7 @@ class Handovers:
             names.get(neighbour.leader, "") if merges_at_once else "",
             {names[each.id]: each.address for each in stores.values()},
             {name: [each.id for each in regions if each.leader == number] for number, name in names.items()},
+            is_moving=region.id in moving or len(region.voters) < len(region.stores),
         )
 
     async def hand_over(self, key: bytes, store: str) -> Evidence:

@@ -322,6 +322,11 @@ class PdApi:
         """Merge a region into its neighbour ``target``."""
         await self._operator({"name": "merge-region", "source_region_id": source, "target_region_id": target})
 
+    async def moving_regions(self) -> set[int]:
+        """Return the ids of the regions that PD is changing now, by an order or by one of its schedulers."""
+        operators = await self._ask("GET", "/operators")  # PD describes each in a line of text
+        return {int(region) for region in re.findall(r"\bregion:(\d+)\(", str(operators))}
+
     async def withdraw(self, *regions: int) -> None:
         """Cancel what PD was ordered to do with these regions. Until it has, it does nothing else with them."""
         for region in regions:

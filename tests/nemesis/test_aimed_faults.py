@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+import msgspec
 import pytest
 
 from quorumquake.cluster.api import Evidence
@@ -102,6 +103,34 @@ def test_it_waits_for_a_follower_that_has_caught_up():
             return None if self.looks < 3 else await super().place_of(key)
 
     assert Recovering().perform("open-locks", "snapshot")[1].verified
+
+
+class Moved(Stage):
+    """Each look at the region shows the next of these changes; the last one stays."""
+
+    def __init__(self, *changes):
+        super().__init__()
+        self.changes = list(changes)
+
+    async def place_of(self, key):
+        change = self.changes.pop(0) if len(self.changes) > 1 else self.changes[0]
+        return msgspec.structs.replace(await super().place_of(key), **change)
+
+
+MOVING = {"is_moving": True}
+
+
+@pytest.mark.parametrize("before", [[MOVING, MOVING], [{}, MOVING], [{}]])
+def test_it_aims_again_if_pd_moves_the_region_before_the_order(before):
+    stage = Moved(*before, {"leader": "kv2", "followers": ["kv4"]})
+    targets, _ = stage.perform("deaf-leader", "transfer")
+    assert targets == ["kv2", "kv4"]
+    assert stage.orders == [("kv4", [(("kv1", "kv3", "kv4"), "kv2")], set())]
+
+
+def test_it_takes_a_moving_region_if_none_settles(monkeypatch):
+    monkeypatch.setattr(aimed_faults, "SETTLE_S", 0.05)
+    assert Moved(MOVING).perform("deaf-leader", "transfer")[1].verified
 
 
 def test_no_change_is_ordered_while_no_request_waits(monkeypatch):
