@@ -49,6 +49,7 @@ def judge_half_commits(
 ) -> Verdict:
     """Return the verdict on the partially applied commits in ``evidence``; it is valid if there are none.
 
+    Otherwise it is invalid, or with tikv-client what ``--client-anomalies`` says.
     Its details count the commits that were ``acknowledged``, ``read`` back, and found ``whole``.
     """
     half = evidence.counts[HALF_COMMIT]

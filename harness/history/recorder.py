@@ -87,7 +87,9 @@ class MemoryRecorder:
         self.ops = 0
 
     def record(self, op: Op) -> Op:
-        """Set the index of ``op`` and write it. Return it once the operating system has it.
+        """Give ``op`` its index, append it to the history, and return it.
+
+        The subclass that writes a file returns only once the operating system has the line.
 
         Raises:
             ValueError: it cannot be recorded: an integer in a column exceeds 64 bits, the line is too long or too
