@@ -18,8 +18,9 @@ from quorumquake.harness.campaigns.processes import is_stopping, processes
 from quorumquake.harness.campaigns.search import GENERATION, RunSearch, SearchTrial, try_run
 from quorumquake.harness.campaigns.shrink import shrink
 from quorumquake.harness.check.stored_run import read_results
+from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
-from quorumquake.harness.config.options import EXPLORE, RUN, ExploreOptions, RunSpec
+from quorumquake.harness.config.options import RUN, RunSpec
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, worst_code
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import SCENARIO, RunFolder

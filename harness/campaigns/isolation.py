@@ -18,8 +18,9 @@ from quorumquake.cluster.sql.cluster import identify
 from quorumquake.cluster.sql.parameters import ignored_parameters
 from quorumquake.cluster.sql.predicate_table import try_predicates
 from quorumquake.cluster.sql.predicates import PredicateTrial
+from quorumquake.harness.config.command_options import ISOLATION, IsolationOptions
 from quorumquake.harness.config.given_options import fields_of
-from quorumquake.harness.config.options import ISOLATION, RUN, IsolationOptions
+from quorumquake.harness.config.options import RUN
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, describe, require_names, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.history.run_folder import RunFolder, write_whole

@@ -27,7 +27,7 @@ from quorumquake.checkers.older_histories import missing_checks
 from quorumquake.checkers.store.old_reads import UnconfirmedReads
 from quorumquake.checkers.untimed import Untimed, judgeable
 from quorumquake.harness.check.readings import Readings
-from quorumquake.harness.config.options import HistoryOptions
+from quorumquake.harness.config.command_options import HistoryOptions
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import CheckContext, Checker
 from quorumquake.harness.core.known import KnownAnomaly

@@ -10,8 +10,8 @@ from typing import Any
 import click
 
 from quorumquake.harness.cli.help_layout import GroupedOption, heading_of
+from quorumquake.harness.config.option_table import Group, Option
 from quorumquake.harness.config.option_types import FLAG, PAIRS
-from quorumquake.harness.config.options import Group, Option
 from quorumquake.harness.core.errors import ExitCode
 
 

@@ -26,8 +26,9 @@ from quorumquake.harness.cli.history_commands import (
     is_bare_history,
 )
 from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output
+from quorumquake.harness.config.command_options import HistoryOptions
 from quorumquake.harness.config.given_options import read_file
-from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, HistoryOptions, RunSpec
+from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import code_of
@@ -96,17 +97,8 @@ def run(
             raise UsageError("--junit needs --seeds or --repeat")
         plan = plan_run(spec)
     if dry_run:
-        _announce_skipped_faults(plan)
-        _announce_settings(plan)
-        _forecast_memory(plan.spec)
-        if save_scenario:
-            write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
         command = spec.command_line() if scenario is None else f"quorumquake run --scenario {scenario}"
-        show(
-            as_json(plan.schedule)
-            if output_format == "json"
-            else f"# {command}\n{plan.schedule.describe() or 'no faults'}"
-        )
+        _print_plan(plan, command, output_format, save_scenario)
         return ExitCode.VALID
     finished = _run_and_print(plan, output_format)
     if save_scenario:
@@ -115,6 +107,18 @@ def run(
     if before.recorded is not None and not typed.keys() - {"out", "format"}:
         _compare_with_recorded(before.recorded, finished, spec)
     return finished.code
+
+
+def _print_plan(plan: Plan, command: str, output_format: str | None, save_scenario: Path | None) -> None:
+    """Print the fault schedule of a dry run below the ``command`` that would run it, and save its scenario if asked."""
+    _announce_skipped_faults(plan)
+    _announce_settings(plan)
+    _forecast_memory(plan.spec)
+    if save_scenario:
+        write_scenario(save_scenario, scenario_of(plan.spec, plan.schedule))
+    show(
+        as_json(plan.schedule) if output_format == "json" else f"# {command}\n{plan.schedule.describe() or 'no faults'}"
+    )
 
 
 def _scenario_or_workload(

@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import msgspec
 
 from quorumquake.cluster.sql.connection import DRIVERS
-from quorumquake.harness.config.options import ACCESS, PD
+from quorumquake.harness.config.option_table import PD
+from quorumquake.harness.config.options import ACCESS
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
 from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.reports.console import as_json, show

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import click
 
-from quorumquake.harness.config.options import DOCKER, K8S, PD, REAL, RUNNING, SIM, SQL, TIKV, Group, Option
+from quorumquake.harness.config.option_table import DOCKER, K8S, PD, REAL, RUNNING, SIM, SQL, TIKV, Group, Option
 
 COMMANDS_BY_TASK: Final = {
     "Test TiKV": ("run", "fuzz", "guarantees"),

@@ -23,8 +23,9 @@ from quorumquake.checkers.run.stats import outcomes
 from quorumquake.harness.check.files import Report, ignore, judge_file, search_deadline
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.check.memory_estimate import REPORT, need_of_conversion, need_of_file, need_of_run, notice
+from quorumquake.harness.config.command_options import CheckOptions, HistoryOptions
 from quorumquake.harness.config.given_options import fields_of
-from quorumquake.harness.config.options import CheckOptions, HistoryOptions, options_of
+from quorumquake.harness.config.option_table import options_of
 from quorumquake.harness.core.errors import (
     ENDED_EARLY,
     GAVE_UP,

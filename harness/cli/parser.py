@@ -14,26 +14,20 @@ import click
 from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import path_option, takes
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
+from quorumquake.harness.config.command_options import CHECK, EXPLORE, FUZZ, GUARANTEES, HISTORY, ISOLATION, OF_TABLES
+from quorumquake.harness.config.option_table import Group
 from quorumquake.harness.config.option_types import DATABASE, SEEDS, text, whole_number
 from quorumquake.harness.config.options import (
     ACCESS,
     CERTIFICATES,
-    CHECK,
-    EXPLORE,
-    FUZZ,
-    GUARANTEES,
-    HISTORY,
     HOSTS,
-    ISOLATION,
     KNOWN,
     KUBERNETES,
-    OF_TABLES,
     OUT,
     OUTPUT,
     RUN,
     SERVERS,
     TRACES,
-    Group,
 )
 from quorumquake.harness.core.errors import ExitCode, UsageError
 

@@ -12,7 +12,7 @@ from quorumquake.harness.check.files import Report, ignore, search_deadline
 from quorumquake.harness.check.parts import Checked
 from quorumquake.harness.check.stored_run import read_spec
 from quorumquake.harness.check.whole_run import check_run
-from quorumquake.harness.config.options import HistoryOptions
+from quorumquake.harness.config.command_options import HistoryOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.text import count

@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorumquake.harness.config.cluster_choice import NO_CLUSTER, ClusterChoice, parse_cluster
+from quorumquake.harness.config.option_table import Option
 from quorumquake.harness.config.option_types import OptionType, choice, text, whole_number
-from quorumquake.harness.config.options import IN_FILE, REPLACED_WORKLOAD_OPTIONS, RUN, SERVERS, DockerOptions, Option
+from quorumquake.harness.config.options import IN_FILE, REPLACED_WORKLOAD_OPTIONS, RUN, SERVERS, DockerOptions
 from quorumquake.harness.config.toml_file import read_text, read_toml
 from quorumquake.harness.core.errors import UsageError, unknown_name
 from quorumquake.harness.core.interfaces import WorkloadOption

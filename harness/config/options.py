@@ -1,32 +1,41 @@
-"""The table of options. The command line, the TOML file, ``make_spec`` and the replay command are derived from it.
-
-Each field of ``RunOptions``, ``DockerOptions`` or ``CheckOptions`` that calls ``option`` is a row of the table;
-``load_option`` and the like also put it into a group of the help. The field ``time_limit_s`` is ``--time-limit`` on the
-command line and ``time-limit`` in a TOML file.
-"""
+"""The options of a run. The command line, the TOML file, ``make_spec`` and the replay command are derived from them."""
 
 from __future__ import annotations
 
 import dataclasses
-import enum
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, Final
 
 import msgspec
 
 from quorumquake.harness.config.cluster_choice import SIMULATED, ClusterChoice, parse_cluster
+from quorumquake.harness.config.option_table import (
+    DOCKER,
+    K8S,
+    PD,
+    REAL,
+    RUNNING,
+    SIM,
+    SQL,
+    TIKV,
+    check_option,
+    cluster_option,
+    docker_option,
+    fault_option,
+    load_option,
+    option,
+    options_of,
+    output_option,
+)
 from quorumquake.harness.config.option_types import (
     CLUSTER,
-    COLUMNS,
     DURATION,
     FILE,
     FLAG,
     ISOLATION_LEVELS,
     KEY_FILE,
-    MEMORY,
     MIXED,
     NAMES,
     NONE,
@@ -34,14 +43,11 @@ from quorumquake.harness.config.option_types import (
     RATE,
     READER,
     ROUND_TRIPS,
-    SCHEDULER,
     SUBNET,
     TARGET,
     TRACE_URL,
-    VALUE,
     VALUE_SIZE,
     ZONES,
-    OptionType,
     choice,
     number,
     text,
@@ -50,115 +56,6 @@ from quorumquake.harness.config.option_types import (
 from quorumquake.harness.core.known import KnownAnomaly
 from quorumquake.harness.core.planned import PlannedFault, PlannedOp
 from quorumquake.harness.core.time import SECOND
-
-# What an option may need.
-SIM: Final = "--cluster sim"
-DOCKER: Final = "--cluster docker"
-REAL: Final = "a real cluster (--cluster docker or pd://HOST:PORT)"
-PD: Final = "--cluster pd://HOST:PORT"
-TIKV: Final = "--cluster docker or --cluster pd://HOST:PORT"
-K8S: Final = "--cluster k8s://NAMESPACE/NAME"
-RUNNING: Final = "a cluster that runs already (--cluster pd://, postgresql:// or mysql://, or --target URL)"
-SQL: Final = "an SQL database (--cluster postgresql://... or mysql://...)"
-
-
-class Group(enum.StrEnum):
-    """The headings of options in ``--help``, in their order."""
-
-    GENERAL = "Options"
-    CLUSTER = "Cluster"
-    FAULTS = "Faults"
-    LOAD = "Load"
-    CHECKS = "Checks"
-    OUTPUT = "Output"
-
-
-@dataclass(frozen=True)
-class Option:
-    """One option: ``field`` is its name in the dataclass, ``name`` on the command line. ``option`` has the rest."""
-
-    field: str
-    name: str
-    default: Any
-    type: OptionType
-    help: str
-    group: Group
-    needs: str
-    off: Any
-
-    def read(self, value: Any, where: str = "") -> Any:
-        """Check and convert a value; ``where`` precedes the name in an error message."""
-        return self.type.read(value, f"{where}{self.name}")
-
-    def with_default(self, words: str) -> Option:
-        """Return a copy of the option whose help names ``words`` as the default. The real default stays."""
-        return dataclasses.replace(self, help=f"{self.help.partition(' [default')[0]} [default: {words}]")
-
-    def applies(self, cluster: ClusterChoice) -> bool:
-        """Whether the option has an effect on this cluster."""
-        has = {SIM: cluster.simulated, DOCKER: cluster.new_servers, REAL: cluster.real_tikv, SQL: cluster.sql}
-        has[PD] = cluster.kind == "pd"
-        has[TIKV] = cluster.kind in ("pd", "docker", "k8s")
-        has[K8S] = cluster.in_kubernetes
-        has[RUNNING] = not cluster.owned
-        return not self.needs or has[self.needs]
-
-    def words(self, value: Any) -> list[str]:
-        """The option with this value, as words of a command line."""
-        if value is None or value is False or value == "":
-            return []
-        if value is True:
-            return [f"--{self.name}"]
-        if isinstance(value, dict):  # a text of several lines is the content of a file, which has an option of its own
-            short = {key: each for key, each in value.items() if "\n" not in str(each)}
-            return [word for key, each in short.items() for word in (f"--{self.name}", f"{key}={each}")]
-        if isinstance(value, tuple):
-            value = ",".join(value) or NONE
-        return [f"--{self.name}", str(value).removesuffix(".0" if isinstance(value, float) else "")]
-
-
-def option(
-    default: Any,
-    type_: OptionType,
-    help_: str,
-    *,
-    group: Group = Group.GENERAL,
-    needs: str = "",
-    off: Any = dataclasses.MISSING,
-    name: str = "",
-) -> Any:
-    """Make a field that is also an option.
-
-    Args:
-        default: the value if none is given, written as a user would write it.
-        type_: what the option accepts.
-        help_: a sentence for ``--help``.
-        group: its heading there.
-        needs: the clusters that the option has an effect on; empty: all.
-        off: the value on other clusters, and in runs that were recorded before the option existed. Every new option
-            needs one: a field without it must be in ``spec.json``.
-        name: the name of the option, if it does not follow from that of the field.
-    """
-    return dataclasses.field(default=off, metadata={"option": (name, default, type_, help_, group, needs, off)})
-
-
-cluster_option = partial(option, group=Group.CLUSTER)
-docker_option = partial(cluster_option, needs=DOCKER)
-fault_option = partial(option, group=Group.FAULTS)
-load_option = partial(option, group=Group.LOAD)
-check_option = partial(option, group=Group.CHECKS)
-output_option = partial(option, group=Group.OUTPUT)
-
-
-def options_of(table: type) -> dict[str, Option]:
-    """The options among the fields of a class, by name."""
-    options = {}
-    for field in dataclasses.fields(table):
-        if field.metadata:
-            name, *row = field.metadata["option"]
-            name = name or field.name.removesuffix("_s").replace("_", "-")
-            options[name] = Option(field.name, name, *row)
-    return options
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -509,97 +406,9 @@ class Output:
     format: str = output_option("text", choice("text", "json"), "Format of the result.")
 
 
-@dataclass(frozen=True, kw_only=True)
-class HistoryOptions:
-    """How to judge a history."""
-
-    kind: str | None = option(
-        None, text("KIND"), "Kind of the history; see `quorumquake list kinds`. [default: detected]"
-    )
-    model: tuple[str, ...] = option("none", NAMES, "Consistency models to check. [default: depends on the kind]")
-    key_order: str | None = option(
-        None,
-        choice("sequential", "linearizable"),
-        "Assume that each single key of an rw-register history satisfies this model.",
-    )
-    total: int | None = option(None, whole_number(0), "Sum of all accounts of a bank. [default: what most reads show]")
-    initial: tuple[Any, ...] = option(
-        "", VALUE, "Value of registers before the first write. [default: as the reads show]"
-    )
-    columns: dict[str, str] | None = option(  # noqa: RUF009 (``option`` returns a field)
-        None,
-        COLUMNS,
-        "What columns, fields and operations mean, such as key=doc_id; see 'Histories of other tools' in the manual.",
-    )
-    order: str | None = option(
-        None,
-        choice("lines", "times"),
-        "Order the operations by their lines or by their times. [default: both must agree]",
-    )
-    ignore_fields: tuple[str, ...] = option("none", NAMES, "Fields or columns that mean nothing for the verdict.")
-    check_timeout_s: float = option("10m", DURATION, "CPU time for each history.")
-
-
-@dataclass(frozen=True, kw_only=True)
-class CheckOptions(HistoryOptions, Output):
-    """How ``quorumquake check`` judges histories."""
-
-    check_memory: int | None = option(
-        None, MEMORY, "Memory for each history, such as 2G; on Linux. [default: no limit]"
-    )
-    known: str | None = option(None, FILE, "TOML file with accepted anomalies. [default: those of the run]")
-
-
-@dataclass(frozen=True, kw_only=True)
-class GuaranteeOptions(Output):
-    """What ``quorumquake guarantees`` tests."""
-
-    only: tuple[str, ...] = check_option(
-        "none", NAMES, "Promises to test; see 'Test the promises of a payment system' in the manual. [default: all]"
-    )
-    max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
-
-
-@dataclass(frozen=True, kw_only=True)
-class IsolationOptions(Output):
-    """What ``quorumquake isolation`` tests."""
-
-    only: tuple[str, ...] = option("none", NAMES, "Isolation levels to test. [default: all]")
-    time_limit_s: float = option("8s", DURATION, "Length of each run; every level has two.")
-
-
-@dataclass(frozen=True, kw_only=True)
-class ExploreOptions(Output):
-    """How long ``quorumquake explore`` searches, and where its runs take place."""
-
-    runs: int | None = option(None, whole_number(1), "Number of runs. [default: 1000, or no limit]")
-    time_limit_s: float | None = option(None, DURATION, "Time after which no further generation of runs begins.")
-    until_found: bool = option(False, FLAG, "Stop at the first anomaly.")
-    scheduler: str = option("", SCHEDULER, "Let the workers of this dask scheduler carry out the runs.")
-
-
-@dataclass(frozen=True, kw_only=True)
-class FuzzOptions(Output):
-    """What ``quorumquake fuzz`` has besides the options of a run."""
-
-    without: tuple[str, ...] = load_option(
-        "none", NAMES, "Kinds of steps to leave out; see 'Search for short programs that break TiKV' in the manual."
-    )
-    vouched: tuple[str, ...] = load_option(
-        "none", NAMES, "Kinds of steps that a nightly TiKV has, although its version does not say so.", name="with"
-    )
-
-
 RUN: Final = options_of(RunOptions)
 SERVERS: Final = options_of(DockerOptions)
 OUTPUT: Final = options_of(Output)
-GUARANTEES: Final = options_of(GuaranteeOptions)
-ISOLATION: Final = options_of(IsolationOptions)
-EXPLORE: Final = options_of(ExploreOptions)
-FUZZ: Final = options_of(FuzzOptions)
-CHECK: Final = options_of(CheckOptions)
-HISTORY: Final = options_of(HistoryOptions)
-OF_TABLES: Final = {"columns": HISTORY["columns"]}
 OUT: Final = {"out": RUN["out"]}
 TRACES: Final = {"trace-url": RUN["trace-url"]}
 HOSTS: Final = {"hosts": RUN["hosts"]}

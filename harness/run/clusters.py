@@ -29,8 +29,9 @@ from quorumquake.cluster.tikv.external import ExternalCluster
 from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup
 from quorumquake.harness.check.one_history import has_tikv_transactions, tests_the_level
 from quorumquake.harness.config.database_url import DatabaseUrl
+from quorumquake.harness.config.option_table import RUNNING
 from quorumquake.harness.config.option_types import ASGI, MIXED, NONE
-from quorumquake.harness.config.options import RUN, RUNNING, UNNAMED_HOSTS, RunOptions, RunSpec
+from quorumquake.harness.config.options import RUN, UNNAMED_HOSTS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams

@@ -18,7 +18,8 @@ from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns.promises import GUARANTEES
 from quorumquake.harness.cli.help_layout import COMMANDS_BY_TASK, options_by_heading
 from quorumquake.harness.cli.parser import cli
-from quorumquake.harness.config.options import IN_FILE, Group
+from quorumquake.harness.config.option_table import Group
+from quorumquake.harness.config.options import IN_FILE
 from quorumquake.nemesis.registry import CONNECTION_CUT, NEMESES
 from quorumquake.workloads.parts.registry import WORKLOADS, summary
 

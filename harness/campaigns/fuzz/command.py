@@ -28,8 +28,9 @@ from quorumquake.harness.campaigns.fuzz.calls import SINCE, left_out
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.check.known_file import read_known
 from quorumquake.harness.config.cluster_choice import parse_cluster
+from quorumquake.harness.config.command_options import FUZZ, FuzzOptions
 from quorumquake.harness.config.given_options import fields_of, run_fields
-from quorumquake.harness.config.options import ACCESS, FUZZ, RUN, SERVERS, FuzzOptions, RunSpec
+from quorumquake.harness.config.options import ACCESS, RUN, SERVERS, RunSpec
 from quorumquake.harness.config.toml_file import read_text
 from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError, require_names
 from quorumquake.harness.core.steps import KINDS, Program, Trace

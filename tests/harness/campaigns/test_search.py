@@ -12,8 +12,8 @@ from quorumquake.cluster.sim.states import STATES
 from quorumquake.harness.campaigns import search as searching
 from quorumquake.harness.campaigns.explore import Exploration
 from quorumquake.harness.campaigns.search import GENERATION, RunSearch, SearchTrial, try_run
+from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
 from quorumquake.harness.config.given_options import fields_of
-from quorumquake.harness.config.options import EXPLORE, ExploreOptions
 from quorumquake.harness.core.errors import ExitCode
 from quorumquake.harness.run.plan import make_spec, plan_run
 from quorumquake.reports.many_runs import RunOutcome

@@ -1,0 +1,117 @@
+"""The options that single commands have: ``check``, ``guarantees``, ``isolation``, ``explore`` and ``fuzz``."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Final
+
+from quorumquake.harness.config.option_table import (
+    check_option,
+    load_option,
+    option,
+    options_of,
+)
+from quorumquake.harness.config.option_types import (
+    COLUMNS,
+    DURATION,
+    FILE,
+    FLAG,
+    MEMORY,
+    NAMES,
+    SCHEDULER,
+    VALUE,
+    choice,
+    text,
+    whole_number,
+)
+from quorumquake.harness.config.options import Output
+
+
+@dataclass(frozen=True, kw_only=True)
+class HistoryOptions:
+    """How to judge a history."""
+
+    kind: str | None = option(
+        None, text("KIND"), "Kind of the history; see `quorumquake list kinds`. [default: detected]"
+    )
+    model: tuple[str, ...] = option("none", NAMES, "Consistency models to check. [default: depends on the kind]")
+    key_order: str | None = option(
+        None,
+        choice("sequential", "linearizable"),
+        "Assume that each single key of an rw-register history satisfies this model.",
+    )
+    total: int | None = option(None, whole_number(0), "Sum of all accounts of a bank. [default: what most reads show]")
+    initial: tuple[Any, ...] = option(
+        "", VALUE, "Value of registers before the first write. [default: as the reads show]"
+    )
+    columns: dict[str, str] | None = option(  # noqa: RUF009 (``option`` returns a field)
+        None,
+        COLUMNS,
+        "What columns, fields and operations mean, such as key=doc_id; see 'Histories of other tools' in the manual.",
+    )
+    order: str | None = option(
+        None,
+        choice("lines", "times"),
+        "Order the operations by their lines or by their times. [default: both must agree]",
+    )
+    ignore_fields: tuple[str, ...] = option("none", NAMES, "Fields or columns that mean nothing for the verdict.")
+    check_timeout_s: float = option("10m", DURATION, "CPU time for each history.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class CheckOptions(HistoryOptions, Output):
+    """How ``quorumquake check`` judges histories."""
+
+    check_memory: int | None = option(
+        None, MEMORY, "Memory for each history, such as 2G; on Linux. [default: no limit]"
+    )
+    known: str | None = option(None, FILE, "TOML file with accepted anomalies. [default: those of the run]")
+
+
+@dataclass(frozen=True, kw_only=True)
+class GuaranteeOptions(Output):
+    """What ``quorumquake guarantees`` tests."""
+
+    only: tuple[str, ...] = check_option(
+        "none", NAMES, "Promises to test; see 'Test the promises of a payment system' in the manual. [default: all]"
+    )
+    max_recovery_s: float = check_option("60s", DURATION, "Longest time that the recovery from all faults may take.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class IsolationOptions(Output):
+    """What ``quorumquake isolation`` tests."""
+
+    only: tuple[str, ...] = option("none", NAMES, "Isolation levels to test. [default: all]")
+    time_limit_s: float = option("8s", DURATION, "Length of each run; every level has two.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class ExploreOptions(Output):
+    """How long ``quorumquake explore`` searches, and where its runs take place."""
+
+    runs: int | None = option(None, whole_number(1), "Number of runs. [default: 1000, or no limit]")
+    time_limit_s: float | None = option(None, DURATION, "Time after which no further generation of runs begins.")
+    until_found: bool = option(False, FLAG, "Stop at the first anomaly.")
+    scheduler: str = option("", SCHEDULER, "Let the workers of this dask scheduler carry out the runs.")
+
+
+@dataclass(frozen=True, kw_only=True)
+class FuzzOptions(Output):
+    """What ``quorumquake fuzz`` has besides the options of a run."""
+
+    without: tuple[str, ...] = load_option(
+        "none", NAMES, "Kinds of steps to leave out; see 'Search for short programs that break TiKV' in the manual."
+    )
+    vouched: tuple[str, ...] = load_option(
+        "none", NAMES, "Kinds of steps that a nightly TiKV has, although its version does not say so.", name="with"
+    )
+
+
+GUARANTEES: Final = options_of(GuaranteeOptions)
+ISOLATION: Final = options_of(IsolationOptions)
+EXPLORE: Final = options_of(ExploreOptions)
+FUZZ: Final = options_of(FuzzOptions)
+CHECK: Final = options_of(CheckOptions)
+HISTORY: Final = options_of(HistoryOptions)
+OF_TABLES: Final = {"columns": HISTORY["columns"]}
