@@ -34,6 +34,7 @@ class Handovers:
         zones = {stores[each].zone for each in followers}
         neighbour = regions[at - 1 if at else min(1, len(regions) - 1)]
         is_beside = neighbour is not region and set(neighbour.stores) == set(region.stores)
+        # PD refuses to merge regions that are unhealthy or moving.
         merges_at_once = is_beside and region.healthy and neighbour.healthy and neighbour.id not in moving
         return Place(
             region.id,
