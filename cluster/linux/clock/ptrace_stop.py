@@ -141,11 +141,17 @@ class StoppedProcess:
                 self._await_stop(tid, deadline)
             if not self._threads:
                 raise ProcessEnded(self.pid)
-            # Reading the kernel's count is faster than listing all threads again.
-            if self._count() == len(self._threads) + len(self._ended):
+            if self._has_all_threads():
                 return
             if time.monotonic() > deadline:
                 raise EnvironmentFailure(f"process {self.pid} creates threads faster than they can be stopped")
+
+    def _has_all_threads(self) -> bool:
+        """Return whether each thread that the kernel counts is traced or has ended."""
+        count = self._count()  # faster than listing all threads again
+        # An ended thread may vanish at any moment. One that still exists after the count was part of it.
+        self._ended = {tid for tid in self._ended if _status(self.pid, tid)}
+        return count == len(self._threads) + len(self._ended)
 
     def _trace(self, tid: int) -> None:
         try:

@@ -185,3 +185,28 @@ def test_a_step_without_effect_changes_the_table(programs, monkeypatch):
 def test_a_thread_that_hardly_gets_a_processor_still_spins():
     assert measure.words(measure.Wait(took=1, used=0.02, queued=0.9)) == "1 s, spins"
     assert measure.words(measure.Wait(took=1.1, used=0, queued=0.1)) == "1 s"
+
+
+@pytest.mark.parametrize("unlisted", [0, 1])
+def test_a_thread_that_ends_during_the_stop_is_not_counted(start, monkeypatch, unlisted):
+    """Its place in the count must neither stay open for ever, nor hide a thread that began after the listing."""
+    hammer = start("c", "hammer")
+    assert hammer.line() == "ready"
+    trace = StoppedProcess._trace
+    skipped = []
+
+    def trace_beside_an_ending_thread(stopped, tid):
+        if not stopped._threads:
+            stopped._ended.add(1 << 30)  # above every real id, so it has vanished since
+        if tid == hammer.pid and len(skipped) < unlisted:
+            skipped.append(tid)
+        else:
+            trace(stopped, tid)
+
+    def state_while_stopped():
+        with StoppedProcess(hammer.pid, 0, 0):
+            return ptrace_stop._status(hammer.pid, hammer.pid)["State"]
+
+    monkeypatch.setattr(StoppedProcess, "_trace", trace_beside_an_ending_thread)
+    with ThreadPoolExecutor(1) as thread:
+        assert thread.submit(state_while_stopped).result() == "t (tracing stop)"
