@@ -187,12 +187,12 @@ def required_modes(features: Features, workload: Workload) -> tuple[str, ...]:
     return (*traits_of(workload).own_modes, *asked)
 
 
-def has_tikv_transactions(spec: RunSpec) -> bool:
-    """Return whether an SQL run uses TiDB at repeatable read, without a separate server for reads.
+def has_tikv_transactions(server: str, level: str | None, reader: str) -> bool:
+    """Return whether an SQL run uses TiDB at repeatable read, without a ``reader`` (a separate server for reads).
 
     Only then do its transactions have TiKV's modes and timestamp guarantees.
     """
-    return product_of(spec.server) == TIDB and spec.isolation == REPEATABLE_READ and not spec.reader
+    return product_of(server) == TIDB and level == REPEATABLE_READ and not reader
 
 
 def claim_of(spec: RunSpec, workload: Workload) -> str:

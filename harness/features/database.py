@@ -31,7 +31,8 @@ class Database(Feature):
 
             checkers = with_freshness(checkers)
         # A checker without the data that it needs must not be listed as passed.
-        idle = {CLIENT_ANOMALY} if has_tikv_transactions(self.spec) else {CLIENT_ANOMALY, Snapshots.name}
+        has_timestamps = has_tikv_transactions(self.spec.server, self.spec.isolation, self.spec.reader)
+        idle = {CLIENT_ANOMALY} if has_timestamps else {CLIENT_ANOMALY, Snapshots.name}
         return [each for each in checkers if each.name not in idle]
 
     def amend(self, results: Results, case: CheckCase) -> Results:

@@ -31,7 +31,7 @@ from quorumquake.harness.check.one_history import has_tikv_transactions, tests_t
 from quorumquake.harness.config.database_url import DatabaseUrl
 from quorumquake.harness.config.option_table import RUNNING
 from quorumquake.harness.config.option_types import ASGI, MIXED, NONE
-from quorumquake.harness.config.options import RUN, UNNAMED_HOSTS, RunOptions, RunSpec
+from quorumquake.harness.config.options import RUN, UNNAMED_HOSTS, RunOptions
 from quorumquake.harness.core.errors import UsageError, require_names, unknown_name
 from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
@@ -244,35 +244,30 @@ def missing_capability(workload: Workload | type[Workload], capabilities: Mappin
     return lacking[0].reason if lacking else ""
 
 
-def for_database(spec: RunSpec, workload: Workload) -> RunSpec:
-    """Query the SQL database; return ``spec`` with its server, isolation level, and locks if that level needs them.
+def choose_session(options: RunOptions, workload: Workload) -> Session:
+    """Query the SQL database for its product and default isolation level; return how the clients must use it.
+
+    If the level permits lost updates, transactions compensate with locks, unless ``--locks`` asks for another mode.
 
     Raises:
         EnvironmentFailure: the database does not answer.
         UsageError: it cannot do what the run asks for.
     """
     if judges_only_timestamps(workload):
-        raise UsageError(f"the workload {spec.workload} has neither `kind` nor `checkers`, so {NO_TIMESTAMPS}")
-    if spec.reader and not tests_the_level(workload):
-        raise UsageError(f"--reader is for append and rw-register: {spec.workload} must read its own writes")
-    if spec.reader and DatabaseUrl.parse(spec.reader).protocol != DatabaseUrl.parse(spec.cluster).protocol:
+        raise UsageError(f"the workload {options.workload} has neither `kind` nor `checkers`, so {NO_TIMESTAMPS}")
+    if options.reader and not tests_the_level(workload):
+        raise UsageError(f"--reader is for append and rw-register: {options.workload} must read its own writes")
+    if options.reader and DatabaseUrl.parse(options.reader).protocol != DatabaseUrl.parse(options.cluster).protocol:
         raise UsageError("--reader must be the same kind of database as --cluster")
-    server, default_level = identify(spec.cluster)
-    claim = level_claim(server, spec.isolation or default_level)
-    spec = dataclasses.replace(spec, server=server, isolation=claim.level)
-    if not has_tikv_transactions(spec):
+    server, default_level = identify(options.cluster)
+    claim = level_claim(server, options.isolation or default_level)
+    if not has_tikv_transactions(server, claim.level, options.reader):
         for option in (RUN["commit"], RUN["read-from"], RUN["staleness"]):
-            if getattr(spec, option.field) != option.off:
+            if getattr(options, option.field) != option.off:
                 raise UsageError(
                     f"--{option.name} needs TiKV, or TiDB at {REPEATABLE_READ}; this is {server} at {claim.level}"
                 )
-    must_lock = claim.needs_locks and traits_of(workload).has_transactions
-    return dataclasses.replace(spec, locks="pessimistic", added_locks=True) if must_lock and not spec.locks else spec
-
-
-def session_of(spec: RunSpec) -> Session:
-    """Return how the clients of a run use its SQL database. The spec must come from ``for_database``."""
-    needs_locks = level_claim(spec.server, spec.isolation).needs_locks
+    may_lock = options.locks == "pessimistic" if options.locks else traits_of(workload).has_transactions
     return Session(
-        spec.cluster, spec.server, spec.isolation or "", needs_locks and spec.locks == "pessimistic", spec.reader
+        options.cluster, server, claim.level, compensates=claim.needs_locks and may_lock, reader=options.reader
     )

@@ -9,7 +9,7 @@ import msgspec
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.facilities import UserHosts
 from quorumquake.harness.config.fault_choice import FaultChoice
-from quorumquake.harness.config.options import RUN, RunOptions, RunSpec
+from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
@@ -58,17 +58,16 @@ def choose_faults(options: RunOptions, added: tuple[str, ...]) -> FaultChoice:
     return FaultChoice(expand([*usual, *possible], {}), asked, tuple(expendable), added=added)
 
 
-def fit_faults(spec: RunSpec, cluster: Cluster, settings: Settings) -> tuple[FaultChoice, Selection]:
-    """Return the nemeses for which a run has time, and the kinds of their faults that its cluster supports.
+def fit_faults(
+    options: RunOptions, choice: FaultChoice, cluster: Cluster, settings: Settings
+) -> tuple[FaultChoice, Selection]:
+    """Return the chosen nemeses for which a run has time, and the kinds of their faults that its cluster supports.
 
     Raises:
         UsageError: an option needs a nemesis that the run lacks.
         EnvironmentFailure: the cluster supports no fault of one of the nemeses.
     """
-    choice = FaultChoice.of(spec)
-    if choice.asked is None and not spec.simulated:  # it repeats a run of an older version
-        choice = choice._replace(asked=spec.asked_nemeses())
-    if spec.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.injected:
+    if options.lease_step_s != RUN["lease-step"].off and StaleLease.kind not in choice.injected:
         raise UsageError(f"--lease-step needs --nemesis {StaleLease.kind}")
     capabilities = cluster.capabilities()
     selection = select(choice.injected, capabilities, cluster.nodes)
@@ -76,7 +75,7 @@ def fit_faults(spec: RunSpec, cluster: Cluster, settings: Settings) -> tuple[Fau
     for name in choice.added:
         if name not in (*choice.injected, *choice.left_out):
             skipped[name] = why_unavailable(name, capabilities, cluster.nodes)
-    choice = _within_time_limit(choice, spec, settings)
+    choice = _within_time_limit(choice, options, settings)
     kinds = selection.kinds
     if choice.left_out:
         kinds = tuple(kind for kind in kinds if names_of([kind])[0] in choice.injected)

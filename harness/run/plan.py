@@ -17,7 +17,7 @@ import msgspec
 from quorumquake.checkers.models import require_known
 from quorumquake.checkers.run.coverage import modes_missed
 from quorumquake.cluster.api import Capability, Cluster
-from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.facilities import Session, facilities_of
 from quorumquake.cluster.service import SERVICE
 from quorumquake.cluster.tikv import pipelining
 from quorumquake.cluster.tikv.access import Access
@@ -27,8 +27,9 @@ from quorumquake.cluster.tikv.clients.library import (
     require_access,
 )
 from quorumquake.harness.check.files import require_models
+from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.given_options import read_options, use_replacements
-from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.config.options import RUN, SERVERS, RunOptions, RunSpec
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.interfaces import HasModes, Workload
 from quorumquake.harness.core.op import ReadFrom
@@ -39,11 +40,10 @@ from quorumquake.harness.features.catalogue import FEATURES
 from quorumquake.harness.run.asked import AskedRun, read_asked_run
 from quorumquake.harness.run.auto_rate import ChosenLoad, choose_load
 from quorumquake.harness.run.clusters import (
-    for_database,
+    choose_session,
     make_cluster,
     missing_capability,
     offer_of,
-    session_of,
 )
 from quorumquake.harness.run.fault_planning import choose_faults, fit_faults, limit_to_hosts, make_schedule
 from quorumquake.harness.run.stored import features_of
@@ -94,14 +94,15 @@ def plan_run(spec: RunSpec) -> Plan:
         require_access(spec.client, Access.of(spec))
     if spec.uses_sql:  # refuse what no database can do before connecting to one
         _require_support(spec, workload, offer_of(spec).capabilities)
-        spec = for_database(spec, workload)
-        cluster = make_cluster(spec, session=session_of(spec))
+        session = choose_session(spec, workload)
+        spec = _with_session(spec, session)
+        cluster = make_cluster(spec, session=session)
     else:
         cluster = make_cluster(spec, quick_elections=features.settings.has_quick_elections)
         _require_support(spec, workload, cluster.capabilities())
     set_modes(workload, spec)
 
-    faults, selection = fit_faults(spec, cluster, features.settings)
+    faults, selection = fit_faults(spec, _chosen_faults(spec), cluster, features.settings)
     topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
     schedule = make_schedule(spec, faults, selection, topology, features.settings)
     if hosts := facilities_of(cluster).hosts:
@@ -115,40 +116,56 @@ def plan_run(spec: RunSpec) -> Plan:
     return Plan(stored, run_id, cluster, workload, selection, schedule, _start_traces(workload, spec, run_id))
 
 
-def _start_traces(workload: Workload, spec: RunSpec, run_id: str) -> str:
+def _chosen_faults(spec: RunSpec) -> FaultChoice:
+    """Return the nemeses that a spec brings to a new run. They come from ``spec_of``, a program or a stored run."""
+    choice = FaultChoice.of(spec)
+    if choice.asked is None and not spec.simulated:  # it repeats a run of an older version
+        return choice._replace(asked=spec.asked_nemeses())
+    return choice
+
+
+def _with_session(spec: RunSpec, session: Session) -> RunSpec:
+    """Return a copy of a spec that records the server, the isolation level and the locks of its SQL session."""
+    changes: dict[str, Any] = {"server": session.server, "isolation": session.level}
+    if session.compensates and not spec.locks:
+        changes.update(locks="pessimistic", added_locks=True)
+    return dataclasses.replace(spec, **changes)
+
+
+def _start_traces(workload: Workload, options: RunOptions, run_id: str) -> str:
     """Give an HTTP workload the seed of its trace ids, and return the seed; empty if the workload sends no traces."""
     if not isinstance(workload, Http) or workload.service.has_header(TRACEPARENT):
         return ""
-    workload.trace_seed = f"{run_id}-{spec.seed}-{spec.timing}" if spec.simulated else run_id
+    workload.trace_seed = f"{run_id}-{options.seed}-{options.timing}" if options.simulated else run_id
     return workload.trace_seed
 
 
-def _require_support(spec: RunSpec, workload: Workload, capabilities: Mapping[str, Capability]) -> None:
+def _require_support(options: RunOptions, workload: Workload, capabilities: Mapping[str, Capability]) -> None:
     """Raise a UsageError if the cluster cannot run the workload, or its checkers cannot decide ``--model``."""
     if reason := missing_capability(workload, capabilities):
-        raise UsageError(f"the workload {spec.workload} cannot run here: {reason}")
-    if not spec.model:
+        raise UsageError(f"the workload {options.workload} cannot run here: {reason}")
+    if not options.model:
         return
-    require_known(spec.model)
+    require_known(options.model)
     kind = traits_of(workload).kind
     if kind is None:
-        raise UsageError(f"the workload {spec.workload} is not judged by consistency models; omit --model")
-    require_models(spec.model, kind)
+        raise UsageError(f"the workload {options.workload} is not judged by consistency models; omit --model")
+    require_models(options.model, kind)
 
 
-def set_modes(workload: Workload, spec: RunSpec) -> None:
+def set_modes(workload: Workload, options: RunOptions) -> None:
     """Let the transactions of a workload lock, commit and read as the run asks for.
 
     Raises:
         UsageError: the workload has no transactions, or the client library cannot do it.
     """
     if isinstance(workload, HasModes) and workload.has_transactions:
-        workload.modes = Modes.of(spec, workload.usual_locks)
-    elif names := [f"--{name}" for name in MODES if getattr(spec, RUN[name].field) != RUN[name].off]:
-        raise UsageError(f"{names[0]} is for transactions, and the workload {spec.workload} has none")
-    if not spec.simulated and not spec.uses_sql and spec.client == "tikv-client":
+        workload.modes = Modes.of(options, workload.usual_locks)
+    elif names := [f"--{name}" for name in MODES if getattr(options, RUN[name].field) != RUN[name].off]:
+        raise UsageError(f"{names[0]} is for transactions, and the workload {options.workload} has none")
+    if not options.simulated and not options.uses_sql and options.client == "tikv-client":
         for name in ("commit", "read-from"):
-            mode = getattr(spec, RUN[name].field)
+            mode = getattr(options, RUN[name].field)
             if mode != RUN[name].off:
                 raise UsageError(f"--{name} {mode} does not work with tikv-client; add --client client-go")
 

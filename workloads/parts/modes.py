@@ -8,7 +8,7 @@ import msgspec
 
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.harness.config.option_types import MIXED
-from quorumquake.harness.config.options import RunSpec
+from quorumquake.harness.config.options import RunOptions
 from quorumquake.harness.core.rng import Stream
 
 PLAIN = {"locks": "optimistic", "commit": "two-phase", "read_from": "leader"}  # what an operation without modes does
@@ -37,19 +37,19 @@ class Modes(msgspec.Struct, frozen=True):
     varies: bool = False
 
     @staticmethod
-    def of(spec: RunSpec, usual_locks: str = PLAIN["locks"]) -> Modes:
+    def of(options: RunOptions, usual_locks: str = PLAIN["locks"]) -> Modes:
         """Return the lock modes, commit protocols and read sources that a run's options ask for.
 
         ``usual_locks`` is the workload's default lock mode.
         """
         return Modes(
-            _chosen(spec.locks or ("optimistic" if spec.commit == "pipelined" else usual_locks), get_args(Locks)),
-            _chosen(spec.commit, MIXED_COMMITS),
-            _chosen("follower" if spec.reader else spec.read_from, get_args(ReadFrom)),
-            round(spec.staleness_s * 1000),
-            not spec.simulated and spec.client == "client-go",
-            bool(spec.reader),
-            varies=spec.uses_sql and not spec.steady,
+            _chosen(options.locks or ("optimistic" if options.commit == "pipelined" else usual_locks), get_args(Locks)),
+            _chosen(options.commit, MIXED_COMMITS),
+            _chosen("follower" if options.reader else options.read_from, get_args(ReadFrom)),
+            round(options.staleness_s * 1000),
+            not options.simulated and options.client == "client-go",
+            bool(options.reader),
+            varies=options.uses_sql and not options.steady,
         )
 
     def unusual(self) -> tuple[str, ...]:

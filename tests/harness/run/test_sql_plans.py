@@ -1,0 +1,28 @@
+"""The plan of a run on an SQL database records what the database answered."""
+
+import pytest
+
+from quorumquake.harness.run import clusters
+from quorumquake.harness.run.plan import make_spec, plan_run
+
+SERVER = "PostgreSQL 15.4"
+
+
+@pytest.mark.parametrize(
+    ("options", "locks", "added_locks", "compensates"),
+    [
+        ({}, "pessimistic", True, True),
+        ({"locks": "pessimistic"}, "pessimistic", False, True),
+        ({"locks": "optimistic"}, "optimistic", False, False),
+        ({"isolation": "serializable"}, None, False, False),
+        ({"isolation": "serializable", "locks": "pessimistic"}, "pessimistic", False, False),
+    ],
+)
+def test_a_weak_level_gets_locks_unless_the_user_chose(monkeypatch, options, locks, added_locks, compensates):
+    monkeypatch.setattr(clusters, "identify", lambda _: (SERVER, "read-committed"))
+    plan = plan_run(make_spec("bank", cluster="postgresql://root@db.invalid/test", **options))
+    assert (plan.spec.server, plan.spec.isolation) == (SERVER, options.get("isolation", "read-committed"))
+    assert (plan.spec.locks, plan.spec.added_locks) == (locks, added_locks)
+    assert plan.cluster.session.compensates is compensates
+    replay = plan_run(plan.spec)
+    assert (replay.spec, replay.cluster.session) == (plan.spec, plan.cluster.session)
