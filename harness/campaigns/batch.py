@@ -19,7 +19,8 @@ import msgspec
 from quorumquake.checkers.run.outline import compared_reads
 from quorumquake.checkers.run.reads import measure_reads
 from quorumquake.checkers.run.stats import Stats
-from quorumquake.cluster.facilities import facilities_of
+from quorumquake.cluster.api import Cluster
+from quorumquake.cluster.facilities import notes_of
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, describe, worst_code
@@ -138,6 +139,12 @@ def _failed(error: Exception) -> RunOutcome:
     return RunOutcome(code, "", "The run did not begin", text)
 
 
+def announce_notes(clusters: Iterable[Cluster]) -> None:
+    """Print the notes on the configuration of these clusters, such as added TiKV settings. Each note appears once."""
+    for note in notes_of(clusters):
+        say(note)
+
+
 def run_many(
     spec: RunSpec, seeds: Sequence[int] | None, times: int, form: str | None, junit_file: Path | None
 ) -> ExitCode:
@@ -154,8 +161,7 @@ def run_many(
         UsageError: the options do not fit together.
     """
     plan = plan_run(spec)  # a mistake in the options is reported once, not by every run
-    for note in facilities_of(plan.cluster).notes():
-        say(note)
+    announce_notes([plan.cluster])
     if seeds:
         specs = {f"{spec.workload}, seed {seed}": dataclasses.replace(spec, seed=seed) for seed in seeds}
     else:

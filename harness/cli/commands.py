@@ -12,7 +12,7 @@ from quorumquake.checkers.anomalies import ANOMALIES
 from quorumquake.checkers.kinds import KINDS
 from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.sim.bugs.catalogue import BUGS
-from quorumquake.harness.campaigns.batch import run_many
+from quorumquake.harness.campaigns.batch import announce_notes, run_many
 from quorumquake.harness.campaigns.shrink import shrink as shrink_run
 from quorumquake.harness.check.known_file import draft_entries, read_known, renewed
 from quorumquake.harness.check.memory_estimate import forecast
@@ -28,7 +28,7 @@ from quorumquake.harness.cli.history_commands import (
 from quorumquake.harness.cli.run_checks import check_again, check_one_epoch, run_output
 from quorumquake.harness.config.command_options import HistoryOptions
 from quorumquake.harness.config.given_options import read_file
-from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, RunSpec
+from quorumquake.harness.config.options import CERTIFICATES, HOSTS, KUBERNETES, OUT, RUN, TRACES, RunSpec
 from quorumquake.harness.core.errors import ExitCode, UsageError, worst_code
 from quorumquake.harness.core.text import count
 from quorumquake.harness.core.verdict import code_of
@@ -153,8 +153,7 @@ def _announce_skipped_faults(plan: Plan) -> None:
 
 
 def _announce_settings(plan: Plan) -> None:
-    for note in facilities_of(plan.cluster).notes():
-        say(note)
+    announce_notes([plan.cluster])
     if settings := settings_of(plan.spec):
         say(f"settings of TiKV: {', '.join(settings)}")
     _announce_load(plan.spec)
@@ -268,20 +267,29 @@ def replay(target: str, typed: dict[str, Any]) -> ExitCode:
     On the simulated cluster, different histories make the result at best unknown.
     """
     before = RunFolder.open(Path(target))
-    spec = dataclasses.replace(read_spec(before), out=typed.get("out", str(before.path.parent.parent)))
-    spec = dataclasses.replace(spec, trace_url=typed.get("trace-url", spec.trace_url))
-    if files := {name: typed[name] for name in CERTIFICATES if name in typed}:
-        if not RUN["cacert"].applies(spec.cluster_choice):
-            raise UsageError(f"--{next(iter(files))} is for a run with {RUN['cacert'].needs}")
-        spec = dataclasses.replace(spec, **files)
-    spec = dataclasses.replace(spec, **{name: typed[name] for name in (*HOSTS, *KUBERNETES) if name in typed})
-    if file := typed.get("known"):
-        spec = dataclasses.replace(spec, known=file, accepted=read_known(Path(file)))
-    else:
-        spec = dataclasses.replace(spec, accepted=renewed(spec.accepted))
+    spec = _spec_for_replay(before, typed)
     plan = plan_run(spec)
     finished = _run_and_print(plan, typed.get("format"))
     return worst_code([finished.code, _compare_histories(before, finished, spec)])
+
+
+def _spec_for_replay(folder: RunFolder, typed: Mapping[str, Any]) -> RunSpec:
+    """Return the spec of a stored run, changed by the options that the user gave to ``replay``.
+
+    Raises:
+        UsageError: the cluster of the run takes no certificates, or a file is wrong.
+    """
+    spec = read_spec(folder)
+    certificates = [name for name in CERTIFICATES if name in typed]
+    if certificates and not RUN["cacert"].applies(spec.cluster_choice):
+        raise UsageError(f"--{certificates[0]} is for a run with {RUN['cacert'].needs}")
+    changes = {RUN[name].field: typed[name] for name in (*TRACES, *CERTIFICATES, *HOSTS, *KUBERNETES) if name in typed}
+    changes["out"] = typed.get("out", str(folder.path.parent.parent))
+    if file := typed.get("known"):
+        changes.update(known=file, accepted=read_known(Path(file)))
+    else:
+        changes.update(accepted=renewed(spec.accepted))
+    return dataclasses.replace(spec, **changes)
 
 
 def known(target: str) -> ExitCode:
@@ -305,8 +313,8 @@ def shrink(target: Path, typed: dict[str, Any], save_scenario: Path | None) -> E
         raise UsageError(
             "a run with epochs cannot shrink; look for its anomaly in short runs with `quorumquake explore`"
         )
-    spec = dataclasses.replace(spec, trace_url=typed.get("trace-url", spec.trace_url))
-    spec = dataclasses.replace(spec, known="", accepted=())  # the anomaly to look for may be a known one
+    # The anomaly to look for may be a known one.
+    spec = dataclasses.replace(spec, known="", accepted=(), trace_url=typed.get("trace-url", spec.trace_url))
     found = shrink_run(spec, say=say)
     plan = plan_run(dataclasses.replace(found.spec, out=typed.get("out", found.spec.out)))
     finished = _run_and_print(plan, typed.get("format"))

@@ -17,13 +17,13 @@ from hypothesis.configuration import set_hypothesis_home_dir
 
 from quorumquake.cluster.api import Cluster
 from quorumquake.cluster.api.errors import StoreError
-from quorumquake.cluster.facilities import facilities_of
 from quorumquake.cluster.tikv.access import Access
 from quorumquake.cluster.tikv.clients.client_go.build import build_program
 from quorumquake.cluster.tikv.clients.client_go.interpreter import Interpreters, go_source
 from quorumquake.cluster.tikv.clients.client_go.store import GoStores
 from quorumquake.cluster.tikv.clients.library import CLIENT_GO
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError
+from quorumquake.harness.campaigns.batch import announce_notes
 from quorumquake.harness.campaigns.fuzz.calls import SINCE, left_out
 from quorumquake.harness.campaigns.fuzz.search import FuzzSearch
 from quorumquake.harness.check.known_file import read_known
@@ -73,8 +73,7 @@ def fuzz(file: Path | None, typed: Mapping[str, Any], junit_file: Path | None) -
     words += FUZZ["with"].words(options.vouched or None)
     session = _FuzzSession(spec, options, words)
     say(f"repeating {file}" if file else f"fuzzing for {length(spec.time_limit_ns)}, seed {spec.seed}")
-    for note in facilities_of(session.cluster).notes():
-        say(note)
+    announce_notes([session.cluster])
     session.cluster.run(session.carry_out(program))
     result = session.write()
     outcomes = outcomes_of(result)
