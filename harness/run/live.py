@@ -342,12 +342,12 @@ def record_run(plan: Plan, folder: RunFolder | None, watcher: Watcher | None = N
 
     async def steps() -> None:
         try:
-            await live.set_up()
-            await live.run_phases()
+            await live.set_up()  # start the cluster and the clients, write the initial values
+            await live.run_phases()  # the load under faults, the healing, the final reads
         finally:
-            await live.release()
+            await live.release()  # undo all faults, save the logs, stop the cluster
 
-    live.record(steps())
+    live.record(steps())  # after the first operation, an error becomes ``live.failure``
     return live
 
 

@@ -21,7 +21,7 @@ from quorumquake.harness.core.verdict import Results, code_of
 from quorumquake.harness.history.history import History
 from quorumquake.harness.history.run_folder import RunFolder, open_entries
 from quorumquake.harness.history.server_exits import read_exits
-from quorumquake.harness.run.live import LiveRun
+from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import Plan
 from quorumquake.harness.run.scenario import scenario_of, write_scenario
 from quorumquake.harness.run.stored import check_of, write_report
@@ -61,16 +61,7 @@ def run(plan: Plan, watcher: Watcher | None = None) -> Finished:
 def run_here(plan: Plan, folder: RunFolder, watcher: Watcher) -> Finished:
     """Carry out a run in this process, and in an empty folder: set up, run the phases, release, check, report."""
     _write_beginning(plan, folder)
-    live = LiveRun(plan, folder, watcher)
-
-    async def steps() -> None:
-        try:
-            await live.set_up()  # start the cluster and the clients, write the initial values
-            await live.run_phases()  # the load under faults, the healing, the final reads
-        finally:
-            await live.release()  # undo all faults, save the logs, stop the cluster
-
-    live.record(steps())  # after the first operation, an error becomes ``live.failure``
+    live = record_run(plan, folder, watcher)
 
     watcher.say("checking the history")
     results, history = check_run(check_of(read_spec(folder)), folder, interrupted=live.interrupted, reuse=True)

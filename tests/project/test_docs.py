@@ -27,6 +27,7 @@ from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.history import run_folder
 from quorumquake.harness.run import live as execution
+from quorumquake.harness.run.live import record_run
 from quorumquake.harness.run.plan import plan_run
 from quorumquake.harness.run.run import run_here
 from quorumquake.harness.run.scenario import read_scenario
@@ -366,5 +367,6 @@ def test_constants_agree_with_the_code():
         assert f"| {value} |" in page, value
 
 
-def test_the_architecture_shows_the_function_of_a_run():
-    assert inspect.getsource(run_here) in (ROOT / "ARCHITECTURE.md").read_text()
+@pytest.mark.parametrize("function", [run_here, record_run])
+def test_the_architecture_shows_the_functions_of_a_run(function):
+    assert inspect.getsource(function) in (ROOT / "ARCHITECTURE.md").read_text()
