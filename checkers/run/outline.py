@@ -332,6 +332,7 @@ class LongHistory(History):
     """The history of a run with epochs. It may not fit in memory, so the harness uses only ``outline`` and ``sha256``.
 
     A user's program may still use it as any ``History``. ``History.__init__`` runs at the first use of an attribute.
+    It cannot run earlier: ``run`` and ``judge_run`` must return a ``History`` even if the epochs do not fit in memory.
 
     Args:
         folder: the folder of the run.
