@@ -33,6 +33,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
         hosts: limits the faults, if the nodes belong to the user.
         kubernetes: where a Job must carry out the run.
         notes: returns sentences on the configuration, which the user should read before the cluster starts.
+        failure: returns why a part of the harness in the cluster has failed, which ends the run; else nothing.
         pruner: frees the memory of a long simulated run.
         reached: how often the simulation has reached each of ``cluster.sim.states.STATES``.
     """
@@ -49,6 +50,7 @@ class Facilities(msgspec.Struct, frozen=True, kw_only=True):
     pruner: Prunes | None = None
     reached: Mapping[str, int] = {}
     notes: Callable[[], Sequence[str]] = tuple
+    failure: Callable[[], str] = str
 
 
 def facilities_of(cluster: Cluster) -> Facilities:

@@ -18,6 +18,7 @@ import msgspec
 from quorumquake.cluster.api import (
     AIM_AT_CHANGES,
     PLACE_REPLICAS,
+    RELAY_RAFT,
     SET_FAILPOINTS,
     Capability,
     CombinedFaults,
@@ -57,6 +58,7 @@ from quorumquake.cluster.tikv.layout import CONFIG, DATA, FOLDER, PROGRAMS, Clus
 from quorumquake.cluster.tikv.leases import why_no_drift
 from quorumquake.cluster.tikv.pd_operations import drain_store, wait_for_store
 from quorumquake.cluster.tikv.placement import ZONES
+from quorumquake.cluster.tikv.raft_relay import RaftRelay
 from quorumquake.cluster.tikv.store_setup import RunNeeds, StoreSetup, refusal_in
 from quorumquake.cluster.tikv.upgrade import NodeUpgrades
 from quorumquake.cluster.tikv.versions import check_tags, read_versions
@@ -88,6 +90,7 @@ class DockerCluster(TikvCluster):
     Attributes:
         upgrades: upgrades the nodes; None if they cannot be upgraded.
         needs_failpoints: whether ``start`` refuses stores that were built without failpoints.
+        needs_relay: whether ``start`` puts ``relay`` between the stores, for faults of Raft messages.
         setup: decides the configuration of new servers.
         keeps_drift: whether clocks may drift even if the stores' lease is too long for that, as a scenario demands.
     """
@@ -127,11 +130,13 @@ class DockerCluster(TikvCluster):
         self.zoned: ZonedCluster | None = None
         self.failpoints = StoreFailpoints(self.servers, self._read_log)
         self.needs_failpoints = False
+        self.relay = RaftRelay()
+        self.needs_relay = False
         self.keeps_drift = False
         self.set_up_for(RunNeeds())
         # ``delays`` comes first: its ``degrade`` adds to that of ``networks``.
         own = (self.clocks, self.disks, self.failpoints, Handovers(self.api, self.servers.name_at), _Membership(self))
-        self.faults = CombinedFaults(self.delays, *self.faults.parts, *own)
+        self.faults = CombinedFaults(self.delays, *self.faults.parts, *own, self.relay)
         self.upgrades = NodeUpgrades(self, next_release, self._replace) if next_release else None
         self._logs_since = time.time()
         self._old_logs: tempfile.TemporaryDirectory[str] | None = None  # of containers that are gone
@@ -251,6 +256,8 @@ class DockerCluster(TikvCluster):
         found = dict(super().capabilities()) | disk_capabilities(self._why_no_disks())
         found[SET_FAILPOINTS] = Capability(available=True)  # only a running store can say more
         found[AIM_AT_CHANGES] = Capability(available=True)
+        if self._origin == "for a run":
+            found[RELAY_RAFT] = Capability(available=True) if self.shares_machine else locality.NEEDS_THIS_MACHINE
         if self.clocks and found["drift"].available and not self.keeps_drift and self._why_no_drift:
             found["drift"] = Capability(available=False, reason=self._why_no_drift)
         if len(self.servers.of("tikv")) <= ZONES:
@@ -264,7 +271,9 @@ class DockerCluster(TikvCluster):
     def facilities(self) -> Facilities:
         """Return the cluster's optional parts: metrics reader, proxy, node upgrader and configuration messages."""
         notes = tuple if self._origin == "existing" else self.setup.notes
-        return msgspec.structs.replace(super().facilities(), upgrades=self.upgrades, notes=notes)
+        return msgspec.structs.replace(
+            super().facilities(), upgrades=self.upgrades, notes=notes, failure=lambda: self.relay.failure
+        )
 
     async def start(self, split_keys: Sequence[bytes], on_step: OnStep = ignore_step) -> None:
         """Create the cluster unless it exists, and wait until it serves.
@@ -303,6 +312,9 @@ class DockerCluster(TikvCluster):
         on_step("looking for the images, and pulling missing ones")
         tags = ("", self.upgrades.tag) if self.upgrades else ("",)
         await ensure_images(self._engine, [layout.image(role, tag) for tag in tags for role in PROGRAMS], _OTHER_IMAGES)
+        if self.needs_relay:
+            on_step("starting the relay of Raft messages")
+            await self.relay.start()
         on_step(f"creating the containers of {count} nodes")
         await self._engine.call(self._create_network)
         if self._remote:
@@ -325,7 +337,10 @@ class DockerCluster(TikvCluster):
 
     async def _create_host(self, host: DockerHost) -> None:
         config = self.setup.config(host.role)
-        await host.create(CONFIG, config, disk_size(host.role, config))
+        add_proxy = None
+        if self.needs_relay and host.role == "tikv":
+            add_proxy = partial(self.relay.add_store_proxy, host, [pd.address for pd in self.layout.pds])
+        await host.create(CONFIG, config, disk_size(host.role, config), add_proxy)
 
     async def _image_ids(self, tag: str = "") -> dict[str, str]:
         images = self.layout.images(tag).items()
@@ -361,6 +376,7 @@ class DockerCluster(TikvCluster):
 
         The helpers and the tunnel would come back if only their containers were removed.
         """
+        await self.relay.close()
         await asyncio.gather(*(host.close() for host in self.hosts.values()))
         if self._remote:
             await asyncio.to_thread(self._remote.disconnect)
@@ -407,6 +423,7 @@ class DockerCluster(TikvCluster):
     async def remove_host(self, node: str) -> None:
         """Kill a server and remove its containers; keep its log."""
         await self.servers[node].order("kill")
+        self.relay.forget_store(node)
         await self._keep_log(node)
         await self.hosts[node].remove()
         del self.hosts[node], self.servers[node]

@@ -15,6 +15,8 @@ import msgspec
 
 from quorumquake.cluster.api import ClientNetwork, Cut, Degradation, Evidence, Faults
 from quorumquake.cluster.api.faults import Aims, Failpoint, Failpoints, OwnFaults
+from quorumquake.cluster.api.raft import RaftMessages, RaftRule
+from quorumquake.harness.history.faults import NO_EFFECT
 
 Resource = tuple[str, ...]  # the kind of resource, then what identifies it
 
@@ -144,6 +146,17 @@ class Late(msgspec.Struct, frozen=True, tag=True):
         return ("links", self.node, *self.sources)
 
 
+class Relayed(msgspec.Struct, frozen=True, tag=True):
+    """The relay between the stores loses or holds Raft messages."""
+
+    rule: RaftRule
+
+    @property
+    def resource(self) -> Resource:
+        """The rule itself. The relay handles rules that overlap."""
+        return ("raft", str(self.rule.id))
+
+
 class Shuffling(msgspec.Struct, frozen=True, tag=True):
     """PD keeps moving leaders, replicas or busy regions (``Faults.shuffle``)."""
 
@@ -185,7 +198,7 @@ class Armed(msgspec.Struct, frozen=True, tag=True):
 
 _DiskEffect = Stalled | Slowed | Filled
 _ClockEffect = Skewed | Drifting | Stepped
-_LinkEffect = Severed | Unreachable | Degraded | Late
+_LinkEffect = Severed | Unreachable | Degraded | Late | Relayed
 Effect = Dead | Paused | _ClockEffect | _LinkEffect | Joined | Shuffling | _DiskEffect | Commanded | Armed
 
 CLOCKS: Final = ("wall", "rate", "monotonic")  # the resources that are clocks of a node
@@ -204,7 +217,7 @@ def label(effect: Effect) -> str:
     """Return a short name for a fault's effect, mostly its type and its nodes: ``dead kv1``."""
     word = type(effect).__name__.lower()
     match effect:
-        case Severed():
+        case Severed() | Relayed():
             return word
         case Commanded():
             return effect.name
@@ -243,6 +256,9 @@ async def reconcile(  # noqa: C901, PLR0911 (one for each kind of resource)
             return await cast("Failpoints", faults).set_failpoints(armed.nodes, armed.points, on=bool(after))
         case ("links", node, *sources):
             return await cast("Aims", faults).delay_links(sources, node, cast("Late", after[-1]).ms if after else 0)
+        case ("raft", _):
+            rule = cast("Relayed", (after or before)[-1]).rule
+            return await _reconcile_rule(cast("RaftMessages", faults), rule, on=bool(after))
         case ("network",):
             return await _reconcile_network(faults, before, after)
     return await _reconcile_cut(faults, before, after)
@@ -297,6 +313,17 @@ async def _reconcile_cut(faults: Faults, before: Sequence[Effect], after: Sequen
     if before and after:
         return Evidence(verified=True, measured={"cut": "stays, another fault holds it"})
     return await (faults.partition(cut) if after else faults.heal(cut))
+
+
+async def _reconcile_rule(relay: RaftMessages, rule: RaftRule, *, on: bool) -> Evidence:
+    """Add or remove a rule of the relay. A rule that no message has matched counts as a fault without effect."""
+    if on:
+        await relay.add_raft_rule(rule)
+        return Evidence(
+            verified=True, measured={"region": rule.region or "all", "links": list(map(">".join, rule.links))}
+        )
+    done = msgspec.to_builtins(await relay.remove_raft_rule(rule))
+    return Evidence(verified=True, measured=done or {NO_EFFECT: "no store sent such a message"})
 
 
 async def _reconcile_network(faults: Faults, before: Sequence[Effect], after: Sequence[Effect]) -> Evidence:

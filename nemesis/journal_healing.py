@@ -24,6 +24,7 @@ _ORDER: Final = (
     "clients",
     "network",
     "links",
+    "raft",
     *DISKS,
     "process",
     "failpoints",

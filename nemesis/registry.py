@@ -14,6 +14,7 @@ from quorumquake.harness.core.op import UPGRADE
 from quorumquake.harness.core.replaced import warn_replaced
 from quorumquake.nemesis.admin_faults import LeaderTransfer, Merge, PdTransfer, RegionTransfer, Shuffle, Split
 from quorumquake.nemesis.aimed_faults import DeafLeader, LateHeir, OpenLocks
+from quorumquake.nemesis.churn import Churn
 from quorumquake.nemesis.client_faults import ClientPartition, CommitDeadline, LateCommit, LostCommit, LostReply, Stall
 from quorumquake.nemesis.clock_faults import ClockDrift, ClockSkew, ClockStep, StaleLease
 from quorumquake.nemesis.disk_faults import DiskFull, DiskSlow, DiskStall, PowerLoss, StorePowerLoss
@@ -23,6 +24,8 @@ from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Wording
 from quorumquake.nemesis.membership_faults import RollingRestart, StoreReplacement
 from quorumquake.nemesis.network_faults import Degrade, Delay, Partition, ZoneLoss
 from quorumquake.nemesis.process_faults import ClientKill, Kill, Pause, Stop
+from quorumquake.nemesis.raft_faults import DisturbedMessages
+from quorumquake.nemesis.raft_triggers import TRIGGERED
 from quorumquake.nemesis.request_faults import Requests
 from quorumquake.nemesis.situation import Situation, Topology
 from quorumquake.nemesis.targets import FaultParams
@@ -34,6 +37,8 @@ CLOCK: Final = "clock"
 CONNECTION_CUT: Final = "connection-cut"
 CLIENT_PARTITION: Final = "client-partition"
 FAILPOINTS: Final = "failpoints"
+RAFT: Final = "raft"
+CHURN: Final = "churn"
 
 Capabilities = Mapping[str, Capability]  # of a cluster, see ``Cluster.capabilities``
 
@@ -148,6 +153,8 @@ _BUILT_IN: Final = {
         Nemesis("clock-beyond", "monotonic clocks step back: more than TiKV promises to survive", (ClockStep(),)),
         Nemesis("stale-lease", "a leader is cut off, and then its monotonic clock goes back", (StaleLease(),)),
         Nemesis(FAILPOINTS, "stores sleep or panic at failpoints of their build", (FailpointDelay(), FailpointPanic())),
+        Nemesis(RAFT, "single Raft messages are lost or late, and trigger faults", (DisturbedMessages(), *TRIGGERED)),
+        Nemesis(CHURN, "regions split, move and merge all the time", (Churn(),)),
     )
 }
 NEMESES: Final[Mapping[str, Nemesis]] = _WithOwn(lambda name: Nemesis(name, "", (Own(name),)), _BUILT_IN)

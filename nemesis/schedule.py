@@ -22,7 +22,7 @@ from quorumquake.harness.core.replaced import Replaced, replaces
 from quorumquake.harness.core.rng import Stream, Streams
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.nemesis.fault import LastingFault
-from quorumquake.nemesis.registry import FAULTS, NEMESES, names_of
+from quorumquake.nemesis.registry import CHURN, FAULTS, NEMESES, RAFT, names_of
 from quorumquake.nemesis.schedule_builder import MARGIN_NS, ElectionTimes, ScheduleBuilder, exclusive_ns
 from quorumquake.nemesis.situation import Topology
 from quorumquake.nemesis.targets import FaultParams, describe_targets
@@ -231,7 +231,9 @@ def choose_left_out(
         election_ns: how long the clients need to recover after a leader has gone.
     """
     needs = {name: _need_ns(name, election_ns) for name in names}
-    candidates = [name for name in stream.shuffle(list(NEMESES)) if name in optional and name in needs]
+    # A longer list would be shuffled differently, and a seed would leave out other nemeses than in earlier releases.
+    order = stream.shuffle([name for name in NEMESES if name not in (RAFT, CHURN)])
+    candidates = [name for name in order if name in optional and name in needs]
     kept = [name for name in names if name not in candidates]
     for name in sorted(candidates, key=lambda name: (not needs[name], name in SLOW_NS)):
         taken = sum(needs[each] for each in kept)

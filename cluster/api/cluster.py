@@ -9,6 +9,7 @@ from typing import Any, Final, Literal, Protocol, TypeVar
 import msgspec
 
 from quorumquake.cluster.api.faults import Clocks, Disks, Faults, Leaders, Membership, Network, Processes, Regions
+from quorumquake.cluster.api.raft import RegionMembers
 from quorumquake.cluster.api.store import Store
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.time import Clock
@@ -79,7 +80,9 @@ DISTURB_REQUESTS: Final = "disturb_requests"
 AIM_AT_CHANGES: Final = "aim_at_changes"  # see ``cluster.api.faults.Aims``
 CUT_OFF_CLIENTS: Final = "cut_off_clients"
 SET_FAILPOINTS: Final = "set_failpoints"  # only on servers that the harness has created
+RELAY_RAFT: Final = "relay_raft"  # see ``cluster.api.raft.RaftMessages``
 WHY_UNLISTED: Final = {
+    RELAY_RAFT: "it needs --cluster docker, which creates the stores for this run",
     SET_FAILPOINTS: "it needs --cluster docker, and a TiKV that was built with failpoints",
     HURRY_COMMITS: "it needs a real TiKV with --client client-go, and no --target",
     DISTURB_REQUESTS: "it needs a real TiKV with --client client-go, and no --target",
@@ -261,6 +264,9 @@ class CombinedFaults:
     hand_over = _delegated("hand_over")
     delay_links = _delegated("delay_links")
     set_failpoints = _delegated("set_failpoints")
+    add_raft_rule = _delegated("add_raft_rule")
+    raft_tally = _delegated("raft_tally")
+    remove_raft_rule = _delegated("remove_raft_rule")
 
     async def look(self) -> None:
         """Refresh the known leaders, if one of the combined fault injectors tracks them."""
@@ -278,3 +284,7 @@ class CombinedFaults:
     def region_leader(self, key: bytes) -> str | None:
         """Return the store that leads the region of ``key``."""
         return ask(key) if (ask := self.find("region_leader")) else None
+
+    def members_of(self, key: bytes) -> RegionMembers | None:
+        """Return the leader and the followers of the region of ``key``."""
+        return ask(key) if (ask := self.find("members_of")) else None

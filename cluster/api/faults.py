@@ -6,9 +6,11 @@ Each method returns what it measured. Undoing a fault twice is harmless.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Literal, Protocol
+from typing import Any, Final, Literal, Protocol
 
 import msgspec
+
+BEGINS_THERE: Final = "it begins there already"  # ``why`` in the evidence of a split at the start of a region
 
 
 class Evidence(msgspec.Struct):

@@ -8,7 +8,8 @@ import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from quorumquake.cluster.api import Evidence
+from quorumquake.cluster.api import BEGINS_THERE, Evidence
+from quorumquake.cluster.api.raft import RegionMembers
 from quorumquake.cluster.tikv.pd_api import PdApi, PdError, PdRegion, StoreInfo, until
 from quorumquake.cluster.tikv.readiness import spread_leaders
 
@@ -94,8 +95,16 @@ class PdFaults:
 
     def region_leader(self, key: bytes) -> str | None:
         """The store that leads the region of ``key``, as of the last ``look``."""
+        members = self.members_of(key)
+        return members.leader if members else None
+
+    def members_of(self, key: bytes) -> RegionMembers | None:
+        """The leader and the followers of the region of ``key``, as of the last ``look``; None without a leader."""
         region = next((region for region in self._regions if region.contains(self._api.encode(key))), None)
-        return self._stores.get(region.leader) if region else None
+        if region is None or region.leader not in self._stores:
+            return None
+        followers = sorted(self._store_name(store) for store in region.stores if store != region.leader)
+        return RegionMembers(region.id, self._stores[region.leader], followers)
 
     def leaders(self) -> dict[str, str]:
         """Return the leading node by ``pd`` or ``region ID``, as PD reported at the last call of ``look``."""
@@ -167,7 +176,7 @@ class PdFaults:
         region = await self._region(key)
         encoded = self._api.encode(key)
         if region.start == encoded:
-            return Evidence(verified=False, measured={"region": region.id, "why": "it begins there already"})
+            return Evidence(verified=False, measured={"region": region.id, "why": BEGINS_THERE})
         await self._api.split_region(region.id, key)
         split, after = await self._await_order(region, key, lambda after: after.start == encoded)
         return Evidence(split, {"region": region.id, "new_region": after.id if split else None})

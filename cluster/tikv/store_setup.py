@@ -26,6 +26,7 @@ ONE_REPLICA: Final = (
     "too little"
 )
 _OPTION_OF_LAYER: Final = {"deep": "--deep", "api-v1": "--api-version 1", "api-v2": "--api-version 2"}
+_SMALLEST_INGESTED: Final = "server.snap-min-ingest-size"  # 2 MB by default, which is more than our regions have
 
 # TiKV refuses to start unless it may open the files of both databases, and some more. Titan doubles the first number.
 _KV_FILES = "rocksdb.max-open-files"
@@ -57,12 +58,14 @@ class RunNeeds(NamedTuple):
         drift: clocks will drift.
         store_faults: faults will take stores away.
         seed: the seed from which ``--vary-settings`` draws; None without that option.
+        churn: replicas will move all the time.
     """
 
     stale_reads: bool = False
     drift: bool = False
     store_faults: bool = False
     seed: int | None = None
+    churn: bool = False
 
 
 class StoreSetup:
@@ -146,7 +149,7 @@ class StoreSetup:
 
     def notes(self) -> list[str]:
         """Return messages for the user on settings that were added, overridden or not varied, and on risky ones."""
-        file = self._options.kv_config
+        file = self._options.kv_config or "the settings of the stores"
         notes = [
             f"added to {file}, because {why}: {', '.join(as_lines(each))}" for why, each in self._additions.items()
         ]
@@ -171,9 +174,12 @@ class StoreSetup:
     @functools.cached_property
     def _additions(self) -> dict[str, dict[str, Any]]:
         """The settings that the run needs and the user's TiKV configuration lacks, grouped by the reason."""
+        found: dict[str, dict[str, Any]] = {}
+        if self._needs.churn and self._lacks(_SMALLEST_INGESTED):
+            found["small snapshots would not be ingested as files"] = {_SMALLEST_INGESTED: "0KB"}
         if not self._options.kv_config:
-            return {}
-        found = self._for_open_files() | self._for_free_space()
+            return found
+        found |= self._for_open_files() | self._for_free_space()
         if value_at(self._chosen, "storage.api-version") == 2 and self._lacks("storage.enable-ttl"):
             found["API version 2 requires it"] = {"storage.enable-ttl": True}
         if self._needs.stale_reads and self._lacks("resolved-ts.advance-ts-interval"):

@@ -38,12 +38,14 @@ from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.history.faults import OF_DISKS
 from quorumquake.nemesis.registry import (
     ALL,
+    CHURN,
     CLIENT_PARTITION,
     CLOCK,
     CONNECTION_CUT,
     FAILPOINTS,
     NEMESES,
     OWN,
+    RAFT,
     takes_stores_away,
 )
 from quorumquake.workloads.parts.registry import WORKLOADS, Traits, judges_only_timestamps, traits_of
@@ -153,7 +155,8 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     if options.docker is None:
         cluster = DockerCluster.existing(options.cluster_choice.place, options.client)
     else:
-        disks = options.docker.disks or any(name in OF_DISKS for name in options.nemesis)
+        names = (*options.nemesis, *(fault.kind for fault in options.faults or ()))
+        disks = options.docker.disks or any(name in OF_DISKS for name in names)
         servers = dataclasses.replace(options.docker, disks=disks)
         if (say := _ON_ASSUMPTION.get()) and not engine_answers():
             say(ASSUMED)
@@ -166,6 +169,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
     cluster.api.use_keys_of(Access.of(options))
     cluster.client_links.proxy = proxy
     cluster.needs_failpoints = FAILPOINTS in options.nemesis
+    cluster.needs_relay = RAFT in options.nemesis
     cluster.keeps_drift = options.faults is not None
     return cluster.in_zones(zones)
 
@@ -173,7 +177,7 @@ def _in_docker(options: RunOptions, proxy: Proxy | None, zones: Zones | None) ->
 def needs_of(options: RunOptions) -> RunNeeds:
     """Return the facts that decide how a run configures its TiKV stores.
 
-    They say whether it has stale reads, clock drift or store outages, and give the seed for ``--vary-settings``.
+    They say whether it has stale reads, clock drift, store outages or churn, and give the seed of varied settings.
     """
     traits = traits_of(WORKLOADS[options.workload]) if options.workload in WORKLOADS else Traits()
     reads_replicas = "stale" in traits.own_modes or READ_REPLICAS in traits.needs
@@ -182,6 +186,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
         drift=CLOCK in options.nemesis,
         store_faults=takes_stores_away(options.nemesis),
         seed=options.seed if options.vary_settings else None,
+        churn=CHURN in options.nemesis,
     )
 
 

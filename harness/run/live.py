@@ -68,6 +68,7 @@ class LiveRun:
         self._folder = folder
         self._watcher = watcher
         self._hosts = facilities_of(cluster).hosts
+        self._failure_in_cluster = facilities_of(cluster).failure
         self.interrupted = False
         self.failure: Exception | None = None
         self._stop = StopRequest(patient=not cluster.deterministic)
@@ -263,7 +264,8 @@ class LiveRun:
     @property
     def _alarm(self) -> str:
         """Why the run must end now, such as a danger for the cluster; empty if it need not."""
-        return (self._hosts.alarm if self._hosts else "") or self._state.stops.get(StopMode.ABORT, "")
+        of_hosts = self._hosts.alarm if self._hosts else ""
+        return of_hosts or self._failure_in_cluster() or self._state.stops.get(StopMode.ABORT, "")
 
     def _should_stop(self, clock: Clock) -> bool:
         """Let the watcher and the features do their periodic work, and return whether the run must end now."""

@@ -9,7 +9,7 @@ import os
 import signal
 import socket
 import tarfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -88,6 +88,7 @@ class DockerHost:
         self._engine = engine
         self._cluster = cluster
         self._spec = spec
+        self._environment = dict(_NO_PROXY)
         self._server = f"qq-{cluster}-{spec.name}"
         self._pause = f"{self._server}-net"
 
@@ -147,20 +148,31 @@ class DockerHost:
         with contextlib.suppress(EnvironmentFailure):  # it has just ended
             await self._engine.call(self._engine.api.kill, self._server, "SIGKILL")
 
-    async def create(self, path: str, content: bytes, disk_size: tuple[int, int] = (0, 0)) -> None:
+    async def create(
+        self,
+        path: str,
+        content: bytes,
+        disk_size: tuple[int, int] = (0, 0),
+        find_environment: Callable[[], Awaitable[Mapping[str, str]]] | None = None,
+    ) -> None:
         """Create the server's and the pause container, give the server this file, and start the pause container.
 
         If the node has a disk, create that first. ``disk_size`` is its size and the server's reserve, in bytes.
+        ``find_environment`` returns variables for the server. It is called when the node's network exists.
 
         Raises:
             EnvironmentFailure: Docker refuses.
         """
         if self.disk:
             await asyncio.to_thread(self.disk.create, *disk_size)  # an interrupted run waits for this thread
-        await self._engine.call(self._create, path, content)
+        await self._engine.call(self._create_network)
         await self.find_network()
+        if find_environment:
+            self._environment |= await find_environment()
+        await self._engine.call(self._create_server, self.image)
+        await self._engine.call(self._engine.api.put_archive, self._server, "/", tar_archive(path, content))
 
-    def _create(self, path: str, content: bytes) -> None:
+    def _create_network(self) -> None:
         api = self._engine.api
         endpoint = api.create_endpoint_config(ipv4_address=self.address)
         api.create_container(
@@ -173,8 +185,6 @@ class DockerHost:
             host_config=api.create_host_config(),
         )
         api.start(self._pause)
-        self._create_server(self.image)
-        api.put_archive(self._server, "/", tar_archive(path, content))
 
     def _create_server(self, image: str, predecessor: str = "") -> None:
         """Create the container of the server, with the files of its predecessor if there is one."""
@@ -185,7 +195,7 @@ class DockerHost:
             name=self._server,
             entrypoint=[program],
             command=flags,
-            environment=_NO_PROXY,
+            environment=self._environment,
             labels=self._labels(SERVER_PART),
             volumes=None if predecessor else [self._spec.volume],
             host_config=api.create_host_config(

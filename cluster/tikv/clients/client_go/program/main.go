@@ -2,6 +2,8 @@
 //
 // It reads requests from the socket that is its standard input and writes the replies to it (protocol.go). It runs many
 // requests at a time, and exits as soon as the other side closes the socket or ends.
+//
+// With the only argument -relay, it is the relay of Raft messages instead (package relay).
 package main
 
 import (
@@ -18,11 +20,18 @@ import (
 	"github.com/pingcap/log"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+	"quorumquake.invalid/client-go/relay"
 )
 
 func main() {
 	endWithParent()
 	debug.SetGCPercent(400) // the heap is small, and each collection takes CPU time from the cluster under test
+	if len(os.Args) == 2 && os.Args[1] == "-relay" {
+		if err := relay.Serve(os.Stdin); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+		}
+		return
+	}
 	logErrors()
 	arguments := useAccess(os.Args[1:])
 	if fuzzPrefix != "" {

@@ -1,0 +1,130 @@
+package relay
+
+import (
+	"github.com/pingcap/kvproto/pkg/eraftpb"
+	"github.com/pingcap/kvproto/pkg/kvrpcpb"
+	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
+	"github.com/pingcap/kvproto/pkg/raft_serverpb"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// A link is one direction between two stores, by their names.
+type link struct{ from, to string }
+
+// A message is what the rules know of one Raft message, snapshot or CheckLeader request.
+type message struct {
+	link
+	regions []uint64 // only CheckLeader has several
+	names   []string // its type, then the changes of the region that its entries carry; see cluster/api/raft.py
+	size    int
+}
+
+const (
+	checkLeader  = "check-leader"
+	timeoutNow   = "timeout-now"
+	transferVote = "transfer-vote"
+	other        = "other"
+)
+
+var typeNames = map[eraftpb.MessageType]string{
+	eraftpb.MessageType_MsgAppend:                 "append",
+	eraftpb.MessageType_MsgAppendResponse:         "append-response",
+	eraftpb.MessageType_MsgHeartbeat:              "heartbeat",
+	eraftpb.MessageType_MsgHeartbeatResponse:      "heartbeat-response",
+	eraftpb.MessageType_MsgRequestPreVote:         "pre-vote",
+	eraftpb.MessageType_MsgRequestPreVoteResponse: "pre-vote-response",
+	eraftpb.MessageType_MsgRequestVote:            "vote",
+	eraftpb.MessageType_MsgRequestVoteResponse:    "vote-response",
+	eraftpb.MessageType_MsgReadIndex:              "read-index",
+	eraftpb.MessageType_MsgReadIndexResp:          "read-index-response",
+	eraftpb.MessageType_MsgSnapshot:               "snapshot",
+	eraftpb.MessageType_MsgTransferLeader:         "transfer-leader",
+	eraftpb.MessageType_MsgTimeoutNow:             timeoutNow,
+}
+
+var changeNames = map[raft_cmdpb.AdminCmdType]string{
+	raft_cmdpb.AdminCmdType_Split:         "split",
+	raft_cmdpb.AdminCmdType_BatchSplit:    "split",
+	raft_cmdpb.AdminCmdType_PrepareMerge:  "prepare-merge",
+	raft_cmdpb.AdminCmdType_CommitMerge:   "commit-merge",
+	raft_cmdpb.AdminCmdType_RollbackMerge: "rollback-merge",
+}
+
+// The readers return false for bytes that they do not understand. No rule applies to such a message.
+
+func readRaft(data []byte) (message, bool) {
+	var raft raft_serverpb.RaftMessage
+	if raft.Unmarshal(data) != nil {
+		return message{}, false
+	}
+	return message{regions: []uint64{raft.RegionId}, names: namesOf(raft.Message)}, true
+}
+
+// readSnapshot reads the first chunk of a snapshot.
+func readSnapshot(data []byte) (message, bool) {
+	var chunk raft_serverpb.SnapshotChunk
+	if chunk.Unmarshal(data) != nil || chunk.Message == nil {
+		return message{}, false
+	}
+	return message{regions: []uint64{chunk.Message.RegionId}, names: []string{"snapshot"}}, true
+}
+
+func readCheckLeader(data []byte) (message, bool) {
+	var request kvrpcpb.CheckLeaderRequest
+	if request.Unmarshal(data) != nil || len(request.Regions) == 0 {
+		return message{}, false
+	}
+	found := message{names: []string{checkLeader}}
+	for _, region := range request.Regions {
+		found.regions = append(found.regions, region.RegionId)
+	}
+	return found, true
+}
+
+func namesOf(raft *eraftpb.Message) []string {
+	name, isKnown := typeNames[raft.GetMsgType()]
+	if !isKnown {
+		return []string{other} // TiKV's own messages, such as those that wake or remove a peer
+	}
+	if name == "vote" && string(raft.Context) == "CampaignTransfer" {
+		return []string{transferVote}
+	}
+	names := []string{name}
+	if name != "append" {
+		return names
+	}
+	for _, entry := range raft.Entries {
+		var command raft_cmdpb.RaftCmdRequest
+		if entry.EntryType != eraftpb.EntryType_EntryNormal {
+			names = append(names, "change-members")
+		} else if command.Unmarshal(entry.Data) == nil {
+			if change, isChange := changeNames[command.AdminRequest.GetCmdType()]; isChange {
+				names = append(names, change)
+			}
+		}
+	}
+	return names
+}
+
+// filterBatch returns a BatchRaftMessage without the messages that `passes` rejects. It never encodes a message again,
+// so fields of a newer TiKV stay as they are. `passes` gets each message, and a batch of that message alone.
+func filterBatch(batch []byte, passes func(raft, alone []byte) bool) []byte {
+	const messagesField = 1
+	kept := make([]byte, 0, len(batch))
+	for len(batch) > 0 {
+		number, kind, length := protowire.ConsumeField(batch)
+		if length < 0 {
+			return append(kept, batch...)
+		}
+		field := batch[:length]
+		batch = batch[length:]
+		if number == messagesField && kind == protowire.BytesType {
+			_, _, tagLength := protowire.ConsumeTag(field)
+			if raft, _ := protowire.ConsumeBytes(field[tagLength:]); !passes(raft, field) {
+				continue
+			}
+		}
+		kept = append(kept, field...)
+	}
+	return kept
+}

@@ -1,0 +1,139 @@
+"""Raft messages that are lost or late, so that one replica lags or is cut off while its store serves the others."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple, cast
+
+from quorumquake.cluster.api import RELAY_RAFT
+from quorumquake.cluster.api.raft import ANY_STORE, MESSAGE_NAMES, RaftMessages, RaftRule
+from quorumquake.harness.config.option_types import NAMES, choice, whole_number
+from quorumquake.harness.core.errors import UsageError, require_names
+from quorumquake.harness.core.rng import Stream
+from quorumquake.harness.core.time import SECOND
+from quorumquake.nemesis.effects import Relayed
+from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Parameter
+from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
+from quorumquake.nemesis.targets import FaultParams, complete_key
+
+ROLES: Final = ("leader", "follower", "other-followers")  # in the region of the fault's key
+EVERY_NS: Final = 5 * SECOND
+DURATIONS_S: Final = (2, 4, 3, 8)  # in turn; with the settings of --deep, an election begins after 2 to 4 s
+DELAYS_MS: Final = (100, 400, 1_500, 4_000)
+LONGEST_MS: Final = 60_000
+
+
+class _Disturbance(NamedTuple):
+    """One way to disturb Raft messages that a schedule can draw."""
+
+    links: tuple[str, ...]
+    actions: tuple[str, ...]
+    messages: tuple[str, ...] = ()
+    percent: int = 100
+
+
+_DRAWN: Final = (
+    _Disturbance(("leader>follower",), ("delay", "hold"), ("append", "snapshot")),  # it lags, but knows its leader
+    _Disturbance(("leader>follower",), ("delay", "hold", "lose")),
+    _Disturbance(("*>follower", "follower>*"), ("hold", "lose")),  # it may be removed or merged meanwhile
+    _Disturbance(("*>leader", "leader>*"), ("hold", "lose")),  # it is deposed while its store serves
+    _Disturbance(("*>leader",), ("delay", "hold")),
+    _Disturbance(("*>*",), ("delay", "hold"), percent=3),  # stragglers, which arrive in a changed region
+    _Disturbance(("*>*",), ("hold",), ("read-index", "read-index-response", "pre-vote", "vote", "heartbeat"), 10),
+    _Disturbance(("*>*",), ("delay", "hold"), ("check-leader", "snapshot"), 50),
+)
+
+
+def ends_of(links: Sequence[str]) -> list[tuple[str, str]]:
+    """Return sender and receiver of each link, which is written as ``SENDER>RECEIVER``. Raises UsageError."""
+    if not links or any(link.count(">") != 1 for link in links):
+        raise UsageError('links needs a sender and a receiver for each link, such as links = ["kv1>kv2", "*>kv3"]')
+    return [(sender.strip(), receiver.strip()) for sender, receiver in (link.split(">") for link in links)]
+
+
+class RaftFault(Fault):
+    """The base of the faults that need the relay between the stores."""
+
+    needs = (RELAY_RAFT,)
+    needs_roles = (TIKV,)
+    in_all = False
+
+    def why_impossible(self, topology: Topology) -> str:
+        """Return why the cluster cannot have the fault, such as a lack of replication; empty if it can."""
+        return super().why_impossible(topology) or ("it needs three stores" if len(topology.stores) < 3 else "")
+
+    def with_links(self, given: Mapping[str, Any], topology: Topology, roles: Sequence[str]) -> FaultParams:
+        """Return a scenario's checked parameters. The ends of its links may be stores or ``roles``."""
+        plan = self.with_parameters(given, topology, {})
+        require_names("store", itertools.chain(*ends_of(plan["links"])), (*topology.stores, *roles, ANY_STORE))
+        require_names("Raft message", plan.get("messages", ()), MESSAGE_NAMES)
+        return {name: list(value) if isinstance(value, tuple) else value for name, value in plan.items()}
+
+
+class DisturbedMessages(RaftFault, LastingFault):
+    """The relay loses, delays or holds some Raft messages of one region, or of all regions."""
+
+    kind = "raft-messages"
+    wording = ("fault of Raft messages", "faults of Raft messages")
+    real_ms = 200
+    parameters = (
+        Parameter("action", choice("lose", "hold", "delay"), default="lose"),
+        Parameter("links", NAMES, default=("leader>follower",)),
+        Parameter("messages", NAMES),
+        Parameter("percent", whole_number(1, 100), default=100),
+        Parameter("delay_ms", whole_number(1, LONGEST_MS)),
+    )
+
+    def fixed_times(self, limit_ns: int) -> Sequence[tuple[int, int]]:
+        """Return ``(start, duration)`` in ns for a fault every ``EVERY_NS``, beside all other faults."""
+        starts = range(min(SECOND, limit_ns // 4), limit_ns - min(2 * SECOND, limit_ns // 2), EVERY_NS)
+        durations = (seconds * SECOND for seconds in itertools.cycle(DURATIONS_S))
+        return [(start, min(next(durations), (limit_ns - start) // 2)) for start in starts]
+
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
+        """Draw the links, the messages and what happens to them; and a key, if the links name roles in its region."""
+        drawn = stream.choice([each for each in _DRAWN if topology.keys or not _has_roles(each.links)])
+        plan: dict[str, Any] = {"key": stream.below(topology.keys)} if _has_roles(drawn.links) else {}
+        plan |= {"action": stream.choice(drawn.actions), "links": list(drawn.links)}
+        if drawn.messages:
+            plan["messages"] = list(drawn.messages)
+        plan["percent"] = drawn.percent
+        if plan["action"] == "delay":
+            plan["delay_ms"] = stream.choice(DELAYS_MS)
+        return plan
+
+    def complete(self, given: Mapping[str, Any], topology: Topology) -> FaultParams:
+        """Make a plan from a scenario's values. Without a key and without roles, it applies to all regions."""
+        plan = self.with_links(given, topology, ROLES)
+        if (plan["action"] == "delay") != ("delay_ms" in plan):
+            raise UsageError('action = "delay" and delay_ms need each other')
+        return {"key": complete_key(given, topology), **plan} if "key" in given or _has_roles(plan["links"]) else plan
+
+    def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
+        """Return the relay's rule, with the region of the plan's key, and with the stores that have its roles now."""
+        region = 0
+        stores: dict[str, list[str]] = {}
+        if "key" in plan:
+            members = cast("RaftMessages", situation.faults).members_of(situation.keys[plan["key"]])
+            if members is None or not members.followers:
+                raise NotApplicable("the region lacks a leader or a follower just now")
+            region = members.region
+            stores = dict(zip(ROLES, ([members.leader], members.followers[:1], members.followers[1:]), strict=True))
+        links: list[tuple[str, str]] = []
+        for sender, receiver in ends_of(plan["links"]):
+            links += itertools.product(stores.get(sender, [sender]), stores.get(receiver, [receiver]))
+        rule = RaftRule(
+            plan["id"],
+            plan["action"],
+            tuple(links),
+            region=region,
+            messages=tuple(plan.get("messages", ())),
+            percent=plan["percent"],
+            delay_ms=plan.get("delay_ms", 0),
+        )
+        return Injection(sorted(set(itertools.chain(*links)) - {ANY_STORE}), [Relayed(rule)])
+
+
+def _has_roles(links: Sequence[str]) -> bool:
+    return any(end in ROLES for ends in ends_of(links) for end in ends)
