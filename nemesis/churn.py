@@ -18,7 +18,7 @@ from quorumquake.nemesis.targets import FaultParams
 ROUND_MS: Final = 8_000
 EVERY_NS: Final = 10 * SECOND  # between two rounds, a fault that must be alone can begin
 GRACE_S: Final = 1.5  # for the changes that are under way when a round is over
-LANES: Final = 2  # changes at a time, each in its own part of the keys
+LANES: Final = 3  # changes at a time, each in its own part of the keys
 PAUSE_S: Final = 0.2  # between two cycles of a lane; PD may refuse every order at once
 MOST_BORDERS: Final = 16  # so that merges that fail cannot leave ever more regions
 
@@ -46,7 +46,7 @@ def has_border(split: Evidence) -> bool:
 
 
 class Churn(InstantFault):
-    """For some seconds, regions split, move a replica of one half, and merge again."""
+    """For some seconds, regions split and merge again, and their replicas move."""
 
     kind = "churn"
     wording = ("round of churn", "rounds of churn")
@@ -80,13 +80,13 @@ class Churn(InstantFault):
         size = -(-len(borders) // LANES)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(ends_at + GRACE_S), asyncio.TaskGroup() as lanes:
-                for at in range(0, len(borders), size):
-                    lanes.create_task(_churn(situation.faults, borders[at : at + size], plan["id"], ends_at, counts))
+                for turn, at in enumerate(range(0, len(borders), size), start=plan["id"]):
+                    lanes.create_task(_churn(situation.faults, borders[at : at + size], turn, ends_at, counts))
         return [], Evidence(any(counts.values()), counts)
 
 
 async def _churn(faults: Faults, borders: Sequence[bytes], turn: int, ends_at: float, counts: dict[str, int]) -> None:
-    """Split, move and merge at each border in turn until ``ends_at``, and add the confirmed changes to ``counts``."""
+    """Until ``ends_at``, take turns to move a replica, and to split and merge. Add what PD confirms to ``counts``."""
 
     async def count(change: str, order: Awaitable[Evidence]) -> Evidence:
         evidence = await attempt(order)
@@ -95,8 +95,9 @@ async def _churn(faults: Faults, borders: Sequence[bytes], turn: int, ends_at: f
 
     while asyncio.get_running_loop().time() < ends_at:
         turn += 1
-        border = borders[turn % len(borders)]
-        if has_border(await count("splits", faults.split_region(border))):
+        border = borders[turn // 2 % len(borders)]
+        if turn % 2:
             await count("moves", faults.transfer_region(border))
-            await count("merges", faults.merge_region(border))  # PD first moves the replica back
+        elif has_border(await count("splits", faults.split_region(border))):
+            await count("merges", faults.merge_region(border))
         await asyncio.sleep(PAUSE_S)

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple, cast
 
 from quorumquake.cluster.api import RELAY_RAFT
-from quorumquake.cluster.api.raft import ANY_STORE, MESSAGE_NAMES, RaftMessages, RaftRule
+from quorumquake.cluster.api.raft import ANY_STORE, MESSAGE_NAMES, RaftMessages, RaftRule, RegionMembers
 from quorumquake.harness.config.option_types import NAMES, choice, whole_number
 from quorumquake.harness.core.errors import UsageError, require_names
 from quorumquake.harness.core.rng import Stream
@@ -17,7 +17,7 @@ from quorumquake.nemesis.fault import Fault, Injection, LastingFault, Parameter
 from quorumquake.nemesis.situation import TIKV, NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_key
 
-ROLES: Final = ("leader", "follower", "other-followers")  # in the region of the fault's key
+ROLES: Final = ("leader", "follower", "second-follower")  # in the region of the fault's key
 EVERY_NS: Final = 5 * SECOND
 DURATIONS_S: Final = (2, 4, 3, 8)  # in turn; with the settings of --deep, an election begins after 2 to 4 s
 DELAYS_MS: Final = (100, 400, 1_500, 4_000)
@@ -50,6 +50,16 @@ def ends_of(links: Sequence[str]) -> list[tuple[str, str]]:
     if not links or any(link.count(">") != 1 for link in links):
         raise UsageError('links needs a sender and a receiver for each link, such as links = ["kv1>kv2", "*>kv3"]')
     return [(sender.strip(), receiver.strip()) for sender, receiver in (link.split(">") for link in links)]
+
+
+def members_at(plan: FaultParams, situation: Situation) -> RegionMembers:
+    """Return the stores of the region of a plan's key. Raise NotApplicable without a leader and two followers."""
+    if not situation.keys:
+        raise NotApplicable("the workload has no keys")
+    members = cast("RaftMessages", situation.faults).members_of(situation.keys[plan["key"]])
+    if members is None or len(members.followers) < 2:
+        raise NotApplicable("the region does not have a leader and two followers just now")
+    return members
 
 
 class RaftFault(Fault):
@@ -113,16 +123,12 @@ class DisturbedMessages(RaftFault, LastingFault):
     def resolve(self, plan: FaultParams, situation: Situation) -> Injection:
         """Return the relay's rule, with the region of the plan's key, and with the stores that have its roles now."""
         region = 0
-        stores: dict[str, list[str]] = {}
+        stores: dict[str, str] = {}
         if "key" in plan:
-            members = cast("RaftMessages", situation.faults).members_of(situation.keys[plan["key"]])
-            if members is None or not members.followers:
-                raise NotApplicable("the region lacks a leader or a follower just now")
+            members = members_at(plan, situation)
             region = members.region
-            stores = dict(zip(ROLES, ([members.leader], members.followers[:1], members.followers[1:]), strict=True))
-        links: list[tuple[str, str]] = []
-        for sender, receiver in ends_of(plan["links"]):
-            links += itertools.product(stores.get(sender, [sender]), stores.get(receiver, [receiver]))
+            stores = dict(zip(ROLES, (members.leader, *members.followers), strict=False))
+        links = [(stores.get(source, source), stores.get(target, target)) for source, target in ends_of(plan["links"])]
         rule = RaftRule(
             plan["id"],
             plan["action"],

@@ -24,7 +24,7 @@ from quorumquake.harness.history.faults import RAFT_POWER_LOSS
 from quorumquake.nemesis.churn import attempt, has_border, spare_border
 from quorumquake.nemesis.effects import Dead, Effect, Paused, Severed
 from quorumquake.nemesis.fault import InstantFault, Parameter
-from quorumquake.nemesis.raft_faults import LONGEST_MS, RaftFault, ends_of
+from quorumquake.nemesis.raft_faults import LONGEST_MS, RaftFault, ends_of, members_at
 from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
 from quorumquake.nemesis.targets import FaultParams, complete_key
 
@@ -33,7 +33,7 @@ WATCH_S: Final = 6.0  # for the triggering message
 POLL_S: Final = 0.01
 
 # The messages that an order to PD brings about. For all others, the fault only waits.
-_OF_MERGES: Final = ("prepare-merge", "commit-merge")
+_OF_BORDERS: Final = ("split", "prepare-merge", "commit-merge")
 _OF_MOVES: Final = ("change-members", "snapshot")
 _OF_TRANSFERS: Final = ("transfer-leader", "timeout-now", "transfer-vote", "vote-response")
 
@@ -61,10 +61,10 @@ class _Triggered(RaftFault, InstantFault):
     parameters = (
         Parameter("when", choice(*MESSAGE_NAMES), default="prepare-merge"),
         Parameter("links", NAMES, default=_DRAWN_LINKS[0]),
-        Parameter("messages", NAMES),
         Parameter("store", choice(*ENDS), default=ENDS[0]),
         Parameter("hold_ms", whole_number(0, LONGEST_MS), default=0),
         Parameter("for_ms", whole_number(0, LONGEST_MS), default=0),
+        Parameter("messages", NAMES),
     )
     first_percent: ClassVar[int]
     every_ns: ClassVar = 60 * SECOND  # four kinds take a store away, so one of them strikes every 15 s
@@ -81,7 +81,7 @@ class _Triggered(RaftFault, InstantFault):
         moves = _OF_MOVES if len(topology.stores) > 3 else ()  # a move needs a store without a replica
         return {
             "key": stream.below(max(1, topology.keys)),
-            "when": stream.choice((*_OF_MERGES, *moves, "split", "vote-response")),
+            "when": stream.choice((*_OF_BORDERS, *moves, "vote-response")),
             "links": list(stream.choice(_DRAWN_LINKS)),
             "store": stream.choice(ENDS),
             "hold_ms": stream.choice(self.holds_ms),
@@ -100,7 +100,7 @@ class _Triggered(RaftFault, InstantFault):
         """Return what the strike does to a store; by default nothing."""
         return []
 
-    def strike_store(self, store: str, region: int, situation: Situation) -> AbstractAsyncContextManager[Evidence]:  # noqa: ARG002
+    def strike_store(self, store: str, key: bytes, situation: Situation) -> AbstractAsyncContextManager[Evidence]:  # noqa: ARG002
         """Return a context in which the fault is in force on a store, and which has the evidence of that."""
         return situation.under(self.effects(store, situation.topology))
 
@@ -109,20 +109,20 @@ class _Triggered(RaftFault, InstantFault):
 
         Return that store and the evidence, which is verified only if all these steps were seen.
         """
-        if not situation.keys:
-            raise NotApplicable("the workload has no keys")
+        members = members_at(plan, situation)
+        region = 0 if plan["when"] in _OF_BORDERS else members.region  # a split gives the key's region another id
         relay = cast("RaftMessages", situation.faults)
         links = tuple(ends_of(plan["links"]))
-        rule = RaftRule(plan["id"], "hold", links, messages=tuple(plan.get("messages", ())), after=plan["when"])
+        rule = RaftRule(plan["id"], "hold", links, region, messages=tuple(plan.get("messages", ())), after=plan["when"])
         try:
             await relay.add_raft_rule(rule)
-            async with _provoking(plan, situation):
+            async with _provoking(plan, situation, members.followers[0]):
                 seen = await _await_trigger(relay, rule, situation)
                 store = seen.sender if plan["store"] == "sender" else seen.receiver
-                if store not in situation.topology.stores:
-                    raise NotApplicable(f"{store} is only a guest, and may leave the cluster at any moment")
+                if store in situation.down or store not in situation.topology.stores:
+                    raise NotApplicable(f"another fault has stopped {store}, or will remove it")
                 await _sleep(plan["hold_ms"], situation)
-                async with self.strike_store(store, seen.region, situation) as struck:
+                async with self.strike_store(store, situation.keys[plan["key"]], situation) as struck:
                     tally = await relay.remove_raft_rule(rule)
                     await _sleep(plan["for_ms"], situation)
         finally:
@@ -148,9 +148,9 @@ async def _await_trigger(relay: RaftMessages, rule: RaftRule, situation: Situati
 
 
 @contextlib.asynccontextmanager
-async def _provoking(plan: FaultParams, situation: Situation) -> AsyncIterator[None]:
+async def _provoking(plan: FaultParams, situation: Situation, follower: str) -> AsyncIterator[None]:
     """While the block runs, let PD change the region of the plan's key so that the triggering message is sent."""
-    orders = asyncio.create_task(_provoke(plan["when"], situation.keys, plan["key"], situation.faults))
+    orders = asyncio.create_task(_provoke(plan["when"], situation.keys, plan["key"], follower, situation.faults))
     try:
         yield
     finally:
@@ -158,12 +158,13 @@ async def _provoking(plan: FaultParams, situation: Situation) -> AsyncIterator[N
         await asyncio.wait([orders])
 
 
-async def _provoke(when: str, keys: Sequence[bytes], number: int, faults: Faults) -> None:
+async def _provoke(when: str, keys: Sequence[bytes], number: int, follower: str, faults: Faults) -> None:
+    """Order the move, the transfer to ``follower``, or the split and merge that leads to the message ``when``."""
     if when in _OF_MOVES:
         await attempt(faults.transfer_region(keys[number]))
     elif when in _OF_TRANSFERS:
-        await attempt(faults.transfer_region_leader(keys[number]))
-    elif when in (*_OF_MERGES, "split"):
+        await attempt(cast("Aims", faults).hand_over(keys[number], follower))
+    elif when in _OF_BORDERS:
         border = spare_border(keys, number)
         split = await attempt(faults.split_region(border))
         if has_border(split):
@@ -188,22 +189,16 @@ class TriggeredHandOver(_Triggered):
     first_percent = 60
     every_ns = 15 * SECOND
 
-    def draw(self, stream: Stream, topology: Topology) -> FaultParams:  # noqa: ARG002
+    def draw(self, stream: Stream, topology: Topology) -> FaultParams:
         """Draw a type of message that followers send, and without which a follower can still take over."""
         when = stream.choice(("read-index", "heartbeat-response"))
-        held = {"links": ["sender>*"], "messages": [when]}
-        return {"key": 0, "when": when, **held, "store": "sender", "hold_ms": stream.choice(self.holds_ms), "for_ms": 0}
+        held = {"when": when, "links": ["sender>*"], "messages": [when], "store": "sender"}
+        return {**super().draw(stream, topology), **held}
 
     @contextlib.asynccontextmanager
-    async def strike_store(self, store: str, region: int, situation: Situation) -> AsyncIterator[Evidence]:
-        """Make the store the region's leader. Raise NotApplicable if the region has none of the workload's keys."""
-        await situation.faults.look()
-        for key in situation.keys:
-            members = cast("RaftMessages", situation.faults).members_of(key)
-            if members is not None and members.region == region:
-                yield await attempt(cast("Aims", situation.faults).hand_over(key, store))
-                return
-        raise NotApplicable("the region of the triggering message has no key of the workload")
+    async def strike_store(self, store: str, key: bytes, situation: Situation) -> AsyncIterator[Evidence]:
+        """Make the store the leader of the region of ``key``, and yield the evidence."""
+        yield await attempt(cast("Aims", situation.faults).hand_over(key, store))
 
 
 class TriggeredKill(_Triggered):

@@ -7,6 +7,7 @@ Then come the faults. docs/reference/scenarios.md describes the file.
 from __future__ import annotations
 
 import dataclasses
+import os
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, get_args
@@ -156,6 +157,7 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
             raise UsageError(f"--{name} does not go together with --scenario: the faults are in {path}")
     where = f"{path}: "
     given = {name: value for name, value in content.items() if name not in _KEYS}
+    given |= _files_beside(path, given)
     options = _for_cluster(read_options(given, _OPTIONS, where, "key"), typed)
     recorded = _recorded(content, where)
     kinds = [fault.get("kind") for fault in _tables(content, "faults", where)]
@@ -170,6 +172,16 @@ def read_scenario(path: Path, typed: Mapping[str, Any]) -> Scenario:
         ),
         recorded,
     )
+
+
+def _files_beside(path: Path, given: Mapping[str, Any]) -> dict[str, str]:
+    """Return the paths of the servers' settings that lie beside the scenario, and not in the working directory."""
+    files = {name: given[name] for name in ("kv-config", "pd-config") if isinstance(given.get(name), str)}
+    return {
+        name: str(path.parent / file)
+        for name, file in files.items()
+        if not os.path.exists(file) and os.path.isfile(path.parent / file)  # noqa: PTH110, PTH113 (they never raise)
+    }
 
 
 def _load(path: Path) -> dict[str, Any]:
