@@ -68,6 +68,7 @@ nav:
       - how-to/guarantees.md
   - Search harder:
       - how-to/deep.md
+      - how-to/explore-docker.md
       - how-to/fuzz.md
       - how-to/long-runs.md
       - how-to/zones.md

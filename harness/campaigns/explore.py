@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import logging
 import shlex
-import socket
 import threading
 import time
 from collections.abc import Generator, Iterator, Mapping
@@ -15,6 +13,7 @@ from typing import Any, Final
 
 from quorumquake.harness.campaigns.batch import each_done, outcome_of, run_one
 from quorumquake.harness.campaigns.processes import is_stopping, processes
+from quorumquake.harness.campaigns.scheduler import connect
 from quorumquake.harness.campaigns.search import GENERATION, RunSearch, SearchTrial, try_run
 from quorumquake.harness.campaigns.shrink import shrink
 from quorumquake.harness.check.stored_run import read_results
@@ -25,7 +24,6 @@ from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, descri
 from quorumquake.harness.core.text import listed
 from quorumquake.harness.history.run_folder import SCENARIO, RunFolder
 from quorumquake.harness.run.plan import plan_run, spec_of
-from quorumquake.harness.system.install_hint import install_hint
 from quorumquake.nemesis.registry import ALL
 from quorumquake.reports.console import as_json, say, show
 from quorumquake.reports.many_runs import RunOutcome
@@ -34,7 +32,6 @@ from quorumquake.reports.wording import first_finding
 
 _RUNS: Final = 1000  # if neither --runs nor --time-limit nor --until-found limits the search
 _SHRUNK: Final = 3  # findings at most, because shrinking one may take minutes
-_ANSWER_S: Final = 10  # for a dask scheduler
 _TICK_S: Final = 0.1
 
 
@@ -200,17 +197,7 @@ def _scheduled(address: str) -> Iterator[Executor]:
     Raises:
         EnvironmentFailure: dask is not installed, or the scheduler does not answer.
     """
-    try:
-        from distributed import Client  # noqa: PLC0415 (an optional package)
-    except ImportError:
-        raise EnvironmentFailure(f"--scheduler needs dask: {install_hint(extra='dask')}") from None
-    logging.disable()  # this command says itself what is wrong
-    host, _, port = address.partition("://")[2].rpartition(":")
-    try:
-        socket.create_connection((host, int(port)), _ANSWER_S).close()  # a Client would print tracebacks
-        client = Client(address, timeout=_ANSWER_S, set_as_default=False)
-    except OSError as error:
-        raise EnvironmentFailure(f"the scheduler {address} does not answer: {error}") from None
+    client = connect(address)
     ended = threading.Event()
     closer = threading.Thread(target=_close_when_stopping, args=(client, ended))
     closer.start()

@@ -89,9 +89,19 @@ def processes(*, simulated: bool, patience_s: float = _PATIENCE_S) -> Iterator[E
         yield executor
 
 
+def call_in_process(stop: threading.Event, fn: Callable[..., R], *args: Any) -> R:
+    """Call ``fn(*args)`` in a new process, and wait for its result. Any thread may do this.
+
+    Setting ``stop`` stops a run in that process as a signal would. The run may take any time to remove its faults.
+    """
+    with _ProcessExecutor(1, math.inf, stop) as executor:
+        return executor.submit(fn, *args).result()
+
+
 class _ProcessExecutor(ThreadPoolExecutor):
-    def __init__(self, workers: int, patience_s: float) -> None:
+    def __init__(self, workers: int, patience_s: float, stop: threading.Event | None = None) -> None:
         super().__init__(workers)
+        self._stop = stop or _stopping
         self._patience_s = patience_s
         self._idle: list[Child] = []
         self._is_closing = False
@@ -109,7 +119,7 @@ class _ProcessExecutor(ThreadPoolExecutor):
             self._idle.pop().kill()
 
     def _must_stop(self) -> bool:
-        return self._is_closing or _stopping.is_set()
+        return self._is_closing or self._stop.is_set()
 
     def _carry_out(self, fn: Callable[..., R], *args: Any, **kwargs: Any) -> R:
         if self._must_stop():

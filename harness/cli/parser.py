@@ -14,9 +14,19 @@ import click
 from quorumquake.harness.cli import show_version
 from quorumquake.harness.cli.click_options import path_option, takes
 from quorumquake.harness.cli.help_layout import GroupedCommand, GroupedOption, MainCommand, RunCommand
-from quorumquake.harness.config.command_options import CHECK, EXPLORE, FUZZ, GUARANTEES, HISTORY, ISOLATION, OF_TABLES
-from quorumquake.harness.config.option_table import Group
-from quorumquake.harness.config.option_types import DATABASE, SEEDS, text, whole_number
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER, SIMULATED
+from quorumquake.harness.config.command_options import (
+    CHECK,
+    EXPLORE,
+    FUZZ,
+    GUARANTEES,
+    HISTORY,
+    ISOLATION,
+    OF_TABLES,
+    ONLY_IN_ROUNDS,
+)
+from quorumquake.harness.config.option_table import DOCKER, Group
+from quorumquake.harness.config.option_types import DATABASE, SEEDS, choice, text, whole_number
 from quorumquake.harness.config.options import (
     ACCESS,
     CERTIFICATES,
@@ -119,18 +129,33 @@ def run(**given: Any) -> ExitCode:
 
 
 @cli.command(cls=GroupedCommand)
-@click.argument("workload")
+@click.argument("workload", required=False)
 @takes(
     {name: RUN[name].with_default("drawn for each run") if name in _DRAWN else RUN[name] for name in VARIED},
-    {"nemesis": RUN["nemesis"].with_default("all")},
+    {"nemesis": RUN["nemesis"].with_default("all; in Docker also most others that TiKV promises to survive")},
+    {"cluster": replace(RUN["cluster"], type=choice(SIMULATED, NEW_IN_DOCKER), help="The cluster to search on.")},
+    {name: replace(option, needs=DOCKER) for name, option in ONLY_IN_ROUNDS.items()},
+    {
+        name: replace(ONLY_IN_ROUNDS[name], needs=DOCKER).with_default(default)
+        for name, default in (("kv", "drawn for each run"), ("value-size", "drawn for each run"), ("rate", "auto"))
+    },
     EXPLORE,
 )
-def explore(workload: str, typed: dict[str, Any]) -> ExitCode:
+def explore(workload: str | None, typed: dict[str, Any]) -> ExitCode:
     """Search for faults and timings that break a promise.
 
     Runs WORKLOAD many times on the simulated cluster, each time with other faults, options and timing. Options that you
     give stay as they are.
+
+    With --cluster docker it searches a release of TiKV in rounds. Each round is a deep run on a new cluster, and also
+    draws the settings of the stores, and a workload unless you name one.
     """
+    if typed.pop("cluster", NEW_IN_DOCKER if typed.get("resume") else SIMULATED) == NEW_IN_DOCKER:
+        return _load("campaigns.rounds.command").explore_in_docker(workload, typed)
+    if idle := [name for name in (*ONLY_IN_ROUNDS, "round-time", "resume") if name in typed]:
+        raise UsageError(f"--{idle[0]} needs {DOCKER}")
+    if workload is None:
+        raise UsageError(f"name a WORKLOAD, or search a real TiKV with {DOCKER}")
     return _load("campaigns.explore").explore(workload, typed)
 
 

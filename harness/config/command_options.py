@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from quorumquake.harness.config.option_table import (
     check_option,
+    docker_option,
     load_option,
     option,
     options_of,
@@ -24,7 +25,7 @@ from quorumquake.harness.config.option_types import (
     text,
     whole_number,
 )
-from quorumquake.harness.config.options import Output
+from quorumquake.harness.config.options import RUN, SERVERS, Output
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -90,10 +91,18 @@ class IsolationOptions(Output):
 class ExploreOptions(Output):
     """How long ``quorumquake explore`` searches, and where its runs take place."""
 
-    runs: int | None = option(None, whole_number(1), "Number of runs. [default: 1000, or no limit]")
-    time_limit_s: float | None = option(None, DURATION, "Time after which no further generation of runs begins.")
+    runs: int | None = option(None, whole_number(1), "Number of runs. [default: 1000 if simulated, or no limit]")
+    time_limit_s: float | None = option(
+        None,
+        DURATION,
+        "Time after which no further round or generation of runs begins. [default: 1h in Docker, or no limit]",
+    )
     until_found: bool = option(False, FLAG, "Stop at the first anomaly.")
     scheduler: str = option("", SCHEDULER, "Let the workers of this dask scheduler carry out the runs.")
+    round_time_s: float | None = docker_option(
+        None, DURATION, "Length of each round in Docker. [default: four times its overhead, at least 90s]", off=None
+    )
+    resume: str = docker_option("", text("DIR"), "Continue the search in Docker that has this folder.", off="")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -111,6 +120,11 @@ class FuzzOptions(Output):
 GUARANTEES: Final = options_of(GuaranteeOptions)
 ISOLATION: Final = options_of(IsolationOptions)
 EXPLORE: Final = options_of(ExploreOptions)
+# The options of a run that `explore` takes only in Docker, and all that a user can fix for the rounds there.
+ONLY_IN_ROUNDS: Final = {name: RUN[name] for name in ("rate", "value-size", "client-anomalies", "known")} | SERVERS
+FIXED_IN_ROUNDS: Final = ONLY_IN_ROUNDS | {
+    name: RUN[name] for name in ("nemesis", "locks", "commit", "read-from", "staleness", "concurrency", "workload-opt")
+}
 FUZZ: Final = options_of(FuzzOptions)
 CHECK: Final = options_of(CheckOptions)
 HISTORY: Final = options_of(HistoryOptions)

@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import os
 import signal
-import socket
 import subprocess
 import sys
 import time
 
 import pytest
 
+from tests.support.dask_cluster import dask_cluster, free_port
 from tests.support.forked import quorumquake
 
 EXPLORE = [sys.executable, "-m", "quorumquake", "explore", "append", "--format", "json"]
@@ -20,12 +20,6 @@ EXPLORE = [sys.executable, "-m", "quorumquake", "explore", "append", "--format",
 def explore(folder, *options):
     done = quorumquake(*EXPLORE[3:], *options, cwd=folder)
     return done.returncode, done.stdout and json.loads(done.stdout), done.stderr
-
-
-def free_port():
-    with socket.socket() as server:
-        server.bind(("127.0.0.1", 0))
-        return server.getsockname()[1]
 
 
 def test_a_scheduler_that_does_not_answer(tmp_path):
@@ -48,26 +42,11 @@ def test_ctrl_c_keeps_what_was_found(tmp_path):
     assert json.loads(output)["findings"]
 
 
-def listens(host, port):
-    with socket.socket() as client:
-        return not client.connect_ex((host, port))
-
-
 @pytest.fixture
 def scheduler(tmp_path):
     """A dask scheduler with two workers: its address, and the processes."""
-    address = f"tcp://127.0.0.1:{free_port()}"
-    dask = [sys.executable, "-m", "dask"]
-    host, port = address.removeprefix("tcp://").split(":")
-    commands = [[*dask, "scheduler", "--host", host, "--port", port, "--no-dashboard"]]
-    commands += 2 * [[*dask, "worker", address, "--nthreads", "1", "--no-nanny", "--no-dashboard"]]
-    running = [subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.DEVNULL) for command in commands]
-    while not listens(host, int(port)):
-        time.sleep(0.2)
-    yield address, running
-    for process in running:
-        process.kill()
-        process.wait()
+    with dask_cluster(tmp_path) as cluster:
+        yield cluster
 
 
 def start(folder, *options):

@@ -27,6 +27,7 @@ ALLOWED = {
     "harness/cli/parser.py": ["deep", "deep", "deep", "upgrade-to"],  # the commands that accept them
     "harness/cli/commands.py": ["spec.accepted"],  # a replay marks the entries that have expired
     "harness/campaigns/gate.py": ["deep", "upgrade-to"],  # gives them to its runs
+    "harness/campaigns/rounds/one_round.py": ["deep"],  # gives it to every round
     "harness/campaigns/compare.py": ["upgrade-to"],  # may differ between the two sides
     "harness/campaigns/guarantees.py": ["if upgrade-to"],  # plans early, to refuse a short time limit
     "cluster/sim/cluster.py": ["deep"],  # the released name of its argument for quick elections

@@ -1,0 +1,165 @@
+"""Draws the rounds of a search on real servers, and chooses their length.
+
+A round has few faults, and mostly one way to lock, to commit and to read, because one can repair what another broke
+("swarm testing"). Half of the rounds are variants of earlier rounds that reached rare states.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from statistics import median
+from typing import Any, Final
+
+from quorumquake.cluster.tikv.releases import MODES_SINCE, is_older
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, SearchTally
+from quorumquake.harness.config.option_types import MIXED
+from quorumquake.harness.config.options import SERVERS
+from quorumquake.harness.core.rng import Stream, Streams, by_weight
+from quorumquake.nemesis.registry import FAILPOINTS, NEMESES
+from quorumquake.workloads.parts.registry import traits_of, workload_class
+
+Choices = Mapping[str, Sequence[Any]]  # the values of each option; a repeated value is drawn more often
+
+# The workloads whose checkers judge every read. The bank sees the most kinds of harm.
+WORKLOADS: Final = by_weight({"bank": 4, "register": 2, "scans": 2, "append": 1})
+# To draw a further option, add a line to one of these three tables.
+OF_CLUSTERS: Final[Choices] = {
+    "kv": (4, 4, 4, 5),  # replicas can move only if there is a spare store
+}
+OF_TRANSACTIONS: Final[Choices] = {
+    "locks": ("optimistic", "pessimistic", MIXED),
+    "commit": ("two-phase", "async", "async", "one-phase", "one-phase", MIXED),
+    "read-from": ("leader", "follower", "stale", MIXED),
+    "staleness": ("1s", "2s", "5s"),
+    "value-size": (MIXED, MIXED, "none"),  # long values fill files and regions; short ones allow more operations
+}
+OF_WORKLOADS: Final[Mapping[str, Choices]] = {
+    "bank": {
+        "accounts": (20, 40),  # with fewer, one delayed request stops all clients
+    },
+}
+
+# Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
+LEADING: Final = by_weight({("raft", "churn"): 4, ("raft",): 1, ("churn",): 1, (): 2})
+_FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leading ones
+# A nemesis that is not listed has the weight 1. These change leaders, lose state or disturb transactions.
+_WEIGHTS: Final = {
+    "kill": 5,
+    "partition": 4,
+    "requests": 4,
+    "aimed": 3,
+    "store-power-loss": 3,
+    "schedule": 3,
+    "pause": 2,
+}
+# Failpoints need a special build. A power loss of PD finds the same bug again and again; see docs/findings.md.
+_ONLY_IF_NAMED: Final = (FAILPOINTS, "power-loss")
+
+_FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
+_FRESH_ONE_IN: Final = 2  # later rounds are drawn anew, so that the search does not stay near its first rounds
+_CHANGED_ONE_IN: Final = 4  # options of a variant are drawn anew; few, so that it reaches the states of its parent
+_NEW_NEMESES_ONE_IN: Final = 3  # variants keep the seed, and so the settings of the stores, and get other nemeses
+_RARE: Final = 3  # a state is rare while at most this many rounds have reached it
+
+_TESTING_PER_OVERHEAD: Final = 4  # so the overhead is a fifth of the time
+_FIRST_OVERHEAD_S: Final = 30.0  # the estimate until a round has been measured
+_OVERHEAD_MARGIN: Final = 1.2  # the next cluster may start more slowly than the earlier ones
+_SHORTEST_S: Final = 90  # a round needs time for several faults of each kind
+_LONGEST_S: Final = 600  # several rounds make up for one very slow start, such as one that pulled the images
+
+
+def usual_nemeses() -> tuple[str, ...]:
+    """Return the nemeses from which a search draws without ``--nemesis``."""
+    return tuple(name for name, each in NEMESES.items() if not each.beyond_assumptions and name not in _ONLY_IF_NAMED)
+
+
+def states_of(ended: Round) -> set[str]:
+    """Return the states that a round reached: its verified faults, and the magnitude of each count of server events."""
+    counts = {f"{1 << (times.bit_length() - 1)}+ {row}" for row, times in ended.reached.items() if times > 0}
+    return counts | set(ended.faults)
+
+
+def next_length_s(rounds: Sequence[Round]) -> int:
+    """Return how long the next round must test, so that the overhead of all rounds is at most a fifth of their time."""
+    measured = [each.overhead_s for each in rounds if each.testing_s]
+    expected_s = _OVERHEAD_MARGIN * median(measured) if measured else _FIRST_OVERHEAD_S
+    overhead_s = sum(each.overhead_s for each in rounds) + expected_s
+    missing_s = _TESTING_PER_OVERHEAD * overhead_s - sum(each.testing_s for each in rounds)
+    return min(max(math.ceil(missing_s), _SHORTEST_S), _LONGEST_S)
+
+
+def draw_recipe(tally: SearchTally, number: int, nemeses: Sequence[str]) -> Recipe:
+    """Draw a round: a new one, or a variant of a round that reached rare states.
+
+    Args:
+        tally: the search so far. The options that its user gave are not drawn.
+        number: the number of the new round.
+        nemeses: the nemeses to draw from.
+    """
+    stream = Streams(tally.seed)("round", number)
+    parent = _draw_parent(stream, tally.rounds)
+    workload = tally.workload or (parent.workload if parent else stream.choice(WORKLOADS))
+    seed = stream.below(2**32)
+    drawn_nemeses = _draw_nemeses(stream, nemeses)
+    if parent and set(parent.nemeses) <= set(nemeses):
+        if drawn_nemeses != parent.nemeses and stream.chance(1, _NEW_NEMESES_ONE_IN):
+            seed = parent.seed
+        else:
+            drawn_nemeses = parent.nemeses
+    options = _draw_values(stream, _open_options(workload, tally.given), parent.options if parent else {})
+    if {**options, **tally.given}.get("read-from") not in ("stale", MIXED):
+        options.pop("staleness", None)
+    # The options of a workload may depend on each other, such as a total and its accounts.
+    of_workload = {} if tally.given.get("workload-opt") else OF_WORKLOADS.get(workload, {})
+    workload_options = _draw_values(stream, of_workload, parent.workload_options if parent else {})
+    return Recipe(workload, seed, drawn_nemeses, options, workload_options)
+
+
+def _draw_parent(stream: Stream, rounds: Sequence[Round]) -> Recipe | None:
+    """Draw the recipe to vary, or None for a fresh round. A round weighs more with each rare state that it reached."""
+    judged = [each for each in rounds if each.has_verdict]  # the variants of other rounds would often prove nothing
+    if len(judged) < _FRESH_ROUNDS or stream.chance(1, _FRESH_ONE_IN):
+        return None
+    seen = Counter(state for each in judged for state in states_of(each))
+    weights = {place: sum(_RARE // seen[state] for state in states_of(each)) for place, each in enumerate(judged)}
+    places = by_weight(weights)
+    return judged[stream.choice(places)].recipe if places else None
+
+
+def _draw_nemeses(stream: Stream, nemeses: Sequence[str]) -> tuple[str, ...]:
+    """Draw a few of the nemeses, in their given order. The result is empty only if there are none."""
+    chosen = set(stream.choice(LEADING))
+    leading = {name for names in LEADING for name in names}
+    further = {name: _WEIGHTS.get(name, 1) for name in nemeses if name not in leading}
+    for _ in range(min(stream.choice(_FURTHER_NEMESES), len(further))):
+        name = stream.choice(by_weight(further))
+        chosen.add(name)
+        del further[name]
+    return tuple(name for name in nemeses if name in chosen) or tuple(nemeses)
+
+
+def _open_options(workload: str, given: Mapping[str, Any]) -> Choices:
+    """Return the options that the user has not given, with the values that the workload and the release can have."""
+    choices = dict(OF_CLUSTERS)
+    if traits_of(workload_class(workload)).has_transactions:
+        choices |= OF_TRANSACTIONS
+    if given.get("commit") == "pipelined":  # it decides how transactions lock
+        choices.pop("locks", None)
+    version = given.get("version", SERVERS["version"].default)
+    too_new = [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
+    return {
+        name: [value for value in values if value not in too_new]
+        for name, values in choices.items()
+        if name not in given
+    }
+
+
+def _draw_values(stream: Stream, choices: Choices, inherited: Mapping[str, Any]) -> dict[str, Any]:
+    """Draw a value for each option. Most of the options in ``inherited`` keep their value."""
+    drawn = {}
+    for name, values in choices.items():
+        is_kept = inherited.get(name) in values and not stream.chance(1, _CHANGED_ONE_IN)
+        drawn[name] = inherited[name] if is_kept else stream.choice(values)
+    return drawn

@@ -1,0 +1,191 @@
+"""Carries out one round of a search, on the machine that has the Docker engine.
+
+Each round has a new cluster, so no lock, fault or damaged file of one round can reach the next.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import shutil
+import tempfile
+import time
+import traceback
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import closing
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.cluster.facilities import notes_of
+from quorumquake.cluster.hosts.docker.engine import Engine
+from quorumquake.harness.campaigns.rounds.draw import usual_nemeses
+from quorumquake.harness.campaigns.rounds.findings import failure_symptom, symptoms_of
+from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, Symptom
+from quorumquake.harness.config.cluster_choice import NEW_IN_DOCKER
+from quorumquake.harness.config.given_options import read_options
+from quorumquake.harness.config.options import RUN, SERVERS, RunSpec
+from quorumquake.harness.core.errors import ExitCode, describe
+from quorumquake.harness.core.interfaces import Watcher
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.op import Op
+from quorumquake.harness.history.faults import InjectedFault, faults_of
+from quorumquake.harness.history.run_folder import SCENARIO
+from quorumquake.harness.run.clusters import offer_of, settings_of
+from quorumquake.harness.run.plan import plan_run, spec_of
+from quorumquake.harness.run.run import Finished, run
+from quorumquake.harness.run.scenario import scenario_of, write_scenario
+from quorumquake.nemesis.registry import ALL, expand, names_of, select, why_unavailable
+
+_IN_EVERY_ROUND: Final = {"cluster": NEW_IN_DOCKER, "deep": True, "vary-settings": True}
+
+
+class RoundOrder(msgspec.Struct, frozen=True):
+    """A round that is ready to be sent to a machine.
+
+    Attributes:
+        length_s: the time limit of its run.
+        given: the options that the user has fixed for all rounds.
+        accepted: the entries in the file of ``--known``, which another machine may lack.
+        scratch: the folder below which the run records; None: the machine's folder for temporary files.
+    """
+
+    number: int
+    recipe: Recipe
+    length_s: float
+    given: Mapping[str, Any]
+    accepted: tuple[KnownAnomaly, ...] = ()
+    scratch: str | None = None
+
+
+class RoundResult(msgspec.Struct, frozen=True):
+    """A round that has ended. Unless it is valid, ``archive`` is a ZIP file with the content of its run folder."""
+
+    ended: Round
+    folder_name: str = ""
+    archive: bytes = b""
+
+
+class EngineSurvey(msgspec.Struct, frozen=True):
+    """What the Docker engine of a machine offers to a search.
+
+    Attributes:
+        engine: the id of the engine.
+        nemeses: the wanted nemeses that work there.
+        notes: sentences for the user on the other nemeses, and on the configuration of the stores.
+    """
+
+    engine: str
+    nemeses: tuple[str, ...]
+    notes: tuple[str, ...] = ()
+
+
+def round_spec(order: RoundOrder) -> RunSpec:
+    """Make the spec of a round's run. Raises UsageError."""
+    recipe = order.recipe
+    given = {name: value for name, value in order.given.items() if name != "known"}
+    options = {**recipe.options, **given, **_IN_EVERY_ROUND}
+    options |= {"seed": recipe.seed, "nemesis": recipe.nemeses, "time-limit": order.length_s}
+    options["workload-opt"] = {**recipe.workload_options, **given.get("workload-opt", {})}
+    spec = spec_of(recipe.workload, read_options(options, RUN | SERVERS), {}, may_choose_rate=True)
+    # As in any run, only a nemesis that the user has named must have a verified fault.
+    named = tuple(name for name in recipe.nemeses if name in given.get("nemesis", ()))
+    return dataclasses.replace(spec, named=named, accepted=order.accepted)
+
+
+def survey_engine(sample: RoundOrder) -> EngineSurvey:
+    """Plan a sample round without starting it, and find out which nemeses this machine's Docker engine supports.
+
+    Raises:
+        UsageError: the options do not fit together.
+        EnvironmentFailure: no engine answers, or it lacks a nemesis that the user has named.
+    """
+    spec = round_spec(sample)
+    notes = list(notes_of([plan_run(spec).cluster]))
+    wanted = sample.given.get("nemesis", usual_nemeses())
+    offer = offer_of(spec, prepared_for=tuple(name for name in wanted if name != ALL))
+    if "nemesis" in sample.given:
+        select(wanted, offer.capabilities, offer.nodes)  # it refuses a nemesis that is not available
+        nemeses = expand(wanted, offer.capabilities, offer.nodes)
+    else:
+        reasons = {name: why_unavailable(name, offer.capabilities, offer.nodes) for name in wanted}
+        nemeses = tuple(name for name in wanted if not reasons[name])
+        notes += [f"no round has {name}: {reason}" for name, reason in reasons.items() if reason]
+    with closing(Engine()) as engine:
+        return EngineSurvey(engine.call_blocking(engine.api.info).get("ID", ""), nemeses, tuple(notes))
+
+
+class _Stopwatch(Watcher):
+    """Measures ``testing_s``, the time from the first operation of a run to its last one."""
+
+    def __init__(self) -> None:
+        self._first: float | None = None
+        self.testing_s = 0.0
+
+    def observe(self, op: Op) -> None:
+        del op
+        if self._first is None:
+            self._first = time.monotonic()
+        self.testing_s = time.monotonic() - self._first
+
+
+def run_round(order: RoundOrder) -> RoundResult:
+    """Carry out a round, and leave no files behind. An error of the run becomes a symptom of the round.
+
+    Raises:
+        KeyboardInterrupt: the round was stopped before its first operation.
+    """
+    began = time.monotonic()
+    stopwatch = _Stopwatch()
+    scenario = None
+    with tempfile.TemporaryDirectory(prefix=f"round{order.number}-", dir=order.scratch) as scratch:
+        try:
+            plan = plan_run(dataclasses.replace(round_spec(order), out=scratch))
+            scenario = scenario_of(plan.spec, plan.schedule)
+            finished = run(plan, stopwatch)
+            scenario = scenario_of(plan.spec, plan.schedule, finished.results)
+            ended = summarise_run(order, finished)
+        except Exception as error:  # noqa: BLE001 (the other rounds go on)
+            text, code = describe(error)
+            if code == ExitCode.INTERNAL:
+                traceback.print_exc()
+            # The hint at the logs names the scratch folder, which is about to be removed.
+            text = text.partition(f"see {scratch}")[0].rstrip("; \n")
+            ended = Round(order.number, order.recipe, code, [failure_symptom(text)])
+        ended.settings = settings_of(scenario.spec) if scenario else []
+        ended.testing_s = stopwatch.testing_s
+        ended.overhead_s = time.monotonic() - began - stopwatch.testing_s
+        folder = next((path for path in Path(scratch).glob("*/*-seed*") if not path.parent.is_symlink()), None)
+        if not ended.symptoms or folder is None or scenario is None:
+            return RoundResult(ended)
+        write_scenario(folder / SCENARIO, scenario)
+        archive = Path(shutil.make_archive(str(Path(scratch) / "run"), "zip", folder))
+        return RoundResult(ended, f"{folder.name.partition('-')[0]}-round{order.number}", archive.read_bytes())
+
+
+def summarise_run(order: RoundOrder, finished: Finished) -> Round:
+    """Return the verdict of a round's run, its symptoms and what it reached. The times are left at 0."""
+    results = finished.results
+    verified = [fault for fault in faults_of(finished.history) if fault.verified]
+    proved = names_of(fault.kind for fault in verified)
+    counts = results.reach.counts if results.reach else {}
+    ended = Round(
+        order.number,
+        order.recipe,
+        finished.code,
+        symptoms_of(results),
+        reached={row: times for row, times in counts.items() if times is not None},
+        faults=dict(Counter(map(fault_state, verified))),
+        unverified=[name for name in order.recipe.nemeses if name not in proved],
+        known=[msgspec.structs.replace(entry, anomalies=entry.anomalies[:1]) for entry in results.known],
+    )
+    if ended.code == ExitCode.VALID and order.recipe.nemeses and not verified:
+        ended.code = ExitCode.UNKNOWN
+        ended.symptoms = [Symptom("unknown", "no fault", "no fault of the round was verified")]
+    return ended
+
+
+def fault_state(fault: InjectedFault) -> str:
+    """Return the kind of a fault, followed by the event that triggered it, if it has one."""
+    return f"{fault.kind} when {fault.plan['when']}" if fault.plan.get("when") else fault.kind

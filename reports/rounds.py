@@ -1,0 +1,116 @@
+"""What a search on real servers has found, as text and as the fields of its JSON."""
+
+from __future__ import annotations
+
+import shlex
+
+import msgspec
+
+from quorumquake.harness.core.errors import ExitCode
+from quorumquake.harness.core.text import count, length, listed
+from quorumquake.harness.core.time import SECOND
+from quorumquake.reports.known import KnownEntry
+from quorumquake.reports.terminal import Page
+
+
+class SharedTrait(msgspec.Struct, frozen=True):
+    """Something that all rounds of a finding have, such as ``--commit async``, and how many valid rounds have it."""
+
+    trait: str
+    valid_rounds: int
+
+
+class RoundsFinding(msgspec.Struct, frozen=True):
+    """An anomaly, an error or a reason for an unknown verdict, with the rounds that had it.
+
+    Attributes:
+        name: the name of the anomaly, or ``failed`` or ``unknown``.
+        summary: the explanation from the first round whose folder was kept.
+        rounds: the numbers of the rounds.
+        scenario: the path of the scenario that repeats that first round; empty if there is none.
+        report: the path of that round's report; empty if there is none.
+        folders: the run folders that were kept.
+    """
+
+    name: str
+    code: ExitCode
+    summary: str
+    rounds: list[int]
+    shared: list[SharedTrait]
+    scenario: str
+    report: str
+    folders: list[str]
+
+
+class RoundsSummary(msgspec.Struct, frozen=True):
+    """The totals and findings of all rounds of a search.
+
+    Attributes:
+        verdicts: the number of rounds with each verdict.
+        testing_s: the time during which the rounds had operations.
+        overhead_s: their time for starting and stopping clusters, and for checks and reports.
+        states: the number of different states that they reached.
+        reached: how often the servers did each thing that was measured.
+        faults: the number of verified faults, by kind and trigger.
+        untested: the nemeses to draw from that had no verified fault in any round with a verdict.
+        interrupted: whether a signal ended the search.
+    """
+
+    folder: str
+    seed: int
+    exit_code: ExitCode
+    rounds: int
+    verdicts: dict[str, int]
+    testing_s: float
+    overhead_s: float
+    states: int
+    reached: dict[str, int]
+    faults: dict[str, int]
+    untested: list[str]
+    findings: list[RoundsFinding]
+    known: list[KnownEntry]
+    interrupted: bool
+
+
+def rounds_text(summary: RoundsSummary) -> str:
+    """Return the verdicts and findings of a search, what it has tested, and the command that continues it."""
+    page = Page()
+    verdicts = listed([f"{number:,} {verdict}" for verdict, number in sorted(summary.verdicts.items(), reverse=True)])
+    headline = f"{count(summary.rounds, 'round')} in Docker: {verdicts}" if summary.rounds else "No round has ended"
+    page.verdict(f"{headline} (exit code {int(summary.exit_code)})", summary.exit_code)
+    for finding in summary.findings:
+        page.blank()
+        _add_finding(page, finding, summary.verdicts.get("valid", 0))
+    page.blank()
+    for entry in summary.known:
+        if entry.covers:
+            page.entry("known", f"{entry.name}: {entry.words(summary.rounds)}")
+        if warning := entry.warning():
+            page.entry("warning", warning)
+    if total_s := summary.testing_s + summary.overhead_s:
+        share = f"{summary.overhead_s / total_s:.0%}"
+        page.entry("time", f"{length(round(total_s * SECOND))}, of which {share} for starting, stopping and checking")
+        page.entry("faults", ", ".join(f"{times:,} {kind}" for kind, times in summary.faults.items()) or "none")
+        events = [f"{times:,} {row}" for row, times in summary.reached.items()]
+        page.entry("reached", ", ".join([count(summary.states, "state"), *events]))
+    if summary.untested:
+        page.entry("untested", ", ".join(summary.untested))
+    page.verbatim("continue", f"quorumquake explore --resume {shlex.quote(summary.folder)}")
+    return page.text().rstrip("\n")
+
+
+def _add_finding(page: Page, finding: RoundsFinding, valid_rounds: int) -> None:
+    is_single = len(finding.rounds) == 1
+    numbers = listed([str(number) for number in finding.rounds])
+    page.add(f"{finding.name}, in {'round' if is_single else 'rounds'} {numbers}")
+    page.add(finding.summary, indent=2)
+    if finding.shared:
+        page.add("This round had, perhaps by chance:" if is_single else "All these rounds had:", indent=2)
+        for each in finding.shared:
+            page.add(f"{each.trait} (in {each.valid_rounds} of {count(valid_rounds, 'valid round')})", indent=4)
+    elif valid_rounds:
+        page.add("No option, fault or setting sets this finding apart from the valid rounds.", indent=2)
+    if finding.scenario:
+        page.verbatim("  repeat", f"quorumquake run --scenario {shlex.quote(finding.scenario)}")
+    if finding.report:
+        page.verbatim("  report", finding.report)

@@ -1,0 +1,262 @@
+"""``explore --cluster docker`` without servers: what it draws, how it groups findings, and when it ends."""
+
+from __future__ import annotations
+
+import io
+import zipfile
+from collections import Counter
+from concurrent.futures import BrokenExecutor, Future
+
+import pytest
+
+from quorumquake.harness.campaigns.rounds.command import code_of_rounds, summarise_search, survey
+from quorumquake.harness.campaigns.rounds.draw import draw_recipe, next_length_s, usual_nemeses
+from quorumquake.harness.campaigns.rounds.findings import failure_symptom, findings_of, symptoms_of
+from quorumquake.harness.campaigns.rounds.machines import Machine
+from quorumquake.harness.campaigns.rounds.one_round import (
+    EngineSurvey,
+    RoundOrder,
+    RoundResult,
+    fault_state,
+    round_spec,
+    summarise_run,
+)
+from quorumquake.harness.campaigns.rounds.search import RoundSearch
+from quorumquake.harness.campaigns.rounds.tally import (
+    TALLY,
+    Recipe,
+    Round,
+    SearchTally,
+    Symptom,
+    read_tally,
+    reserved,
+    write_tally,
+)
+from quorumquake.harness.cli import invoke
+from quorumquake.harness.config.command_options import EXPLORE, ExploreOptions
+from quorumquake.harness.config.given_options import fields_of
+from quorumquake.harness.core.errors import EnvironmentFailure, ExitCode, UsageError
+from quorumquake.harness.core.known import KnownAnomaly
+from quorumquake.harness.core.verdict import Anomaly, Results, Verdict
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.run.plan import make_spec, plan_run
+from quorumquake.harness.run.run import run
+from quorumquake.reports.rounds import rounds_text
+
+POOL = ("partition", "kill", "pause", "clock", "requests", "raft", "churn")
+BANK = Recipe("bank", 1)
+
+
+@pytest.fixture(autouse=True)
+def no_signal(monkeypatch):
+    monkeypatch.setattr("quorumquake.harness.campaigns.rounds.search.is_stopping", lambda: False)
+
+
+def recipes(tally, nemeses=POOL, number=400):
+    return [draw_recipe(tally, each, nemeses) for each in range(number)]
+
+
+def test_a_round_has_few_faults_and_often_raft_with_churn():
+    drawn = [set(each.nemeses) for each in recipes(SearchTally(1, None, {}))]
+    assert {len(each - {"raft", "churn"}) for each in drawn} == {1, 2, 3}
+    assert set().union(*drawn) == set(POOL)
+    assert 160 < sum({"raft", "churn"} <= each for each in drawn) < 240
+    assert {each.nemeses for each in recipes(SearchTally(1, None, {}), ["raft"])} == {("raft",)}
+    assert {"clock-beyond", "stale-lease", "failpoints"}.isdisjoint(usual_nemeses())
+
+
+@pytest.mark.parametrize("workload", [None, "tso"])
+def test_each_recipe_is_a_deep_run_that_keeps_the_given_options(workload):
+    given = {"kv": 6, "nemesis": ("all", "kill"), "known": "only/on/another/machine.toml"}
+    accepted = (KnownAnomaly("server-crash", "text", "link", "2999-01-01"),)
+    for recipe in recipes(SearchTally(1, workload, given), usual_nemeses(), 20):
+        spec = round_spec(RoundOrder(1, recipe, 100, given, accepted))
+        assert (spec.deep, spec.vary_settings, spec.docker.kv, spec.accepted) == (True, True, 6, accepted)
+        assert (spec.nemesis, spec.commit) == (recipe.nemeses, recipe.options.get("commit", "two-phase"))
+        assert set(spec.named) == {"kill"} & set(recipe.nemeses)
+        assert ("commit" in recipe.options) == (workload is None)
+
+
+def test_an_old_release_gets_no_mode_that_it_lacks():
+    drawn = recipes(SearchTally(1, None, {"version": "v4.0.16"}))
+    assert {each.options["commit"] for each in drawn} == {"two-phase", "mixed"}
+
+
+@pytest.mark.parametrize("rare", [{"reached": {"merges": 40}}, {"faults": {"raft-kill when split": 1}}])
+@pytest.mark.parametrize(("code", "is_varied"), [(ExitCode.VALID, True), (ExitCode.UNKNOWN, False)])
+def test_a_round_with_a_verdict_and_a_new_state_is_varied(rare, code, is_varied):
+    rounds = [Round(each, Recipe("counter", 1), ExitCode.VALID, reached={"merges": 4 + each % 4}) for each in range(9)]
+    rounds.append(Round(9, Recipe("set", 1, ("clock",)), code, **rare))
+    workloads = Counter(each.workload for each in recipes(SearchTally(1, None, {}, rounds=rounds)))
+    assert not workloads["counter"]
+    assert (160 < workloads["set"] < 240) if is_varied else not workloads["set"]
+
+
+def test_a_trigger_is_a_state_of_its_own():
+    states = {
+        fault_state(InjectedFault("kill", 0, 1, True, True, [], plan, {}, True))
+        for plan in ({}, {"on": "one"}, {"when": "split"}, {"when": "vote"})
+    }
+    assert len(states) == 3
+
+
+@pytest.mark.parametrize("overheads", [[10] * 3, [25, 35, 28, 33, 30], [70] * 3, [300, 30, 30, 30, 30]])
+def test_the_overhead_is_at_most_a_fifth(overheads):
+    rounds = []
+    for overhead_s in overheads:
+        rounds.append(Round(1, BANK, ExitCode.VALID, testing_s=next_length_s(rounds), overhead_s=overhead_s))
+    assert 0.09 < sum(overheads) / sum(each.testing_s + each.overhead_s for each in rounds) <= 0.2
+
+
+def crash(region, line):
+    log = f'[2027/01/05 09:00:0{region}] [FATAL] [lib.rs:480] ["[region {region}] no peer"] [backtrace="x"]'
+    text = f"the server kv{region} crashed at {region} s (exit code 1): {log} [location=src/peer.rs:{line}]"
+    return Anomaly("server-crash", [], text)
+
+
+def test_crashes_are_grouped_by_their_place_and_other_anomalies_by_the_leading_one(tmp_path):
+    stale, lost = Anomaly("stale-read", [], "old"), Anomaly("lost-update", [], "gone")
+    found = [[crash(1, 10), crash(2, 10)], [crash(3, 10), stale, lost], [crash(1, 20)], [stale]]
+    results = [Results(valid=False, exit_code=1, verdicts=[Verdict("any", False, each)]) for each in found]
+    rounds = [Round(number, BANK, ExitCode.ANOMALY, symptoms_of(each)) for number, each in enumerate(results, 1)]
+    grouped = [(each.name, each.rounds) for each in findings_of(rounds, tmp_path)]
+    assert grouped == [("server-crash", [1, 2]), ("stale-read", [2, 4]), ("server-crash", [3])]
+
+
+@pytest.mark.long
+def test_a_round_without_a_verified_fault_is_unknown(tmp_path):
+    finished = run(plan_run(make_spec("bank", nemesis="none", seed=1, time_limit="5s", out=tmp_path)))
+    assert summarise_run(RoundOrder(1, BANK, 5, {}), finished).code == ExitCode.VALID
+    ended = summarise_run(RoundOrder(1, Recipe("bank", 1, ("kill",)), 5, {}), finished)
+    assert (ended.code, ended.unverified) == (ExitCode.UNKNOWN, ["kill"])
+
+
+@pytest.mark.parametrize(
+    ("codes", "code"), [([], 3), ([0, 0, 0, 3], 3), ([0, 0, 0, 0, 3], 0), ([0] * 9 + [4], 4), ([5, 3, 1], 1)]
+)
+def test_only_a_few_unknown_rounds_may_pass(codes, code):
+    assert code_of_rounds([Round(1, BANK, ExitCode(each)) for each in codes]) == code
+
+
+class Scripted(Machine):
+    """A machine that answers each task at once, by a function of the test."""
+
+    def __init__(self, answer):
+        self.answer = answer
+        self.tasks = 0
+
+    def submit(self, work, task):
+        self.tasks += 1
+        future = Future()
+        try:
+            future.set_result(self.answer(task))
+        except (BrokenExecutor, EnvironmentFailure) as error:
+            future.set_exception(error)
+        return future
+
+
+def with_bug(order):
+    """A bug that needs one-phase commits and kills."""
+    recipe = order.recipe
+    ended = Round(order.number, recipe, ExitCode.VALID, testing_s=100, faults=dict.fromkeys(recipe.nemeses, 1))
+    if recipe.options["commit"] != "one-phase" or "kill" not in recipe.nemeses:
+        return RoundResult(ended)
+    ended.code = ExitCode.ANOMALY
+    ended.symptoms = [Symptom("stale-read", "", "a read is old")]
+    content = io.BytesIO()
+    with zipfile.ZipFile(content, "w") as archive:
+        archive.writestr("scenario.toml", "")
+    return RoundResult(ended, f"round{order.number}", content.getvalue())
+
+
+def without_subnet(order):
+    return RoundResult(Round(order.number, order.recipe, ExitCode.ENVIRONMENT, [failure_symptom("subnet in use")]))
+
+
+def killed(order):
+    raise BrokenExecutor
+
+
+def searched(folder, machines, typed, tally=None):
+    options = ExploreOptions(**fields_of(EXPLORE, typed))
+    RoundSearch(folder, tally or SearchTally(1, None, {}), options, POOL, ()).carry_out(machines)
+    return read_tally(folder)
+
+
+def test_a_search_names_what_a_bug_needs_and_keeps_ten_folders(tmp_path):
+    tally = searched(tmp_path, [Scripted(with_bug), Scripted(with_bug)], {"runs": 101})
+    summary = summarise_search(tmp_path, tally, (*POOL, "stop"), ExitCode.ANOMALY)
+    (finding,) = summary.findings
+    assert (summary.rounds, summary.untested) == (101, ["stop"])
+    assert [each.trait for each in finding.shared] == ["--commit one-phase", "--nemesis kill"]
+    assert len(finding.rounds) > len(finding.folders) == 10
+    assert {str(path) for path in tmp_path.iterdir() if path.is_dir()} == set(finding.folders)
+    assert finding.scenario in rounds_text(summary)
+
+
+def test_a_continued_search_draws_what_an_unbroken_one_does(tmp_path):
+    machines = [Scripted(with_bug)]
+    whole = searched(tmp_path, machines, {"runs": 12})
+    assert searched(tmp_path, machines, {"runs": 7}, searched(tmp_path, machines, {"runs": 5})) == whole
+
+
+def test_a_search_ends_at_its_first_anomaly_or_at_its_time_limit(tmp_path):
+    tally = searched(tmp_path, [Scripted(with_bug)], {"until-found": True})
+    assert [each.code for each in tally.rounds].index(ExitCode.ANOMALY) == len(tally.rounds) - 1
+    assert searched(tmp_path, [Scripted(with_bug)], {"time-limit": 1e-12, "runs": 5}) == tally
+
+
+@pytest.mark.parametrize(("answer", "attempts", "reason"), [(without_subnet, 3, "subnet"), (killed, 1, "killed")])
+def test_a_search_goes_on_without_a_broken_machine_unless_it_is_the_last(tmp_path, answer, attempts, reason):
+    broken = Scripted(answer)
+    tally = searched(tmp_path, [broken, Scripted(with_bug)], {"runs": 8})
+    assert (broken.tasks, [each.has_verdict for each in tally.rounds]) == (attempts, [True] * 8)
+    with pytest.raises(EnvironmentFailure, match=reason):
+        searched(tmp_path, [broken], {"runs": 8})
+
+
+def test_each_engine_gets_one_machine_and_only_nemeses_that_all_have():
+    def no_engine(order):
+        raise EnvironmentFailure("no engine")
+
+    first, twin = (Scripted(lambda _: EngineSurvey("a", ("kill", "clock"))) for _ in range(2))
+    other = Scripted(lambda _: EngineSurvey("b", ("kill", "pause")))
+    assert survey([Scripted(no_engine), first, twin, other], None) == ([first, other], ("kill",))
+    with pytest.raises(EnvironmentFailure, match="no engine"):
+        survey([Scripted(no_engine)], None)
+
+
+@pytest.mark.parametrize(
+    ("words", "named"),
+    [
+        ("", "WORKLOAD"),
+        ("bank --kv 5", "--kv needs"),
+        ("bank --cluster sim --resume old", "--resume needs"),
+        ("--cluster docker:kept", "--cluster"),
+        ("bnak --cluster docker", "bank"),
+        ("--cluster docker --nodes 5", "--nodes needs"),
+        ("--cluster docker --nemesis kil", "kill"),
+        ("--cluster docker --nemesis kill,stale-lease", "stale-lease"),
+        ("--cluster docker --workload-opt keys=3", "WORKLOAD"),
+        ("--cluster docker --known damaged/tally.json", TALLY),
+        ("--resume missing", "missing"),
+        ("--resume .", TALLY),
+        ("--resume damaged", TALLY),
+        ("--resume old --nemesis kill --staleness 2s --version v9.0.0", "--version differs"),
+        ("scans --resume old --nemesis kill --staleness 2s", "scans differs"),
+    ],
+)
+def test_wrong_input_is_refused_before_anything_starts(tmp_path, monkeypatch, words, named):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "old").mkdir()
+    write_tally(tmp_path / "old", SearchTally(1, None, {"nemesis": ("kill",), "staleness": 2.0}))
+    (tmp_path / "damaged").mkdir()
+    (tmp_path / "damaged" / TALLY).write_text("{}")
+    with pytest.raises(UsageError, match=named):
+        invoke(["explore", *words.split()])
+    assert not (tmp_path / "runs").exists()
+
+
+def test_a_running_search_cannot_be_continued(tmp_path):
+    with reserved(tmp_path), pytest.raises(EnvironmentFailure, match="still running"):
+        invoke(["explore", "--resume", str(tmp_path)])
