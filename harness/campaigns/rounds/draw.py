@@ -17,7 +17,7 @@ from quorumquake.harness.campaigns.rounds.tally import Recipe, Round, SearchTall
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import SERVERS
 from quorumquake.harness.core.rng import Stream, Streams, by_weight
-from quorumquake.nemesis.registry import FAILPOINTS, NEMESES
+from quorumquake.nemesis.registry import CHURN, FAILPOINTS, NEMESES, RAFT
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
 Choices = Mapping[str, Sequence[Any]]  # the values of each option; a repeated value is drawn more often
@@ -42,7 +42,7 @@ OF_WORKLOADS: Final[Mapping[str, Choices]] = {
 }
 
 # Most of TiKV's bugs were in splits, merges and snapshots, and needed a late message as well.
-LEADING: Final = by_weight({("raft", "churn"): 4, ("raft",): 1, ("churn",): 1, (): 2})
+LEADING: Final = by_weight({(RAFT, CHURN): 4, (RAFT,): 1, (CHURN,): 1, (): 2})
 _FURTHER_NEMESES: Final = (1, 2, 2, 3)  # how many a round has besides the leading ones
 # A nemesis that is not listed has the weight 1. These change leaders, lose state or disturb transactions.
 _WEIGHTS: Final = {
@@ -54,8 +54,8 @@ _WEIGHTS: Final = {
     "schedule": 3,
     "pause": 2,
 }
-# Failpoints need a special build. A power loss of PD finds the same bug again and again; see docs/findings.md.
-_ONLY_IF_NAMED: Final = (FAILPOINTS, "power-loss")
+# Failpoints need a special build, a power loss keeps finding one bug of PD (docs/findings.md), and rounds lack zones.
+_NOT_USUAL: Final = (FAILPOINTS, "power-loss", "zone-loss")
 
 _FRESH_ROUNDS: Final = 4  # at first every state is new, which says nothing about a round
 _FRESH_ONE_IN: Final = 2  # later rounds are drawn anew, so that the search does not stay near its first rounds
@@ -72,7 +72,7 @@ _LONGEST_S: Final = 600  # several rounds make up for one very slow start, such 
 
 def usual_nemeses() -> tuple[str, ...]:
     """Return the nemeses from which a search draws without ``--nemesis``."""
-    return tuple(name for name, each in NEMESES.items() if not each.beyond_assumptions and name not in _ONLY_IF_NAMED)
+    return tuple(name for name, each in NEMESES.items() if not each.beyond_assumptions and name not in _NOT_USUAL)
 
 
 def states_of(ended: Round) -> set[str]:

@@ -62,6 +62,7 @@ def test_a_round_has_few_faults_and_often_raft_with_churn():
     assert set().union(*drawn) == set(POOL)
     assert 160 < sum({"raft", "churn"} <= each for each in drawn) < 240
     assert {each.nemeses for each in recipes(SearchTally(1, None, {}), ["raft"])} == {("raft",)}
+    assert set(POOL) <= set(usual_nemeses())
     assert {"clock-beyond", "stale-lease", "failpoints"}.isdisjoint(usual_nemeses())
 
 
