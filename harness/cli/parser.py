@@ -135,10 +135,9 @@ def run(**given: Any) -> ExitCode:
     {"nemesis": RUN["nemesis"].with_default("all; in Docker also most others that TiKV promises to survive")},
     {"cluster": replace(RUN["cluster"], type=choice(SIMULATED, NEW_IN_DOCKER), help="The cluster to search on.")},
     {name: replace(option, needs=DOCKER) for name, option in ONLY_IN_ROUNDS.items()},
-    {
-        name: replace(ONLY_IN_ROUNDS[name], needs=DOCKER).with_default(default)
-        for name, default in (("kv", "drawn for each run"), ("value-size", "drawn for each run"), ("rate", "auto"))
-    },
+    {name: replace(ONLY_IN_ROUNDS[name], needs=DOCKER).with_default("drawn") for name in ("kv", "value-size")},
+    {"rate": replace(RUN["rate"], needs=DOCKER).with_default("as in a deep run")},
+    {"concurrency": RUN["concurrency"].with_default("drawn for each run; in Docker as in a deep run")},
     EXPLORE,
 )
 def explore(workload: str | None, typed: dict[str, Any]) -> ExitCode:
