@@ -12,7 +12,7 @@ import click
 from quorumquake.harness.config.option_table import DOCKER, K8S, PD, REAL, RUNNING, SIM, SQL, TIKV, Group, Option
 
 COMMANDS_BY_TASK: Final = {
-    "Test TiKV": ("run", "explore", "fuzz", "guarantees"),
+    "Test TiKV": ("run", "explore", "past-bugs", "fuzz", "guarantees"),
     "Judge a release": ("gate", "compare", "known"),
     "Examine a run": ("report", "check", "replay", "shrink"),
     "Prepare": ("doctor", "list", "new", "cluster", "hosts"),

@@ -196,6 +196,19 @@ def gate(file: Path, typed: dict[str, Any], junit: Path | None) -> ExitCode:
     return _load("campaigns.gate").run_gate(file, typed, junit)
 
 
+@cli.command("past-bugs")
+@click.argument("names", metavar="[NAME]...", nargs=-1)
+@takes({name: SERVERS[name] for name in ("version", "pd-image", "kv-image", "subnet")}, OUT, OUTPUT)
+@_JUNIT
+def past_bugs(names: tuple[str, ...], typed: dict[str, Any], junit: Path | None) -> ExitCode:
+    """Test a release for bugs that TiKV once had.
+
+    Runs a scenario for each bug on a new cluster in Docker, which takes about a minute each. A NAME such as tikv-13353
+    chooses one bug by its issue.
+    """
+    return _load("campaigns.past_bugs").past_bugs(names, typed, junit)
+
+
 @cli.command()
 @click.argument("a")
 @click.argument("b")

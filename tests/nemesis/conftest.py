@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from quorumquake.cluster.api import Evidence, Node
+from quorumquake.cluster.api.raft import RaftRule, RaftTally
 from quorumquake.cluster.sim.faults import SimFaults
 from quorumquake.cluster.sim.network import SimNetwork
 from quorumquake.cluster.sim.node import NodeClocks, SimNode
@@ -34,6 +35,7 @@ class DockerLikeFaults(SimFaults):
         self.shuffled: set[str] = set()
         self.disks: set[str] = set()  # a sentence for each fault in force
         self.failpoints: set[str] = set()  # the same
+        self.rules: set[RaftRule] = set()
         self.stopped: list[str] = []  # by SIGTERM, in order
 
     async def stop(self, node: str) -> Evidence:
@@ -90,6 +92,13 @@ class DockerLikeFaults(SimFaults):
         sentences = {f"{node} has {point}" for node in nodes for point in points}
         self.failpoints = self.failpoints | sentences if on else self.failpoints - sentences
         return Evidence(verified=True)
+
+    async def add_raft_rule(self, rule):
+        self.rules.add(rule)
+
+    async def remove_raft_rule(self, rule):
+        self.rules.discard(rule)
+        return RaftTally()
 
     def _disk(self, fault: str, on: bool) -> Evidence:
         (self.disks.add if on else self.disks.discard)(fault)
@@ -148,6 +157,7 @@ class IdleCluster:
                 found.append(f"{name} is off by {node.clocks.wall_offset(now)}")
         found += sorted(getattr(self.faults, "disks", ()))
         found += sorted(getattr(self.faults, "failpoints", ()))
+        found += sorted(map(str, getattr(self.faults, "rules", ())))
         found += [f"{store} is there" for store in sorted(getattr(self.faults, "joined", ()))]
         return found + [f"{what} is shuffled" for what in sorted(getattr(self.faults, "shuffled", ()))]
 

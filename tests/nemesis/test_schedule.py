@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.nemesis.fault import LastingFault
-from quorumquake.nemesis.registry import FAULTS
+from quorumquake.nemesis.registry import FAULTS, NEMESES
 from quorumquake.nemesis.schedule import Schedule, draw_schedule
 from quorumquake.nemesis.schedule_builder import REPEAT_AFTER_NS, REST_NS
 from quorumquake.nemesis.situation import Topology
@@ -190,7 +190,7 @@ small_topologies = st.builds(
 @settings(deadline=None)
 @given(seeds, kind_sets, small_topologies)
 def test_every_plan_has_a_target_in_the_smallest_cluster(seed, kinds, topology):
-    several = {"zone-loss", "deaf-leader", "late-heir", "open-locks"}  # these need several stores
+    several = {"zone-loss", *NEMESES["aimed"].kinds, *NEMESES["raft"].kinds}  # these need several stores
     kinds = [kind for kind in kinds if kind not in several]
     schedule = draw_schedule(kinds, topology, Streams(seed), interval_ns=2 * SECOND, limit_ns=60 * SECOND)
     for fault in schedule.faults:

@@ -176,6 +176,10 @@ TRIALS = {
         needs=(clocks,),
     ),
     "deep": Run(f"quorumquake run bank {_IN_DOCKER} --deep --nemesis all --time-limit 120", also=every_row_reached),
+    "raft": Run(
+        f"quorumquake run bank {_IN_DOCKER} --deep --nemesis raft,churn,partition --time-limit 90",
+        needs=(local_engine,),
+    ),
     "disks": Run(
         f"quorumquake run bank {_IN_DOCKER} --deep --nemesis store-power-loss,disk-stall,disk-slow,disk-full "
         "--time-limit 120",

@@ -1,0 +1,68 @@
+"""``quorumquake past-bugs``: runs the scenarios that reproduce bugs which TiKV once had."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorumquake.harness.campaigns.batch import publish, run_all
+from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.core.errors import ExitCode, require_names
+from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.faults import InjectedFault, faults_of
+from quorumquake.harness.history.history import History
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.scenario import read_scenario
+from quorumquake.reports.many_runs import LiveRuns, RunOutcome
+
+SCENARIOS: Final = Path(__file__).parents[2] / "examples" / "tikv-bugs"  # a link in a checkout, a copy in a wheel
+LATE_NS: Final = SECOND  # a fault that begins later than this may miss the faults that it should overlap
+
+
+def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
+    """Run the named scenarios, or all, one after the other. Print their outcomes, and return the worst exit code.
+
+    Raises:
+        UsageError: a name or an option is wrong.
+        EnvironmentFailure: this machine cannot have the faults.
+    """
+    files = {file.stem: file for file in sorted(SCENARIOS.glob("*.toml"))}
+    require_names("past bug", names, files)
+    options = {name: value for name, value in typed.items() if name != "format"}
+    specs = {name: read_scenario(files[name], options).spec for name in names or files}
+    schedules = {name: plan_run(spec).schedule for name, spec in specs.items()}
+    outcomes: dict[str, RunOutcome] = {}
+    with LiveRuns(len(specs)) as live, processes(simulated=False) as executor:
+
+        def on_end(name: str, outcome: RunOutcome) -> None:
+            outcomes[name] = _unknown_without_sequence(outcome, schedules[name].faults)
+            live.end(name, outcomes[name])
+
+        run_all(specs, executor, on_end)
+    return publish({name: outcomes[name] for name in specs}, typed.get("format"), junit_file)
+
+
+def _unknown_without_sequence(outcome: RunOutcome, planned: Sequence[PlannedFault]) -> RunOutcome:
+    """Return the outcome, but as unknown if it is valid although the faults did not happen as planned."""
+    if outcome.code != ExitCode.VALID:
+        return outcome
+    if reason := why_incomplete(planned, faults_of(History.load(Path(outcome.folder)))):
+        headline = "Unknown: the sequence did not take place"
+        return msgspec.structs.replace(outcome, code=ExitCode.UNKNOWN, headline=headline, summary=reason)
+    return outcome
+
+
+def why_incomplete(planned: Sequence[PlannedFault], injected: Sequence[InjectedFault]) -> str:
+    """Return a sentence on the first planned fault that was not verified at its time; empty if all were."""
+    unused = [fault for fault in injected if fault.verified]
+    for step in planned:
+        equal = (fault for fault in unused if fault.kind == step.kind and fault.plan == step.plan)
+        found = next((fault for fault in equal if abs(fault.start_ns - step.start) <= LATE_NS), None)
+        if found is None:
+            return f"The fault {step.kind} at {step.start / SECOND:g} s came late, or was not verified."
+        unused.remove(found)
+    return ""

@@ -1,0 +1,43 @@
+"""The scenarios of past bugs can be planned from any folder, and count only if all their faults happened."""
+
+import pytest
+
+from quorumquake.harness.campaigns.past_bugs import SCENARIOS, past_bugs, why_incomplete
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.planned import PlannedFault
+from quorumquake.harness.core.time import SECOND
+from quorumquake.harness.history.faults import InjectedFault
+from quorumquake.harness.run.clusters import without_engine
+from quorumquake.harness.run.plan import plan_run
+from quorumquake.harness.run.scenario import read_scenario, scenario_of, write_scenario
+
+FILES = [*sorted(SCENARIOS.glob("*.toml")), SCENARIOS.parent / "late-timeout-now.toml"]
+
+
+@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
+def test_a_scenario_finds_its_settings_and_can_be_saved_again(file, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    with without_engine(lambda _: None):
+        plan = plan_run(read_scenario(file, {}).spec)
+        write_scenario(tmp_path / "saved.toml", scenario_of(plan.spec, plan.schedule))
+        again = plan_run(read_scenario(tmp_path / "saved.toml", {}).spec)
+    assert again.schedule == plan.schedule
+    assert again.cluster.setup.config("tikv") == plan.cluster.setup.config("tikv")
+    assert plan.cluster.needs_relay == ('kind = "raft-' in file.read_text())
+
+
+def happened(start_s, key=0, verified=True):
+    return InjectedFault("merge", start_s * SECOND, 0, False, True, [], {"key": key}, {}, verified)
+
+
+@pytest.mark.parametrize("second", [[], [happened(6)], [happened(3, verified=False)], [happened(3, key=1)]])
+def test_each_step_needs_a_verified_fault_of_its_own_at_its_time(second):
+    planned = [PlannedFault(number, "merge", number * SECOND, 0, {"key": 0}) for number in (2, 3)]
+    assert not why_incomplete(planned, [happened(2), happened(3)])
+    assert "merge at 3 s" in why_incomplete(planned, [happened(2), *second])
+
+
+def test_an_unknown_name_is_refused():
+    with pytest.raises(UsageError, match="tikv-13353"):
+        past_bugs(["tikv-1335"], {}, None)

@@ -1,0 +1,143 @@
+"""The rules that faults give to the relay, and the order of a trigger's steps. The relay has its tests in Go."""
+
+import asyncio
+import contextlib
+import re
+
+import pytest
+
+from quorumquake.cluster.api import BEGINS_THERE, Evidence
+from quorumquake.cluster.api.raft import MESSAGE_NAMES, RaftSighting, RaftTally, RegionMembers
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.rng import Streams
+from quorumquake.harness.history.faults import NO_EFFECT
+from quorumquake.harness.system.go_program import CLIENT
+from quorumquake.nemesis import churn, raft_triggers
+from quorumquake.nemesis.effects import label, reconcile
+from quorumquake.nemesis.registry import FAULTS, NEMESES
+from quorumquake.nemesis.situation import NotApplicable, Situation, Topology
+
+TOPOLOGY = Topology(("pd1",), ("kv1", "kv2", "kv3", "kv4"), keys=1)
+SEEN = RaftSighting(7, "kv2", "kv3")
+
+
+class Stage:
+    """A region 7 that kv2 leads. A merge makes the relay report ``tally``."""
+
+    def __init__(self, tally=RaftTally(held={"append": 1}, trigger=SEEN), strikes=True):  # noqa: B008
+        self.tally = tally
+        self.strikes = strikes
+        self.steps = []
+        self.rules = set()
+        self.situation = Situation(self, TOPOLOGY, [b"k"], under=self.under)
+
+    def members_of(self, _key):
+        return RegionMembers(7, "kv2", ["kv1", "kv3"])
+
+    async def add_raft_rule(self, rule):
+        self.rules.add(rule)
+        self.steps.append("watch")
+
+    async def raft_tally(self, _rule):
+        return self.tally if "merge" in self.steps else RaftTally()
+
+    async def remove_raft_rule(self, rule):
+        if rule in self.rules:
+            self.rules.remove(rule)
+            self.steps.append("release")
+        return await self.raft_tally(rule)
+
+    async def split_region(self, _key):
+        return Evidence(verified=False, measured={"why": BEGINS_THERE})
+
+    async def merge_region(self, _key):
+        self.steps.append("merge")
+        await asyncio.Event().wait()  # the held messages keep it from ending
+
+    @contextlib.asynccontextmanager
+    async def under(self, effects):
+        self.steps += map(label, effects)
+        yield Evidence(self.strikes)
+        self.steps.append("undo")
+
+    def perform(self, kind, **given):
+        return asyncio.run(FAULTS[kind].perform(plan_of(kind, **given), self.situation))
+
+
+def plan_of(kind, **given):
+    return {"id": 1, **FAULTS[kind].complete(given, TOPOLOGY)}
+
+
+@pytest.mark.parametrize(
+    ("kind", "store", "effect"), [("raft-kill", "sender", "dead kv2"), ("raft-pause", "receiver", "paused kv3")]
+)
+def test_the_messages_are_held_until_the_store_is_struck(kind, store, effect):
+    stage = Stage()
+    targets, evidence = stage.perform(kind, store=store)
+    assert stage.steps == ["watch", "merge", effect, "release", "undo"]
+    assert targets == effect.split()[1:]
+    assert evidence.verified
+
+
+@pytest.mark.parametrize("stage", [Stage(strikes=False), Stage(RaftTally(trigger=SEEN))])
+def test_a_part_of_the_sequence_does_not_count(stage):
+    assert not stage.perform("raft-kill")[1].verified
+
+
+def test_without_the_message_no_store_is_struck_and_no_rule_stays(monkeypatch):
+    monkeypatch.setattr(raft_triggers, "WATCH_S", 0)
+    stage = Stage()
+    with pytest.raises(NotApplicable, match="no store sent a read-index"):
+        stage.perform("raft-kill", when="read-index")
+    assert stage.steps == ["watch", "release"]
+
+
+def test_roles_become_stores_and_a_rule_without_a_message_does_not_count():
+    stage = Stage()
+    plan = plan_of("raft-messages", links=["leader > second-follower", "*>follower"])
+    (effect,) = FAULTS["raft-messages"].resolve(plan, stage.situation).effects
+    assert (effect.rule.region, effect.rule.links) == (7, (("kv2", "kv3"), ("*", "kv1")))
+    assert NO_EFFECT in asyncio.run(reconcile(stage, effect.resource, [effect], [])).measured
+
+
+@pytest.mark.parametrize("fault", NEMESES["raft"].faults, ids=lambda fault: fault.kind)
+def test_drawn_plans_are_valid_in_scenarios_and_never_make_a_transfer_late(fault):
+    for seed in range(200):
+        plan = fault.draw(Streams(seed)("plan"), TOPOLOGY)
+        assert fault.complete(plan, TOPOLOGY) == plan
+        assert {"timeout-now", "transfer-vote"}.isdisjoint(plan.get("messages", ()))
+
+
+@pytest.mark.parametrize(
+    ("kind", "given", "said"),
+    [
+        ("raft-messages", {"links": ["kv1"]}, "a sender and a receiver"),
+        ("raft-messages", {"links": []}, "a sender and a receiver"),
+        ("raft-messages", {"links": ["sender>kv1"]}, "sender"),
+        ("raft-messages", {"messages": ["MsgAppend"]}, "MsgAppend"),
+        ("raft-messages", {"action": "delay"}, "need each other"),
+        ("raft-kill", {"links": ["pd1>kv1"]}, "pd1"),
+    ],
+)
+def test_mistakes_in_a_scenario(kind, given, said):
+    with pytest.raises(UsageError, match=said):
+        plan_of(kind, **given)
+
+
+def test_the_relay_has_the_same_names_of_messages():
+    source = (CLIENT.sources / "relay" / "messages.go").read_text()
+    assert set(re.findall(r'"([a-z-]+)"', source)) == set(MESSAGE_NAMES)
+
+
+@pytest.mark.parametrize("count", [1, 17, 1000])
+def test_churn_has_few_borders_and_none_at_a_key(count):
+    keys = [b"%04d" % number for number in range(count)]
+    borders = {churn.spare_border(keys, number) for number in range(count)}
+    assert len(borders) <= churn.MOST_BORDERS
+    assert borders.isdisjoint(keys)
+
+
+def test_a_round_of_churn_ends_although_pd_hangs_and_counts_only_confirmed_changes(monkeypatch):
+    monkeypatch.setattr(churn, "GRACE_S", 0)
+    evidence = Stage().perform("churn", for_ms=50)[1]
+    assert evidence == Evidence(verified=False, measured={"splits": 0, "moves": 0, "merges": 0})
