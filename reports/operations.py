@@ -18,7 +18,7 @@ from quorumquake.harness.history.history import History
 
 _FACTS: Final = 6
 _ARROW: Final = "\N{RIGHTWARDS ARROW}"
-_VIA: Final = {"batch_get": "batch get", "old-snapshot": "old snapshot"}
+_VIA: Final = {"batch_get": "batch get", "old-snapshot": "old snapshot", "reverse-scan": "reverse scan"}
 
 
 class TraceLink(NamedTuple):

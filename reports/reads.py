@@ -11,6 +11,7 @@ from quorumquake.checkers.run.reads import QUANTILES, WAYS, ReadStatistics, quan
 from quorumquake.cluster.api.zones import Zones
 from quorumquake.harness.config.option_types import ROUND_TRIPS, ZONES
 from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.op import SAFE_TS
 from quorumquake.harness.core.text import duration, listed
 from quorumquake.harness.core.time import MILLISECOND
 
@@ -73,7 +74,7 @@ def _zones_in(spec: Mapping[str, Any]) -> tuple[Zones | None, _Described]:
 
 def _read_row(way: str, reads: ReadStatistics, near: Collection[str | None] | None) -> list[str]:
     answers = sum(reads.stores.values())
-    shares = [reads.served_as.get(way, 0)]
+    shares = [reads.served_as.get(way, 0) + reads.served_as.get(SAFE_TS, 0)]
     shares += [] if near is None else [sum(reads.stores.get(store, 0) for store in near if store is not None)]
     median = min(round(quantile(reads.stalenesses, 0.5)), reads.worst_staleness)  # that of a long run may be rounded up
     return [

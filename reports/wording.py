@@ -14,7 +14,7 @@ from quorumquake.checkers.run.coverage import Coverage
 from quorumquake.checkers.run.fault_proofs import NEVER_VERIFIED
 from quorumquake.checkers.run.server_exits import SERVERS
 from quorumquake.harness.config.cluster_choice import parse_cluster
-from quorumquake.harness.core.op import CommitMode, ReadFrom
+from quorumquake.harness.core.op import CommitMode, ServedAs
 from quorumquake.harness.core.text import count, either, listed, lower_first, printable, upper_first
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.core.verdict import Anomaly, Incident, Results, Verdict
@@ -250,7 +250,7 @@ def modes_used(results: Results) -> str:
     """
     used = results.details_of(Coverage.name).get("modes", {})
     commits = [f"{used[mode]:,} {mode}" for mode in get_args(CommitMode) if mode in used]
-    reads = [f"{used[mode]:,} {mode}" for mode in get_args(ReadFrom) if mode in used]
+    reads = [f"{used[mode]:,} {mode}" for mode in get_args(ServedAs) if mode in used]
     parts = [f"{title}: {', '.join(found)}" for title, found in (("commits", commits), ("reads", reads)) if found]
     return "; ".join(parts)
 

@@ -37,6 +37,8 @@ from quorumquake.workloads.parts.readback import ReadbackGenerator
 
 TEMPORARY: Final = 8  # accounts that are opened and closed during a run
 VIAS: Final = ("batch_get", "scan", "snapshot", "old-snapshot")  # how all accounts are read
+# The ways to read for each value of the option ``scans``.
+VIAS_BY_SCANS: Final = {"forward": VIAS, "both": (*VIAS, "reverse-scan"), "reverse": ("reverse-scan",)}
 FINAL_VIAS: Final = ("batch_get", "scan", "snapshot")
 FINAL_ATTEMPTS: Final = 30
 RETRY_NS: Final = 500 * MILLISECOND
@@ -57,6 +59,7 @@ class Bank(InEpochs):
         WorkloadOption("total", 800, "the money in all accounts together", minimum=1),
         WorkloadOption("max_transfer", 5, "the largest amount moved at once", minimum=1),
         read_share(),
+        WorkloadOption("scans", "forward", "the direction of scans", tuple(VIAS_BY_SCANS), added_later=True),
     )
 
     def __init__(self, options: Mapping[str, Any], run_id: str) -> None:
@@ -69,6 +72,7 @@ class Bank(InEpochs):
         temporary = range(permanent, permanent + TEMPORARY)
         self._layout = AccountKeys(run_id, temporary.stop)
         self._codec = RecordCodec(run_id)
+        self._vias = VIAS_BY_SCANS[self.options.get("scans", "forward")]
         self._temporary = TemporaryAccounts(temporary)
 
     def keys(self) -> Sequence[bytes]:
@@ -106,7 +110,7 @@ class Bank(InEpochs):
 
     def next_read(self, draw: Stream) -> tuple[str, dict[str, Any]]:
         """Draw a read of all accounts, with a random method of reading."""
-        return "read", {"id": next(self.unique), "via": draw.choice(VIAS)}
+        return "read", {"id": next(self.unique), "via": draw.choice(self._vias)}
 
     def next_write(self, draw: Stream) -> tuple[str, dict[str, Any]]:
         """Draw a transfer between two accounts. Some transfers open or close an account."""

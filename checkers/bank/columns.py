@@ -56,7 +56,7 @@ class _Transfer(msgspec.Struct, rename={"from_": "from"}):
 
 class _BankReadValue(msgspec.Struct):
     id: _Id
-    via: Literal["batch_get", "scan", "snapshot", "old-snapshot", "stale"] = "batch_get"
+    via: Literal["batch_get", "scan", "reverse-scan", "snapshot", "old-snapshot", "stale"] = "batch_get"
     final: bool = False
     ts: _Natural | None = None
     read: list[_Record] = []

@@ -206,6 +206,7 @@ _MODES: Final = {
     "leader": "reads from leaders",
     "follower": "reads from followers",
     "stale": "stale reads",
+    "safe-ts": "reads at a replica's safe timestamp",
 }
 
 

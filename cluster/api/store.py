@@ -11,7 +11,7 @@ from typing import Final, Literal, Protocol, TypeGuard, TypeVar, runtime_checkab
 
 import msgspec
 
-from quorumquake.harness.core.op import CommitMode, ReadFrom
+from quorumquake.harness.core.op import CommitMode, ReadFrom, ServedAs
 
 T = TypeVar("T")
 
@@ -31,7 +31,7 @@ class ReadSource(msgspec.Struct, frozen=True, array_like=True):
     """
 
     store: str
-    served_as: ReadFrom
+    served_as: ServedAs
 
 
 class Txn(Protocol):
@@ -193,6 +193,24 @@ class ReadsLatest(Protocol):
 def reads_latest(store: Store) -> TypeGuard[ReadsLatest]:
     """Return whether a store has ``read_latest``. Every read asks, and ``isinstance`` is slow for protocols."""
     return hasattr(store, "read_latest")
+
+
+class ReadsAtSafeTs(Protocol):
+    """A store whose stale reads use the newest timestamp that a replica calls safe."""
+
+    def safe_snapshot(self, after_set_up: int, epoch: int) -> Snapshot:
+        """Return a snapshot whose first read chooses the replica; until then its ``ts`` is 0.
+
+        Args:
+            after_set_up: a timestamp at which the initial values exist. The snapshot is never older than they are.
+            epoch: the part of a long run that these values belong to.
+        """
+        ...
+
+
+def reads_at_safe_ts(store: Store) -> TypeGuard[ReadsAtSafeTs]:
+    """Return whether a store has ``safe_snapshot``."""
+    return hasattr(store, "safe_snapshot")
 
 
 def waits_for_connections(store: Store) -> bool:

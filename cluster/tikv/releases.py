@@ -19,6 +19,7 @@ MODES_SINCE: Final[Mapping[str, Release]] = {
     "async": (5, 0, 0),
     "one-phase": (5, 0, 0),
     "stale": (5, 1, 0),
+    "safe-ts": (5, 1, 0),
     "pipelined": (8, 0, 0),
 }
 # The failpoints of ``nemesis.failpoint_faults`` that came after ``OLDEST``.
@@ -62,7 +63,7 @@ def require_modes(described: Mapping[str, Any], modes: Iterable[str]) -> None:
     if missing := lacking(described, modes, MODES_SINCE):
         mode = missing[0]
         since = MODES_SINCE[missing[0]]
-        option, verb = ("--read-from", "read") if mode in ("follower", "stale") else ("--commit", "commit")
+        option, verb = ("--read-from", "read") if mode in ("follower", "stale", "safe-ts") else ("--commit", "commit")
         raise EnvironmentFailure(
             f"{option} {mode} needs TiKV {release_name(since)} or newer, and {older_store(described, since)}: "
             f"use a newer TiKV, or another way to {verb}"

@@ -188,9 +188,9 @@ class RunOptions:
     )
     locks: str | None = load_option(
         None,
-        choice("optimistic", "pessimistic", MIXED),
-        "How transactions lock. [default: mixed for bank, pessimistic for cache, else optimistic; in SQL as the"
-        " level requires]",
+        choice("optimistic", "pessimistic", "fair", MIXED),
+        "How transactions lock; mixed leaves out fair. [default: mixed for bank, pessimistic for cache, else"
+        " optimistic; in SQL as the level requires]",
         off=None,
     )
     commit: str = load_option(
@@ -200,7 +200,10 @@ class RunOptions:
         off="two-phase",
     )
     read_from: str = load_option(
-        "leader", choice("leader", "follower", "stale", MIXED), "Which replicas answer reads.", off="leader"
+        "leader",
+        choice("leader", "follower", "stale", "safe-ts", MIXED),
+        "Which replicas answer reads; mixed leaves out safe-ts.",
+        off="leader",
     )
     staleness_s: float = load_option("5s", DURATION, "Age of the snapshots that stale reads use.", off=5.0)
     deep: bool = load_option(

@@ -240,6 +240,7 @@ class WorkloadOption(msgspec.Struct, frozen=True):
     help: str
     choices: tuple[str, ...] = ()
     minimum: int = 0
+    added_later: bool = False  # stored runs may lack the option, and then have its default
 
 
 Claim = Literal[

@@ -13,6 +13,8 @@ OpType = Literal["invoke", "ok", "fail", "info"]
 # How a transaction commits, and which replicas answer its reads.
 CommitMode = Literal["two-phase", "async", "one-phase", "pipelined"]
 ReadFrom = Literal["leader", "follower", "stale"]
+ServedAs = Literal[ReadFrom, "safe-ts"]  # how a replica has answered a read
+SAFE_TS: Final = "safe-ts"  # a stale read at exactly the newest timestamp that its replica calls safe
 
 INVOKE: Final = "invoke"
 OK: Final = "ok"  # the operation took effect

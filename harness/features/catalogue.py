@@ -12,12 +12,14 @@ from quorumquake.harness.features.epochs.feature import Epochs
 from quorumquake.harness.features.exits import ExitWatch
 from quorumquake.harness.features.extension import Extension
 from quorumquake.harness.features.fail_fast import FailFast
+from quorumquake.harness.features.fair_locks import FairLocks
 from quorumquake.harness.features.give_up import GiveUp
 from quorumquake.harness.features.known import Known
 from quorumquake.harness.features.leaders import LeaderWatch
 from quorumquake.harness.features.pruning import Pruning
 from quorumquake.harness.features.reach import ReachWatch
 from quorumquake.harness.features.resources import ResourceWatch, WindDown
+from quorumquake.harness.features.safe_ts import SafeTsReads
 from quorumquake.harness.features.store_limits import StoreLimits
 from quorumquake.harness.features.upgrade.feature import Upgrade
 
@@ -38,6 +40,8 @@ FEATURES: list[type[Feature]] = [
     StoreLimits,
     LongValues,
     LostValues,
+    FairLocks,
+    SafeTsReads,  # after Deep and LongValues, so that its snapshots pass their layers
     ReachWatch,  # it ends after LeaderWatch, whose file it reads
     LeaderWatch,
     ExitWatch,

@@ -182,7 +182,7 @@ def needs_of(options: RunOptions) -> RunNeeds:
     traits = traits_of(WORKLOADS[options.workload]) if options.workload in WORKLOADS else Traits()
     reads_replicas = "stale" in traits.own_modes or READ_REPLICAS in traits.needs
     return RunNeeds(
-        stale_reads=options.read_from in ("stale", MIXED) or reads_replicas,
+        stale_reads=options.read_from in ("stale", "safe-ts", MIXED) or reads_replicas,
         drift=CLOCK in options.nemesis,
         store_faults=takes_stores_away(options.nemesis),
         seed=options.seed if options.vary_settings else None,

@@ -193,3 +193,16 @@ def test_a_run_with_all_faults(seed):
 
 def test_a_run_is_repeatable():
     assert msgspec.json.encode(run_bank(4, ["all"], 15)[1]) == msgspec.json.encode(run_bank(4, ["all"], 15)[1])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("scans", "bug", "valid"),
+    [("both", None, True), ("reverse", "reverse-scan-skips", False), ("forward", "reverse-scan-skips", True)],
+)
+def test_only_reverse_scans_find_a_bug_of_reverse_scans(judged, scans, bug, valid):
+    planted = {"bug": bug} if bug else {}
+    results, _ = judged(
+        workload_options={"scans": scans}, seed=1, nemesis="schedule", time_limit=20, rate=20, **planted
+    )
+    assert results.valid is valid

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from unittest import mock
 
 import pytest
 
@@ -283,3 +284,19 @@ def test_a_transfer_needs_both_accounts(store, client):
 def test_close_closes_the_store(store, client):
     run(client.close())
     assert store.log == ["close"]
+
+
+def test_a_reverse_scan_continues_past_the_keys_of_later_epochs():
+    data = {key: CODEC.encode(initial_record(account, 10)) for account, key in enumerate(LAYOUT.keys)}
+    data |= {key: b"later" for epoch in (1, 2) for key in LAYOUT.in_epoch(epoch).keys}
+
+    async def scan_reverse(_, start, end, limit):
+        return sorted((pair for pair in data.items() if start <= pair[0] < end), reverse=True)[:limit]
+
+    read = Op(0, 0, 0, INVOKE, "read", {"id": 1, "via": "reverse-scan"})
+    client = BankClient(Store(), LAYOUT, CODEC)
+    forward = asyncio.run(client.invoke(read)).value
+    with mock.patch.object(Txn, "scan_reverse", scan_reverse, create=True):
+        backward = asyncio.run(client.invoke(read)).value
+    assert (forward["via"], backward["via"]) == ("scan", "reverse-scan")
+    assert backward["read"] == forward["read"]

@@ -7,12 +7,12 @@ cancelled.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Any, Final, cast
 
 from quorumquake.cluster.api import Snapshot, Store, Txn
 from quorumquake.cluster.api.errors import TooOld
-from quorumquake.cluster.api.store import reads_latest
+from quorumquake.cluster.api.store import ScansReverse, reads_latest, scans_reverse
 from quorumquake.harness.core.op import EPOCH, SET_UP
 from quorumquake.workloads.parts.bank_record import (
     AccountKeys,
@@ -27,6 +27,8 @@ from quorumquake.workloads.parts.setup import write_initial
 # An old snapshot is read at the oldest of this many timestamps: seconds ago at usual rates.
 REMEMBERED: Final = 8
 SCANNED: Final = 8  # accounts that a scan of a later epoch scans, each by itself: other epochs lie between them
+
+_Scan = Callable[[bytes, bytes, int], Awaitable[list[tuple[bytes, bytes]]]]  # takes the start, the end and a limit
 
 
 async def open_accounts(store: Store, layout: AccountKeys, codec: RecordCodec, balances: Sequence[int]) -> None:
@@ -127,35 +129,44 @@ class BankClient(TxnClient):
     async def _read(self, value: dict[str, Any]) -> None:
         if value["via"] in {"snapshot", "old-snapshot"} and not self._has_snapshots:
             value["via"] = "batch_get"
-        if value["via"] in {"batch_get", "scan", "stale"}:
-            pairs = await self.read(lambda txn: self._read_all(txn, value["via"]))
+        if value["via"] in {"batch_get", "scan", "reverse-scan", "stale"}:
+            pairs = await self.read(lambda txn: self._read_all(txn, value))
             value["ts"] = self.notes.get("start_ts")
         else:
             snapshot = await self._snapshot(value)
             pairs = (await snapshot.batch_get(self._layout.keys)).items()
         self._note_read(value, pairs)
 
-    async def _read_all(self, txn: Txn | Snapshot, via: str) -> Iterable[tuple[bytes, bytes]]:
+    async def _read_all(self, txn: Txn | Snapshot, value: dict[str, Any]) -> Iterable[tuple[bytes, bytes]]:
+        """Read all accounts by the method ``value["via"]``; change it to ``scan`` if the store cannot scan backward."""
+        if value["via"] == "reverse-scan" and not scans_reverse(txn):
+            value["via"] = "scan"
+        reverse = value["via"] == "reverse-scan"
         keys = self._layout.keys
-        if via != "scan":
+        if value["via"] not in {"scan", "reverse-scan"}:
             return (await txn.batch_get(keys)).items()
+        scan = cast("ScansReverse", txn).scan_reverse if reverse else txn.scan
         if not self._epoch:
-            return await self._scan(txn)
-        scanned = [pair for key in keys[-SCANNED:] for pair in await txn.scan(key, key + b"\xff", 2)]
+            return await self._scan(scan, reverse=reverse)
+        scanned = [pair for key in keys[-SCANNED:] for pair in await scan(key, key + b"\xff", 2)]
         return [*(await txn.batch_get(keys[:-SCANNED])).items(), *scanned]
 
-    async def _scan(self, txn: Txn | Snapshot) -> list[tuple[bytes, bytes]]:
+    async def _scan(self, scan: _Scan, *, reverse: bool) -> list[tuple[bytes, bytes]]:
         """Scan the accounts of the first epoch; return keys and values, without the keys of later epochs among them."""
         layout = self._layout
         pairs: list[tuple[bytes, bytes]] = []
         start = layout.start
+        end = layout.end
         limit = len(layout.keys) + 1
         while True:
-            page = await txn.scan(start, layout.end, limit)
+            page = await scan(start, end, limit)
             pairs += [pair for pair in page if not layout.is_of_later_epoch(pair[0])]
             if len(page) < limit or len(pairs) >= limit:
                 return pairs
-            start = page[-1][0] + b"\0"
+            if reverse:
+                end = page[-1][0]
+            else:
+                start = page[-1][0] + b"\0"
 
     async def _snapshot(self, value: dict[str, Any]) -> Snapshot:
         try:

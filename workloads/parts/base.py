@@ -40,7 +40,7 @@ from quorumquake.harness.core.interfaces import (
     RowEncoder,
     WorkloadOption,
 )
-from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, READ, READBACK, STALE_READ, Op, transactions_in
+from quorumquake.harness.core.op import INVOKE, NEMESIS, OK, READ, READBACK, SAFE_TS, STALE_READ, Op, transactions_in
 from quorumquake.harness.core.rng import Stream
 from quorumquake.harness.core.time import MILLISECOND, SECOND
 from quorumquake.harness.core.user_errors import carry_out, in_operation
@@ -382,7 +382,7 @@ class MainOperations:
         notes = op.ext or {}
         ts = notes.get("start_ts", 0)
         if op.type == OK:
-            self._answered.update(served_as for _, served_as in notes.get("read_sources", ()))
+            self._answered.update("stale" if way == SAFE_TS else way for _, way in notes.get("read_sources", ()))
         if op.f != STALE_READ and ts:
             self._first_ts = self._first_ts or ts
             self._last_ts = max(self._last_ts, ts)

@@ -15,8 +15,8 @@ import msgspec
 
 from quorumquake.cluster import api
 from quorumquake.cluster.api.errors import Aborted, StoreError, Undetermined
-from quorumquake.cluster.api.store import reads_latest, waits_for_connections
-from quorumquake.harness.core.op import FAIL, INFO, OK, OPEN_US, Op
+from quorumquake.cluster.api.store import reads_at_safe_ts, reads_latest, waits_for_connections
+from quorumquake.harness.core.op import EPOCH, FAIL, INFO, OK, OPEN_US, Op
 from quorumquake.workloads.parts.modes import PLAIN
 from quorumquake.workloads.parts.values import decode, encode, encode_appended
 
@@ -341,7 +341,7 @@ class TxnClient:
         """Run ``body`` in a transaction that only reads, or at an old snapshot if the operation wants a stale read."""
         read_from = self.modes.get("read_from", PLAIN["read_from"])
         if read_from == "stale":
-            return await self.read_at(await self.new_timestamp(), body)
+            return await self._read_stale(body)
         self._start_notes()
 
         async def noted(txn: api.Txn) -> T:
@@ -357,6 +357,18 @@ class TxnClient:
             return await noted(txn)
         finally:
             await _roll_back(txn)
+
+    async def _read_stale(self, body: Callable[[api.Snapshot], Awaitable[T]]) -> T:
+        """Run ``body`` on a snapshot as old as the staleness, or at a replica's safe timestamp if the run wants it."""
+        ts = await self.new_timestamp()  # the generator draws no stale read until this lies after the set-up
+        if not reads_at_safe_ts(self.store):
+            return await self.read_at(ts, body)
+        self._start_notes()
+        snapshot = self.store.safe_snapshot(ts, self.modes.get(EPOCH, 0))
+        try:
+            return await body(snapshot)
+        finally:
+            self._note(start_ts=snapshot.ts or None, read_sources=snapshot.read_sources)
 
     async def new_timestamp(self) -> int:
         """Get a timestamp from PD for ``read_at``. For a stale read, it is older by the staleness.

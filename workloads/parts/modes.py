@@ -9,10 +9,15 @@ import msgspec
 from quorumquake.cluster.api import CommitMode, Locks, ReadFrom
 from quorumquake.harness.config.option_types import MIXED
 from quorumquake.harness.config.options import RunOptions
+from quorumquake.harness.core.errors import UsageError
+from quorumquake.harness.core.op import SAFE_TS
 from quorumquake.harness.core.rng import Stream
 
 PLAIN = {"locks": "optimistic", "commit": "two-phase", "read_from": "leader"}  # what an operation without modes does
 MIXED_COMMITS: Final = ("two-phase", "async", "one-phase")  # pipelined transactions would block the others
+FAIR: Final = "fair"
+# The operations of a run with one of these variants have the ordinary mode. A feature changes how the store serves it.
+_VARIANT_OF: Final = {FAIR: "pessimistic", SAFE_TS: "stale"}
 
 
 class Modes(msgspec.Struct, frozen=True):
@@ -26,6 +31,7 @@ class Modes(msgspec.Struct, frozen=True):
         reads_replicas: whether clients can read from a replica of their choice.
         has_reader: only transactions that do not write use replicas, which may be far behind: ``--reader``.
         varies: whether ``workloads.append.Varied`` applies.
+        at_safe_ts: whether stale reads use the safe timestamp of a replica.
     """
 
     locks: tuple[Locks, ...] = ("optimistic",)
@@ -35,6 +41,7 @@ class Modes(msgspec.Struct, frozen=True):
     reads_replicas: bool = False
     has_reader: bool = False
     varies: bool = False
+    at_safe_ts: bool = False
 
     @staticmethod
     def of(options: RunOptions, usual_locks: str = PLAIN["locks"]) -> Modes:
@@ -50,6 +57,7 @@ class Modes(msgspec.Struct, frozen=True):
             not options.simulated and options.client == "client-go",
             bool(options.reader),
             varies=options.uses_sql and not options.steady,
+            at_safe_ts=options.read_from == SAFE_TS,
         )
 
     def unusual(self) -> tuple[str, ...]:
@@ -57,7 +65,8 @@ class Modes(msgspec.Struct, frozen=True):
 
         Omit the protocols if there is only ``two-phase``, and the sources if there is only ``leader``.
         """
-        chosen = [each for each in (self.commit, self.read_from) if each not in (("two-phase",), ("leader",))]
+        read_from = (SAFE_TS,) if self.at_safe_ts else self.read_from
+        chosen = [each for each in (self.commit, read_from) if each not in (("two-phase",), ("leader",))]
         return tuple(mode for modes in chosen for mode in modes)
 
     def draw_write(self, stream: Stream) -> dict[str, Any]:
@@ -84,8 +93,16 @@ class Modes(msgspec.Struct, frozen=True):
         return _without_defaults(read_from=read_from) | staleness
 
 
+def require_client_go(options: RunOptions, option: str) -> None:
+    """Raise a UsageError that names ``option`` unless the run's clients use client-go on a real TiKV."""
+    if options.simulated or options.uses_sql:
+        raise UsageError(f"{option} needs a real TiKV: use --cluster docker or --cluster pd://HOST:PORT")
+    if options.client != "client-go":
+        raise UsageError(f"{option} does not work with {options.client}; add --client client-go")
+
+
 def _chosen(name: str, all_of_them: tuple[Any, ...]) -> tuple[Any, ...]:
-    return all_of_them if name == MIXED else (name,)
+    return all_of_them if name == MIXED else (_VARIANT_OF.get(name, name),)
 
 
 def _without_defaults(**modes: str) -> dict[str, Any]:

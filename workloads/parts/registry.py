@@ -78,7 +78,8 @@ def make_workload(name: str, options: Mapping[str, Any], run_id: str) -> Workloa
         UsageError: an option is missing or wrong.
     """
     found = workload_class(name)
-    if missing := [each.name for each in found.OPTIONS if each.name not in options and each.name != MISTAKE]:
+    required = [each.name for each in found.OPTIONS if not each.added_later and each.name != MISTAKE]
+    if missing := [name for name in required if name not in options]:
         raise UsageError(f"the spec of the run has no value for the workload option {missing[0]}")
     workload = _create(found, resolve_workload_options(found.OPTIONS, options), run_id)
     if not callable(encoder := workload.encoder):  # workloads for the first release have an encoder, and make none

@@ -23,7 +23,7 @@ from quorumquake.harness.system.aio import Framed
 # The operations of a request.
 BEGIN, GET, BATCH_GET, SCAN, LOCK, COMMIT, ROLLBACK, TIMESTAMP, CLOSE = range(9)
 COLLECT_GARBAGE, COUNT_OLD_VERSIONS, COMPACT, READ_REPLICA, SCAN_REVERSE = range(9, 14)
-DISTURB, HOLD, RESOLVE_LOCKS, RAW = range(14, 18)
+DISTURB, HOLD, RESOLVE_LOCKS, RAW, FIND_SAFE_REPLICA, READ_SAFE_REPLICA = range(14, 20)
 
 # The kinds of writes.
 PUT, INSERT, DELETE = range(3)
@@ -35,6 +35,7 @@ ONE_PHASE: Final = 4
 FOLLOWER: Final = 8
 STALE: Final = 16
 PIPELINED: Final = 32
+FAIR: Final = 64
 
 
 class GoRequest(msgspec.Struct, array_like=True):
@@ -77,7 +78,8 @@ class GoReply(msgspec.Struct, array_like=True):
         for_update_ts: the timestamp at which a lock was granted, otherwise 0.
         commit_ts: of a commit, 0 if nothing was written; for ``TIMESTAMP`` the timestamp, for ``COLLECT_GARBAGE`` the
             safe point, for ``COUNT_OLD_VERSIONS`` their number, for ``COMPACT`` that of the stores, for ``HOLD``
-            that of the held requests, for ``RESOLVE_LOCKS`` that of the locks.
+            that of the held requests, for ``RESOLVE_LOCKS`` that of the locks, for ``FIND_SAFE_REPLICA`` the safe
+            timestamp.
         mode: how client-go has committed the transaction.
         values: of the keys; of a scan or ``RAW``, keys and values in turn; of ``DISTURB``, faults and counts.
         sources: who answered the reads, one for each request to TiKV; for ``READ_REPLICA`` one for each key.

@@ -23,8 +23,10 @@ from quorumquake.cluster.tikv.clients.client_go.process import ClientGoEnded, Go
 from quorumquake.cluster.tikv.clients.client_go.transactions import (
     CALL_TIMEOUT_S,
     ROLLBACK_TIMEOUT_S,
+    GoReplicaSnapshot,
     GoSnapshot,
     GoTxn,
+    SafeReplica,
 )
 from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.op import ATTEMPTS, CLIENT_SAID, COMMIT_DEADLINE_US
@@ -117,17 +119,29 @@ class GoStore:
         return self._used
 
     @replaces(mode="locks")
-    async def begin(self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader") -> GoTxn:
-        """Start a transaction at a new timestamp. An error is raised by its first request."""
+    async def begin(
+        self, locks: Locks, commit: CommitMode = "two-phase", read_from: ReadFrom = "leader", *, fair: bool = False
+    ) -> GoTxn:
+        """Start a transaction at a new timestamp, with fair locking if ``fair``. Its first request raises any error."""
         if read_from == "stale":
             raise UsageError("a transaction cannot read stale data: use a snapshot")
         if (locks, commit) == ("pessimistic", "pipelined"):  # client-go would panic
             commit = "two-phase"
-        return GoTxn(self, locks == "pessimistic", _COMMIT_FLAGS[commit] | _READ_FLAGS[read_from])
+        flags = _COMMIT_FLAGS[commit] | _READ_FLAGS[read_from] | (process.FAIR if fair else 0)
+        return GoTxn(self, locks == "pessimistic", flags)
 
-    async def snapshot(self, ts: int, read_from: ReadFrom = "leader") -> GoSnapshot:
-        """Return a snapshot at ``ts``, without a request."""
+    async def snapshot(
+        self, ts: int, read_from: ReadFrom = "leader", *, replica: SafeReplica | None = None
+    ) -> GoSnapshot:
+        """Return a snapshot at ``ts``, without a request. A ``replica`` answers the batch gets of its region."""
+        if replica is not None:
+            return GoReplicaSnapshot(self, ts, replica)
         return GoSnapshot(self, ts, _READ_FLAGS[read_from])
+
+    async def find_safe_replica(self, start: bytes, end: bytes, oldest_ts: int) -> SafeReplica:
+        """Return a random replica with keys of ``start <= key < end`` and a safe timestamp of ``oldest_ts`` or more."""
+        reply = await self.ask(process.FIND_SAFE_REPLICA, ts=oldest_ts, keys=[start, end])
+        return SafeReplica(reply.commit_ts, *(value or b"" for value in reply.values))
 
     async def current_timestamp(self) -> int:
         """Get a new timestamp from the TSO."""

@@ -7,7 +7,7 @@ import contextlib
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorumquake.cluster.api import CommitMode, ReadSource, errors
 from quorumquake.cluster.api.store import COMMIT_DEADLINE
@@ -222,3 +222,43 @@ class GoSnapshot(_GoReads):
         reply = await self._store.ask(operation, flags=self._flags, ts=self.ts, keys=keys, limit=limit)
         self.read_sources += reply.sources
         return reply
+
+
+class SafeReplica(NamedTuple):
+    """A replica that has reported its safe timestamp.
+
+    Attributes:
+        ts: the newest timestamp at which it answers stale reads.
+        address: the address of its store.
+        route: the region, its epoch and the peer, as client-go encodes them.
+        start: the first key of the region.
+        end: the first key after the region; empty for the last region.
+    """
+
+    ts: int
+    address: bytes
+    route: bytes
+    start: bytes
+    end: bytes
+
+    def has(self, key: bytes) -> bool:
+        """Return whether the key lies in the replica's region."""
+        return self.start <= key and (not self.end or key < self.end)
+
+
+class GoReplicaSnapshot(GoSnapshot):
+    """A snapshot whose batch gets ask only one replica for the keys of its region. Leaders answer all other reads."""
+
+    def __init__(self, store: GoStore, ts: int, replica: SafeReplica) -> None:
+        super().__init__(store, ts, flags=0)
+        self._replica = replica
+
+    async def batch_get(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Read several keys; absent keys are left out. The replica is asked first, before it can catch up."""
+        replica = self._replica
+        found: dict[bytes, bytes] = {}
+        if own := [key for key in keys if replica.has(key)]:
+            reply = await self._call(process.READ_SAFE_REPLICA, [replica.address, replica.route, *own])
+            found = {key: value for key, value in zip(own, reply.values, strict=True) if value is not None}
+        found |= await super().batch_get([key for key in keys if not replica.has(key)])
+        return {key: found[key] for key in keys if key in found}

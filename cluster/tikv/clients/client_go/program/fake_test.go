@@ -141,6 +141,12 @@ func (p *fakePD) ScanRegions(
 	return []*router.Region{region}, err
 }
 
+func (p *fakePD) BatchScanRegions(
+	ctx context.Context, _ []router.KeyRange, _ int, _ ...opt.GetRegionOption,
+) ([]*router.Region, error) {
+	return p.ScanRegions(ctx, nil, nil, 0)
+}
+
 func (p *fakePD) Close() {}
 
 // startCluster starts a cluster; its first store leads.

@@ -29,6 +29,8 @@ const (
 	opHold                    // holds the requests that the keys name, and releases all others
 	opResolveLocks            // resolves all locks from keys[0] to keys[1]
 	opRaw                     // makes the call of RawKV with the number `limit`
+	opFindSafeReplica         // finds a replica from keys[0] to keys[1] whose safe timestamp is at least ts
+	opReadSafeReplica         // reads keys[2:] at ts from the replica with the address keys[0] and the route keys[1]
 )
 
 // The modes of a transaction or a snapshot, as in process.py.
@@ -39,6 +41,7 @@ const (
 	flagFollower
 	flagStale
 	flagPipelined
+	flagFair
 )
 
 // request is an array in msgpack. Writes are applied before the operation.

@@ -33,7 +33,7 @@ type server struct {
 var ofConnection = map[int]func(context.Context, *txnkv.Client, *request, *reply) error{
 	opTimestamp: timestamp, opCollectGarbage: collectGarbage, opCountOldVersions: countOldVersions, opCompact: compact,
 	opResolveLocks: resolveLocks, opGet: readSnapshot, opBatchGet: readSnapshot, opScan: readSnapshot,
-	opScanReverse: readSnapshot,
+	opScanReverse: readSnapshot, opFindSafeReplica: findSafeReplica, opReadSafeReplica: readSafeReplica,
 }
 
 // start lets a goroutine carry out the request.

@@ -129,7 +129,14 @@ func (t *txn) write(r *request, answer *reply) (inserts [][]byte, err error) {
 // As in TiDB, the first attempt uses the last for_update_ts. If another transaction has committed a key after it, TiKV
 // refuses the lock, and the next attempt uses a new timestamp. So the value is the newest one once the lock is held. An
 // optimistic transaction only notes the keys: it locks them when it commits.
-func (t *txn) lock(ctx context.Context, keys, inserts [][]byte) ([][]byte, error) {
+//
+// With fair locking, TiKV grants the lock despite the newer commit, and the transaction keeps it for its next attempt.
+// TiKV does that only for a single key.
+func (t *txn) lock(ctx context.Context, keys, inserts [][]byte) (_ [][]byte, err error) {
+	if t.flags&flagFair != 0 && t.kvTxn.IsPessimistic() && len(keys) == 1 && len(inserts) == 0 {
+		t.kvTxn.StartAggressiveLocking()
+		defer func() { t.endFairLocking(context.WithoutCancel(ctx), err) }()
+	}
 	buffer := t.kvTxn.GetMemBuffer()
 	began := time.Now()
 	for {
@@ -138,15 +145,18 @@ func (t *txn) lock(ctx context.Context, keys, inserts [][]byte) ([][]byte, error
 		attempt.MaxExecutionDeadline, _ = ctx.Deadline()
 		// After an error, client-go releases the locks in the background with this context, so nothing may cancel it.
 		err := t.kvTxn.LockKeys(context.WithoutCancel(ctx), attempt, keys...)
-		if err == nil {
+		if err == nil && attempt.MaxLockedWithConflictTS == 0 {
 			t.noteLocked(attempt.Values)
 			break
 		}
-		if !tikverr.IsErrWriteConflict(err) {
+		if err != nil && !tikverr.IsErrWriteConflict(err) {
 			return nil, err
 		}
 		if t.forUpdateTS, err = t.connection.GetTimestamp(ctx); err != nil {
 			return nil, err
+		}
+		if t.kvTxn.IsInAggressiveLockingMode() {
+			t.kvTxn.RetryAggressiveLocking(context.WithoutCancel(ctx))
 		}
 		for _, key := range inserts { // the failure has removed the mark
 			buffer.UpdateFlags(key, kv.SetPresumeKeyNotExists)
@@ -165,13 +175,25 @@ func (t *txn) lock(ctx context.Context, keys, inserts [][]byte) ([][]byte, error
 	return values, nil
 }
 
+// endFairLocking keeps the lock that fair locking has acquired, or releases it after a failure.
+func (t *txn) endFairLocking(ctx context.Context, failure error) {
+	if !t.kvTxn.IsInAggressiveLockingMode() {
+		return
+	}
+	if failure == nil {
+		t.kvTxn.DoneAggressiveLocking(ctx)
+	} else {
+		t.kvTxn.CancelAggressiveLocking(ctx)
+	}
+}
+
 func (t *txn) noteLocked(values map[string]kv.ReturnedValue) {
 	for key, value := range values {
 		if value.AlreadyLocked {
 			continue // TiKV returned the value when this transaction locked the key
 		}
 		t.locked[key] = nil
-		if value.Exists {
+		if value.Exists && len(value.Value) > 0 { // the second attempt at a fair lock says that every key exists
 			t.locked[key] = value.Value
 		}
 	}
