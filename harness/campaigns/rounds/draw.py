@@ -29,15 +29,16 @@ OF_CLUSTERS: Final[Choices] = {
     "kv": (4, 4, 4, 5),  # replicas can move only if there is a spare store
 }
 OF_TRANSACTIONS: Final[Choices] = {
-    "locks": ("optimistic", "pessimistic", MIXED),
+    "locks": ("optimistic", "pessimistic", "fair", MIXED),
     "commit": ("two-phase", "async", "async", "one-phase", "one-phase", MIXED),
-    "read-from": ("leader", "follower", "stale", MIXED),
+    "read-from": ("leader", "follower", "stale", "safe-ts", "safe-ts", MIXED),
     "staleness": ("1s", "2s", "5s"),
     "value-size": (MIXED, MIXED, "none"),  # long values fill files and regions; short ones allow more operations
 }
 OF_WORKLOADS: Final[Mapping[str, Choices]] = {
     "bank": {
         "accounts": (20, 40),  # with fewer, one delayed request stops all clients
+        "scans": ("forward", "both", "reverse"),
     },
 }
 
@@ -143,14 +144,17 @@ def _draw_nemeses(stream: Stream, nemeses: Sequence[str]) -> tuple[str, ...]:
 def _open_options(workload: str, given: Mapping[str, Any]) -> Choices:
     """Return the options that the user has not given, with the values that the workload and the release can have."""
     choices = dict(OF_CLUSTERS)
-    if traits_of(workload_class(workload)).has_transactions:
+    traits = traits_of(workload_class(workload))
+    if traits.has_transactions:
         choices |= OF_TRANSACTIONS
     if given.get("commit") == "pipelined":  # it decides how transactions lock
         choices.pop("locks", None)
     version = given.get("version", SERVERS["version"].default)
-    too_new = [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
+    impossible = [mode for mode, since in MODES_SINCE.items() if is_older(version, since)]
+    if traits.reach_ms or "stale" in traits.own_modes:  # the workload chooses its own timestamps
+        impossible.append("safe-ts")
     return {
-        name: [value for value in values if value not in too_new]
+        name: [value for value in values if value not in impossible]
         for name, values in choices.items()
         if name not in given
     }

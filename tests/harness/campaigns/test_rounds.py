@@ -78,6 +78,12 @@ def test_each_recipe_is_a_deep_run_that_keeps_the_given_options(workload):
         assert ("commit" in recipe.options) == (workload is None)
 
 
+@pytest.mark.parametrize("workload", ["bank", "levels", "time-travel"])
+def test_a_workload_with_its_own_timestamps_gets_no_reads_at_the_safe_one(workload):
+    drawn = {each.options["read-from"] for each in recipes(SearchTally(1, workload, {}))}
+    assert ("safe-ts" in drawn) == (workload == "bank")
+
+
 def test_an_old_release_gets_no_mode_that_it_lacks():
     drawn = recipes(SearchTally(1, None, {"version": "v4.0.16"}))
     assert {each.options["commit"] for each in drawn} == {"two-phase", "mixed"}
