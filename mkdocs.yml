@@ -69,6 +69,7 @@ nav:
   - Search harder:
       - how-to/deep.md
       - how-to/explore-docker.md
+      - how-to/past-bugs.md
       - how-to/fuzz.md
       - how-to/long-runs.md
       - how-to/zones.md
@@ -81,6 +82,7 @@ nav:
       - reference/faults.md
       - reference/disks.md
       - reference/requests.md
+      - reference/raft.md
       - reference/failpoints.md
       - reference/planted-bugs.md
       - reference/gate-file.md

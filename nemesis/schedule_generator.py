@@ -39,6 +39,8 @@ class ScheduleGenerator:
     which needs that majority. With ``one_at_a_time``, a lasting fault also waits until no other one is in force. With
     ``late_splits``, it adds the faults that these plan.
 
+    Set ``awaits_clients`` to False if a scenario lists the operations: an idle client would never count as recovered.
+
     Times count from the first call of ``next``. No fault starts while ``held`` is set.
     """
 
@@ -53,6 +55,7 @@ class ScheduleGenerator:
         self._late_splits = late_splits
         self._one_at_a_time = one_at_a_time
         self.held = False
+        self.awaits_clients = True
         self._faults = {fault.id: fault for fault in schedule.faults}
         self._limit = schedule.limit_ns
         self._agenda = Agenda(self._queue_of)
@@ -82,7 +85,8 @@ class ScheduleGenerator:
         """The next operation that is due and may begin."""
         if self._origin is None:
             self._origin = ctx.time
-            self._clients.count = sum(isinstance(thread, int) for thread in ctx.processes)
+            if self.awaits_clients:
+                self._clients.count = sum(isinstance(thread, int) for thread in ctx.processes)
         now = ctx.time - self._origin
         if not any(isinstance(thread, str) for thread in ctx.free):
             return PENDING

@@ -26,8 +26,8 @@ CONNECT_S: Final = 4.5  # below ``dialLimit`` in routes.go
 ANSWER_S: Final = 30.0
 _SPARE_SOCKETS: Final = 16  # made at once, because without root each request starts a process in a helper container
 # The first name of each pair is for TiKV's gRPC, and the second for stores that are written in Go.
-_PROXY_VARIABLES: Final = ("grpc_proxy", "HTTPS_PROXY")
-_DIRECT_VARIABLES: Final = ("no_grpc_proxy", "NO_PROXY")
+_PROXY_VARIABLES: Final[Sequence[str]] = ("grpc_proxy", "HTTPS_PROXY")
+_DIRECT_VARIABLES: Final[Sequence[str]] = ("no_grpc_proxy", "NO_PROXY")
 _PACKET: Final = 1 << 16
 
 
@@ -76,7 +76,11 @@ class RaftRelay:
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115 (until ``close``)
         with theirs:  # in a session of its own, because the stores need the relay while they heal after Ctrl-C
             self.process = subprocess.Popen(  # noqa: S603, ASYNC220
-                [program, "-relay"], stdin=theirs, stdout=self._errors, stderr=self._errors, start_new_session=True
+                [program, "-relay"],
+                stdin=theirs.fileno(),
+                stdout=self._errors,
+                stderr=self._errors,
+                start_new_session=True,
             )
         asyncio.get_running_loop().add_reader(self._control, self._receive)
 

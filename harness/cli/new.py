@@ -89,10 +89,11 @@ def new_examples(folder: Path) -> str:
         target.mkdir()
     except FileExistsError:
         raise UsageError(f"{target} exists already: run this command in another folder") from None
-    for source in (*_EXAMPLES.glob("*"), *_EXAMPLES.glob("*/*")):  # run folders of a checkout lie deeper
+    patterns = ("*", "*/*", "*/settings/*")  # not all files, because a checkout may have run folders there
+    for source in (file for pattern in patterns for file in _EXAMPLES.glob(pattern)):
         if source.suffix in (".py", ".toml"):
             copy = target / source.relative_to(_EXAMPLES)
-            copy.parent.mkdir(exist_ok=True)
+            copy.parent.mkdir(parents=True, exist_ok=True)
             copy.write_bytes(source.read_bytes())
     return f"""\
 examples/ has the files that the documentation uses. Run them from this folder:

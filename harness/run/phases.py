@@ -44,7 +44,9 @@ def all_phases(run: Run, features: Sequence[Feature]) -> Generator:
     paced = _paced(load, spec.rate, "rate") if spec.operations is None else clients(written(spec.operations))
     main = time_limit(wrapped("paced load", paced), limit_ns)
     if nemesis is not None:
-        main = any_of(main, time_limit(nemesis.generator(), limit_ns))
+        faults = nemesis.generator()
+        faults.awaits_clients = spec.operations is None
+        main = any_of(main, time_limit(faults, limit_ns))
     healing = [] if nemesis is None else [on_nemesis(nemesis.healing())]
     final = phases(*_final_phases(run))
     return wrapped("all", phases(wrapped("main", main), *healing, wrapped("final", deferred(lambda: final))))

@@ -15,7 +15,7 @@ PACKAGES = ("harness", "workloads", "nemesis", "checkers", "cluster", "examples"
 
 # Other terms with a hyphen in ``checkers/``. A new one belongs here, a new anomaly into the table.
 TERMS = {"batch-get", "client-kill", "insufficient-funds", "lock-timeout", "old-snapshot", "one-phase", "own-order",
-         "tikv-client", "two-phase"}  # fmt: skip
+         "reverse-scan", "safe-ts", "tikv-client", "two-phase"}  # fmt: skip
 
 
 def texts(node):

@@ -178,3 +178,15 @@ def test_on_a_real_cluster_no_majority_stops_while_a_store_is_replaced(on, begin
     done = play([replacement, stop], lambda _time, _f: False, limit_s=300, real=True)
     assert (begins_s, "start-stop") in done
     assert (done.index((begins_s, "start-stop")) > done.index((60, "stop-store-replacement"))) is (on != "one")
+
+
+def test_a_fault_keeps_its_time_beside_an_idle_client_only_if_it_does_not_await_the_clients():
+    def begins_in_time(awaits_clients):
+        generator = ScheduleGenerator(Schedule((PAUSE,), 60 * SECOND), real=True)
+        generator.awaits_clients = awaits_clients
+        for time in (ORIGIN, ORIGIN + PAUSE.start):
+            op = generator.next(Context(time, (0, NEMESIS), {0: 0, NEMESIS: NEMESIS}, Streams(1)))
+        return op.time == time
+
+    assert begins_in_time(awaits_clients=False)
+    assert not begins_in_time(awaits_clients=True)
