@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
@@ -63,12 +65,12 @@ class ServerDisks:
         """
         disk = self._disks()[node]
         server = self._servers[node]
+        killed = await self._servers.kill(node)  # before a stall is lifted, or the server would finish its writes
         async with disk.unhindered():
             if after_start_ms:
-                await self._servers.kill(node)
                 await server.order("start")
                 await asyncio.sleep(after_start_ms / 1000)
-            killed = await self._servers.kill(node)
+                killed = await self._servers.kill(node)
             lost = killed.verified and await server.alone(lambda: disk.call(disk.files.lose_power))
         if killed.verified:
             self._servers.in_doubt.add(node)
@@ -168,6 +170,12 @@ class NodeDisk:
             yield
         except OSError as error:
             raise EnvironmentFailure(f"cannot use the disk in {self.files.folder}: {error.strerror}") from None
+
+    async def kill_if_stalled(self) -> None:
+        """Send SIGKILL to a running server whose disk is stalled. It dies at the thaw, without syncing."""
+        if self._stalled and (state := await self._state()).status == "running" and state.pid:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(state.pid, signal.SIGKILL)
 
     @contextlib.asynccontextmanager
     async def unhindered(self) -> AsyncIterator[None]:

@@ -10,6 +10,7 @@ import msgspec
 
 from quorumquake.harness.campaigns.batch import publish, run_all
 from quorumquake.harness.campaigns.processes import processes
+from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, require_names
 from quorumquake.harness.core.planned import PlannedFault
 from quorumquake.harness.core.time import SECOND
@@ -26,31 +27,31 @@ LATE_NS: Final = SECOND  # a fault that begins later than this may miss the faul
 def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path | None) -> ExitCode:
     """Run the named scenarios, or all, one after the other. Print their outcomes, and return the worst exit code.
 
+    A scenario whose faults this machine lacks has the exit code ENVIRONMENT, and the others still run.
+
     Raises:
         UsageError: a name or an option is wrong.
-        EnvironmentFailure: this machine cannot have the faults.
     """
     files = {file.stem: file for file in sorted(SCENARIOS.glob("*.toml"))}
     require_names("past bug", names, files)
     options = {name: value for name, value in typed.items() if name != "format"}
     specs = {name: read_scenario(files[name], options).spec for name in names or files}
-    schedules = {name: plan_run(spec).schedule for name, spec in specs.items()}
     outcomes: dict[str, RunOutcome] = {}
     with LiveRuns(len(specs)) as live, processes(simulated=False) as executor:
 
         def on_end(name: str, outcome: RunOutcome) -> None:
-            outcomes[name] = _unknown_without_sequence(outcome, schedules[name].faults)
+            outcomes[name] = _unknown_without_sequence(outcome, specs[name])
             live.end(name, outcomes[name])
 
         run_all(specs, executor, on_end)
     return publish({name: outcomes[name] for name in specs}, typed.get("format"), junit_file)
 
 
-def _unknown_without_sequence(outcome: RunOutcome, planned: Sequence[PlannedFault]) -> RunOutcome:
+def _unknown_without_sequence(outcome: RunOutcome, spec: RunSpec) -> RunOutcome:
     """Return the outcome, but as unknown if it is valid although the faults did not happen as planned."""
     if outcome.code != ExitCode.VALID:
         return outcome
-    if reason := why_incomplete(planned, faults_of(History.load(Path(outcome.folder)))):
+    if reason := why_incomplete(plan_run(spec).schedule.faults, faults_of(History.load(Path(outcome.folder)))):
         headline = "Unknown: the sequence did not take place"
         return msgspec.structs.replace(outcome, code=ExitCode.UNKNOWN, headline=headline, summary=reason)
     return outcome

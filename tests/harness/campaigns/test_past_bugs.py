@@ -18,6 +18,7 @@ FILES = [*sorted(SCENARIOS.glob("*.toml")), SCENARIOS.parent / "late-timeout-now
 def test_a_scenario_finds_its_settings_and_can_be_saved_again(file, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.engine_answers", lambda: False)
+    monkeypatch.setattr("quorumquake.cluster.tikv_in_docker.why_no_disks", lambda: "")
     with without_engine(lambda _: None):
         plan = plan_run(read_scenario(file, {}).spec)
         write_scenario(tmp_path / "saved.toml", scenario_of(plan.spec, plan.schedule))

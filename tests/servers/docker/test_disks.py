@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import signal
 import time
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -58,6 +60,19 @@ async def verified(fault):
     return evidence.measured
 
 
+async def cut_power_under_a_stall(cluster):
+    """The server must get SIGKILL before the first thaw. Afterwards it runs again, on a stalled disk."""
+    files = cluster.hosts["kv1"].disk.files
+    calls = mock.Mock(kill=mock.Mock(wraps=os.kill), thaw=mock.Mock(wraps=files.thaw))
+    pid = (await cluster.hosts["kv1"].state()).pid
+    with mock.patch("os.kill", calls.kill), mock.patch.object(files, "thaw", calls.thaw):
+        await verified(cluster.faults.cut_power("kv1"))
+    assert calls.mock_calls[:2] == [mock.call.kill(pid, signal.SIGKILL), mock.call.thaw()]
+    await verified(cluster.faults.stall_disk("kv1", False))
+    await verified(cluster.faults.start("kv1"))
+    await verified(cluster.faults.stall_disk("kv1", True))
+
+
 async def inject_all_at_once(cluster):
     faults = cluster.faults
     await cluster.find_networks()
@@ -66,6 +81,7 @@ async def inject_all_at_once(cluster):
     assert filled["reserve_mb"] > filled["free_mb"][0] > filled["reserve_mb"] / 2 > filled["free_mb"][1] > 0
     await verified(faults.fill_disk("kv1", False))
     await verified(faults.stall_disk("kv1", True))
+    await cut_power_under_a_stall(cluster)
     # Each of these would wait for ever for a thread that waits for its disk.
     if cluster.capabilities()["skew"].available:
         await verified(faults.skew("kv1", SECOND))
