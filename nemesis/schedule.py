@@ -190,8 +190,9 @@ def draw_schedule(
     fixed = {kind: FAULTS[kind].fixed_times(limit_ns) for kind in kinds}
     drawn = [kind for kind in kinds if not fixed[kind]]
     builder = ScheduleBuilder(drawn, topology, streams, limit_ns, elections)
-    for kind, times in fixed.items():
-        builder.add_at_fixed_times(kind, times)
+    for kind in FAULTS:  # this order numbers the faults that start at the same time
+        if fixed.get(kind):
+            builder.add_at_fixed_times(kind, fixed[kind])
     if not drawn:
         return Schedule.of(builder.faults, limit_ns)
     calm_ns = builder.calm_start_ns if calm_start else 0
