@@ -26,8 +26,8 @@ CONNECT_S: Final = 4.5  # below ``dialLimit`` in routes.go
 ANSWER_S: Final = 30.0
 _SPARE_SOCKETS: Final = 16  # made at once, because without root each request starts a process in a helper container
 # The first name of each pair is for TiKV's gRPC, and the second for stores that are written in Go.
-_PROXY_VARIABLES: Final[Sequence[str]] = ("grpc_proxy", "HTTPS_PROXY")
-_DIRECT_VARIABLES: Final[Sequence[str]] = ("no_grpc_proxy", "NO_PROXY")
+_PROXY_VARIABLES: Final = ("grpc_proxy", "HTTPS_PROXY")
+_DIRECT_VARIABLES: Final = ("no_grpc_proxy", "NO_PROXY")
 _PACKET: Final = 1 << 16
 
 
@@ -94,8 +94,8 @@ class RaftRelay:
             listener.listen()
             await self._ask("store", [listener], store=store.name, address=f"{store.address}:{store.port}")
             address, port = listener.getsockname()
-        proxies = dict.fromkeys(_PROXY_VARIABLES, f"http://{address}:{port}")
-        return proxies | dict.fromkeys(_DIRECT_VARIABLES, ",".join(direct))
+        proxies: dict[str, str] = dict.fromkeys(_PROXY_VARIABLES, f"http://{address}:{port}")
+        return {**proxies, **dict.fromkeys(_DIRECT_VARIABLES, ",".join(direct))}
 
     def forget_store(self, name: str) -> None:
         """Make no more connections from or to a store that leaves the cluster."""
