@@ -11,6 +11,7 @@ from quorumquake.cluster.facilities import UserHosts
 from quorumquake.harness.config.fault_choice import FaultChoice
 from quorumquake.harness.config.options import RUN, RunOptions
 from quorumquake.harness.core.errors import EnvironmentFailure, UsageError
+from quorumquake.harness.core.interfaces import Workload
 from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.time import SECOND
 from quorumquake.harness.feature import Settings
@@ -95,6 +96,16 @@ def _within_time_limit(choice: FaultChoice, options: RunOptions, settings: Setti
     )
     kept = tuple(name for name in choice.injected if name not in left_out)
     return choice._replace(injected=kept, left_out=left_out, expendable=choice.expendable if left_out else ())
+
+
+def topology_of(options: RunOptions, cluster: Cluster, workload: Workload, selection: Selection) -> Topology:
+    """Return what the schedule must know of a run's cluster and keys."""
+    topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
+    if (servers := options.docker) is None:
+        return topology
+    return msgspec.structs.replace(
+        topology, replicas=servers.replicas or topology.replicas, tick_ms=servers.tick_ms or topology.tick_ms
+    )
 
 
 def make_schedule(

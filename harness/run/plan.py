@@ -45,13 +45,12 @@ from quorumquake.harness.run.clusters import (
     missing_capability,
     offer_of,
 )
-from quorumquake.harness.run.fault_planning import choose_faults, fit_faults, limit_to_hosts, make_schedule
+from quorumquake.harness.run.fault_planning import choose_faults, fit_faults, limit_to_hosts, make_schedule, topology_of
 from quorumquake.harness.run.stored import features_of
 from quorumquake.nemesis.registry import ALL, Selection
 from quorumquake.nemesis.schedule import (
     Schedule,
 )
-from quorumquake.nemesis.situation import Topology
 from quorumquake.workloads.http import Http
 from quorumquake.workloads.parts.client import Keyspace
 from quorumquake.workloads.parts.modes import MIXED_COMMITS, Modes
@@ -103,7 +102,7 @@ def plan_run(spec: RunSpec) -> Plan:
     set_modes(workload, spec)
 
     faults, selection = fit_faults(spec, _chosen_faults(spec), cluster, features.settings)
-    topology = Topology.of(cluster.nodes, workload.keys(), workload.split_keys(), selection.aspects)
+    topology = topology_of(spec, cluster, workload, selection)
     schedule = make_schedule(spec, faults, selection, topology, features.settings)
     if hosts := facilities_of(cluster).hosts:
         schedule = limit_to_hosts(spec, schedule, hosts, Keyspace(workload.name, run_id))
