@@ -19,6 +19,7 @@ from quorumquake.harness.core.errors import UsageError
 from quorumquake.harness.core.generators import observed
 from quorumquake.harness.core.interfaces import Generator, Workload
 from quorumquake.harness.core.op import COLLECT, NEMESIS, Op
+from quorumquake.harness.core.rng import Streams
 from quorumquake.harness.core.text import either
 from quorumquake.harness.core.verdict import Results
 from quorumquake.harness.feature import AddedFaults, CheckCase, Feature, NemesisOps, Phase, Settings
@@ -31,9 +32,11 @@ from quorumquake.workloads.parts.base import TxnWorkload
 from quorumquake.workloads.parts.modes import Modes
 from quorumquake.workloads.parts.registry import traits_of, workload_class
 
-ADDED: Final = ("requests", "aimed", "store-power-loss")  # to the nemeses of ``all``, in Docker
+ADDED: Final = ("requests", "aimed", "store-power-loss", "raft", "churn")  # to the nemeses of ``all``, in Docker
 # With 8 accounts, the clients mostly wait for each other's locks, and one delayed request stops them all.
 _WIDER_WORKLOADS: Final = {"bank": {"accounts": 40, "total": 4000}}
+_MORE_OPERATIONS: Final = {"bank": {"scans": "both"}}
+_TICKS_MS: Final = (200, 200, 200, 600)  # a restart fits into the long one's lease, but its elections take much time
 _MODES: Final = ("locks", "commit", "read-from")
 _LIMIT_LATENCY: Final = ("recovery",)  # these workloads hold the speed of the cluster against a limit
 # How long a leader must be away to lose its office for certain. An election begins after at most 20 ticks, which is
@@ -82,7 +85,12 @@ class Deep(Feature):
     @staticmethod
     def added_faults(options: RunOptions) -> AddedFaults:
         if options.deep and options.cluster_choice.own_real_servers and not options.target:
-            return AddedFaults(ADDED, _WIDER_WORKLOADS.get(options.workload, {}))
+            return AddedFaults(
+                ADDED,
+                _WIDER_WORKLOADS.get(options.workload, {}),
+                _MORE_OPERATIONS.get(options.workload, {}),
+                Streams(options.seed)("tick").choice(_TICKS_MS),
+            )
         return AddedFaults()
 
     @staticmethod
