@@ -292,6 +292,8 @@ _OF_PROGRAMS: Final = {
     "duplicate-insert": Description("fuzz", "Duplicate insert", "An insert of a key that existed was committed."),
     "wrong-retry": Description("fuzz", "Wrong answer to a repeated request",
         "The answer to a request was lost, and its repetition got one that the first could not have got."),
+    "stuck-call": Description("fuzz", "Call that does not return",
+        "A call repeatedly stayed open after all other transactions had ended and their locks had expired."),
 }  # fmt: skip
 _OF_CLUSTER: Final = {
     "server-crash": Description("servers", "Server crashed",
