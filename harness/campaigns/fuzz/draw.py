@@ -116,16 +116,20 @@ class _Draw:
             return []
         return [Step(0, self._one(HISTORIES), self._one(KEYS)) for _ in range(self._one(WEIGHTS.histories))]
 
-    def _repeats(self, txn: int, *, is_pessimistic: bool) -> list[Step]:
-        """Draw the steps that send requests of an ended transaction again; most transactions have none."""
+    def _repeats(self, txn: int, calls: Sequence[Step], *, is_pessimistic: bool) -> list[Step]:
+        """Draw the steps that send requests again after the ``calls`` of a transaction; most have none."""
         if not self._chance(WEIGHTS.repeat_percent):
             return []
         requests = [each for each in REPEATABLE if is_pessimistic or each != "lock"]
-        return [Step(txn, "repeat", mode=each) for each in requests if self._chance(WEIGHTS.repeated_kind_percent)]
+        requests = [each for each in requests if self._chance(WEIGHTS.repeated_kind_percent)]
+        if {"lock", "prewrite"} <= set(requests) and any(step.kinds == {"fair-lock", UNDONE} for step in calls):
+            requests.remove("prewrite")  # the two make TiKV panic (docs/findings.md), which would end every search
+        return [Step(txn, "repeat", mode=each) for each in requests]
 
     def _transaction(self, txn: int, *, is_pessimistic: bool) -> list[Step]:
         """Draw all steps of a transaction, sometimes with a first step that makes its locks expire at once."""
-        steps = self._calls(txn, is_pessimistic=is_pessimistic) + self._repeats(txn, is_pessimistic=is_pessimistic)
+        steps = self._calls(txn, is_pessimistic=is_pessimistic)
+        steps += self._repeats(txn, steps, is_pessimistic=is_pessimistic)
         is_stopped = any(step.call in ("hold", "abandon") for step in steps)
         percent = WEIGHTS.short_lifetime_if_stopped_percent if is_stopped else WEIGHTS.short_lifetime_percent
         return [Step(txn, "short-lifetime"), *steps] if self._chance(percent) else steps

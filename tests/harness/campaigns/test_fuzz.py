@@ -63,8 +63,13 @@ def test_a_seed_draws_the_same_programs_without_what_is_left_out():
 
 
 @pytest.mark.long
-def test_every_kind_of_step_is_drawn():
-    assert {kind for program in draw_programs(1, 500, ()) for kind in program.kinds} == KINDS
+def test_every_kind_of_step_is_drawn_but_not_the_known_panic():
+    programs = draw_programs(1, 500, ())
+    assert {kind for program in programs for kind in program.kinds} == KINDS
+    fatal = {("fair-lock", "undone"), ("repeat", "lock"), ("repeat", "prewrite")}
+    for program in programs:
+        for txn in program.pessimistic:
+            assert not fatal <= {(step.call, step.mode) for step in program.steps if step.txn == txn}
 
 
 def test_shrinking_drops_steps_and_makes_the_rest_plain():
