@@ -10,6 +10,7 @@ import msgspec
 
 from quorumquake.harness.campaigns.batch import publish, run_all
 from quorumquake.harness.campaigns.past_bug_conditions import CONDITIONS
+from quorumquake.harness.campaigns.past_programs import run_programs
 from quorumquake.harness.campaigns.processes import processes
 from quorumquake.harness.config.options import RunSpec
 from quorumquake.harness.core.errors import ExitCode, require_names
@@ -34,10 +35,11 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
     Raises:
         UsageError: a name or an option is wrong.
     """
-    files = {file.stem: file for file in sorted(SCENARIOS.glob("*.toml"))}
+    files = {file.stem: file for file in sorted([*SCENARIOS.glob("*.toml"), *SCENARIOS.glob("*.json")])}
     require_names("past bug", names, files)
     options = {name: value for name, value in typed.items() if name != "format"}
-    specs = {name: read_scenario(files[name], options).spec for name in names or files}
+    programs = {name: files[name] for name in names or files if files[name].suffix == ".json"}
+    specs = {name: read_scenario(files[name], options).spec for name in names or files if name not in programs}
     outcomes: dict[str, RunOutcome] = {}
     with LiveRuns(len(specs)) as live, processes(simulated=False) as executor:
 
@@ -46,7 +48,8 @@ def past_bugs(names: Sequence[str], typed: Mapping[str, Any], junit_file: Path |
             live.end(name, outcomes[name])
 
         run_all(specs, executor, on_end)
-    return publish({name: outcomes[name] for name in specs}, typed.get("format"), junit_file)
+    outcomes = run_programs(programs, options, outcomes)
+    return publish({name: outcomes[name] for name in names or files}, typed.get("format"), junit_file)
 
 
 def _unknown_without_sequence(name: str, outcome: RunOutcome, spec: RunSpec) -> RunOutcome:
