@@ -83,7 +83,6 @@ nav:
       - reference/disks.md
       - reference/requests.md
       - reference/raft.md
-      - reference/settling.md
       - reference/failpoints.md
       - reference/planted-bugs.md
       - reference/gate-file.md

@@ -19,7 +19,7 @@ from quorumquake.nemesis.schedule_builder import REPEAT_AFTER_NS, REST_NS
 from quorumquake.nemesis.situation import Topology
 from tests.nemesis.any_cluster import ZONES
 
-TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6), zones=ZONES, tick_ms=1000)
+TOPOLOGY = Topology(("pd1", "pd2", "pd3"), ("kv1", "kv2", "kv3", "kv4", "kv5"), 8, (2, 4, 6), zones=ZONES)
 
 seeds = st.integers(0, 2**32)
 kind_sets = st.lists(st.sampled_from(list(FAULTS)), min_size=1, unique=True)
@@ -54,7 +54,7 @@ def test_faults_of_one_kind_do_not_overlap(seed, kinds, interval, limit):
     faults = draw(seed, kinds, interval, limit).faults
     for kind in kinds:
         mine = [fault for fault in faults if fault.kind == kind]
-        if isinstance(FAULTS[kind], LastingFault) and kind != "raft-messages":  # these are meant to meet
+        if isinstance(FAULTS[kind], LastingFault):
             assert all(b.start >= a.stop + REST_NS for a, b in itertools.pairwise(mine))
 
 

@@ -62,9 +62,6 @@ func (t *txn) close() {
 }
 
 func (t *txn) call(step Step, value []byte, out *Outcome) error {
-	if step.Call == "repeat" { // a late request can outlive its client
-		return t.wire.repeat(t.faults, step.Mode, t.keys(step.Keys))
-	}
 	if t.faults.abandonedAt() != nil {
 		return errAbandoned
 	}
@@ -95,10 +92,6 @@ func (t *txn) call(step Step, value []byte, out *Outcome) error {
 func (t *txn) write(step Step, value []byte, out *Outcome) error {
 	key := t.key(step.Keys[0])
 	buffer := t.kv.GetMemBuffer()
-	if step.Mode == "undone" { // as TiDB rolls a statement back: the write goes, and its lock stays
-		statement := buffer.Staging()
-		defer buffer.Cleanup(statement)
-	}
 	var marks []kv.FlagsOp
 	if step.Call == "insert" {
 		if own, err := buffer.Get(forever, key); err != nil {
@@ -122,7 +115,7 @@ func (t *txn) write(step Step, value []byte, out *Outcome) error {
 }
 
 // lock locks the step's keys at a new timestamp, and retries after a write conflict. An optimistic transaction only
-// records the keys, and locks them when it commits. client-go rolls an undone fair lock back in the background.
+// records the keys, and locks them when it commits.
 func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 	keys := t.keys(step.Keys)
 	if !t.isPessimistic {
@@ -147,7 +140,7 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 			t.kv.StartAggressiveLocking()
 		}
 		err = t.kv.LockKeys(t.faults.asSender(), attempt, keys...)
-		if t.kv.IsInAggressiveLockingMode() && err == nil && step.Mode != "undone" {
+		if t.kv.IsInAggressiveLockingMode() && err == nil {
 			t.kv.DoneAggressiveLocking(forever)
 		} else if t.kv.IsInAggressiveLockingMode() {
 			t.kv.CancelAggressiveLocking(forever)
@@ -156,7 +149,7 @@ func (t *txn) lock(step Step, out *Outcome, marks ...kv.FlagsOp) (err error) {
 			break
 		}
 	}
-	if err != nil || step.Mode == "undone" {
+	if err != nil {
 		return err
 	}
 	out.TS = max(out.TS, attempt.MaxLockedWithConflictTS)
