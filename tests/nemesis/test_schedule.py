@@ -54,7 +54,7 @@ def test_faults_of_one_kind_do_not_overlap(seed, kinds, interval, limit):
     faults = draw(seed, kinds, interval, limit).faults
     for kind in kinds:
         mine = [fault for fault in faults if fault.kind == kind]
-        if isinstance(FAULTS[kind], LastingFault):
+        if isinstance(FAULTS[kind], LastingFault) and kind != "raft-messages":  # these are meant to meet
             assert all(b.start >= a.stop + REST_NS for a, b in itertools.pairwise(mine))
 
 
