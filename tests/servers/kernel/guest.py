@@ -16,6 +16,7 @@ import msgspec
 from quorumquake.cluster.api import Cut, Degradation
 from quorumquake.cluster.hosts.disks import NodeDisk
 from quorumquake.cluster.hosts.host import ServerState
+from quorumquake.cluster.linux import delay_queue, netns
 from quorumquake.cluster.linux.clock.clocks import ProcessClocks
 from quorumquake.cluster.linux.delays import Delays
 from quorumquake.cluster.linux.netns import try_commands
@@ -96,6 +97,7 @@ async def try_clock(server):
 
 
 def main():
+    netns.COMMAND_S = delay_queue.COMMAND_S = 120  # under emulation on a busy machine, Python takes seconds to start
     asyncio.run(try_networks(NetworkLab(3), every_setting="all" in sys.argv))
     with subprocess.Popen(["sleep", "infinity"]) as server:
         try:
