@@ -14,11 +14,10 @@ from fastapi import BackgroundTasks, FastAPI, Header, HTTPException
 from fastapi.responses import JSONResponse
 
 
-def wallet(*, remembers=True, is_busy=False):
+def wallet(*, is_busy=False):
     """Make a service that answers when a transfer has happened.
 
     Args:
-        remembers: it executes a repeated request only once.
         is_busy: it answers 409 to a repeated request while the first one is running.
     """
     app, answers, running, numbers = FastAPI(), {}, set(), itertools.count(1)
@@ -32,7 +31,7 @@ def wallet(*, remembers=True, is_busy=False):
     async def move(source: str, target: str, amount: int, key: Annotated[str, Header()]):
         if key in running:
             raise HTTPException(409, "the first request is still running")
-        if remembers and key in answers:
+        if key in answers:
             return answers[key]
         if is_busy and next(numbers) % 10 == 0:
             running.add(key)
@@ -45,6 +44,30 @@ def wallet(*, remembers=True, is_busy=False):
         answers[key] = "done"
         if len(answers) % 10 == 0:
             await asyncio.sleep(0.5)
+        return "done"
+
+    return app
+
+
+def repeating_wallet():
+    """Make a service that answers one transfer too late, and executes it again when its client repeats it.
+
+    Several such transfers could cancel each other out, and a lack of money could stop the second execution.
+    """
+    app, keys = FastAPI(), []
+    balances = accounts(app, balance=1_000_000)
+
+    @app.post("/move/{source}/{target}/{amount}")
+    async def move(source: str, target: str, amount: int, key: Annotated[str, Header()]):
+        is_new = key not in keys
+        if is_new:
+            keys.append(key)
+        is_chosen = keys.index(key) == 4  # the first transfers precede the test
+        if is_new or is_chosen:
+            balances[source] -= amount
+            balances[target] += amount
+        if is_new and is_chosen:
+            await asyncio.sleep(2)
         return "done"
 
     return app
@@ -85,9 +108,9 @@ def later_wallet(*, loses=False, forgets=False):
     return app
 
 
-def accounts(app):
+def accounts(app, balance=50):
     """Let an application return the balances of its accounts."""
-    balances = {f"account {number}": 50 for number in range(4)}
+    balances = {f"account {number}": balance for number in range(4)}
 
     @app.get("/balances")
     async def read():
@@ -96,7 +119,7 @@ def accounts(app):
     return balances
 
 
-correct, twice, busy = wallet(), wallet(remembers=False), wallet(is_busy=True)
+correct, twice, busy = wallet(), repeating_wallet(), wallet(is_busy=True)
 later, loses, forgets = later_wallet(), later_wallet(loses=True), later_wallet(forgets=True)
 broken = FastAPI()
 
